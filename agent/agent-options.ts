@@ -1,9 +1,9 @@
-/** What an agent gets from its daemon. */
+/** The options and dependencies that the daemon passes to its agent. */
 import type { NetworkCauses } from '../proto/objects/node-labels.ts';
 import type { GenericResource, TLSInfo } from '../proto/objects/objects.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import type { ShoalError } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Random } from '../proto/runtime/runtime.ts';
+import type { Runtime } from '../proto/runtime/runtime.ts';
 import type { ConnectDispatcher } from './dispatcher-client.ts';
 import type { DockerSocketOptions } from './docker-socket/docker-socket.ts';
 import type { Engine } from './engine/engine.ts';
@@ -14,74 +14,71 @@ import type { HaproxyOptions } from './routes/host-checks.ts';
 import type { TaskFiles } from './tasks/secret-files.ts';
 import type { TaskStore } from './tasks/task-store.ts';
 
-/** The node's identity by its certificate; node-identity.ts implements it. */
+/** Provides the node's certificate and key. node-identity.ts implements this interface. */
 export interface IdentityProvider {
-  /** Undefined while the node has no certificate; the agent must not be started then. */
+  /** Returns undefined while the node has no certificate. The agent must not be started in that state. */
   current():
     | { readonly identity: NodeIdentity; readonly certificate: { readonly nodeId: string } }
     | undefined;
-  /** What `docker node inspect` shows of the certificate's issuer. */
+  /** The information about the certificate's issuer that `docker node inspect` shows. */
   tlsInfo(): TLSInfo | undefined;
-  /** Calls `listener` when the certificate or the roots have changed; the function returned removes it. */
+  /** Calls `listener` when the certificate or the root CAs change. Returns a function that removes the listener. */
   onChange(listener: () => void): () => void;
   /** To be called when a manager rejected the certificate. */
   onCertificateRejected?(): void;
 }
 
-export interface AgentOptions {
+export interface AgentOptions extends Runtime {
   readonly identity: IdentityProvider;
   readonly engine: Engine;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  /** A function is asked again every 30 s, because the host may be renamed. */
+  /** The node's host name. If this is a function, it is called every 30 s, because the host may be renamed. */
   readonly hostname: string | (() => string);
-  /** Called when the managers refuse this host because another one runs as its node. */
+  /** Called when the managers reject this host because another host is using the same node id. */
   readonly onDuplicate?: (error: ShoalError) => void;
-  /** The address for the traffic of networks; absent: the node's own. */
+  /** The address for overlay network traffic. Defaults to the node's own address. */
   readonly dataPathAddress?: string | undefined;
-  /** Addresses (host:port) of managers to start with, besides those in the task store. */
+  /** Initial manager addresses (host:port), used in addition to the addresses in the task store. */
   readonly managers: readonly string[];
   /**
-   * Directories of the daemon: the task store is in <dataDir>/agent, files of tasks are in <runDir>/files (in
-   * memory), and those that tasks may write in <dataDir>/agent/files.
+   * The daemon's directories. The task store is in <dataDir>/agent. Tasks' files are in <runDir>/files (in memory), except for
+   * writable files, which are in <dataDir>/agent/files.
    */
   readonly dataDir: string;
   readonly runDir: string;
-  /** Generic resources of the node; they override the engine's own of the same kind. */
+  /** Generic resources of the node. They override the engine's resources of the same kind. */
   readonly genericResources?: readonly GenericResource[];
-  /** See daemonPortsLabel. */
+  /** The ports that the agent reports to the managers in the label `daemonPortsLabel`. */
   readonly daemonPorts?: readonly number[];
-  /** Networks between hosts; absent: none. */
+  /** Settings for overlay networks. Absent when the node has no overlay networks. */
   readonly dataPlane?: {
     readonly kernel: Kernel;
-    /** The source address of this node's vxlan packets; empty: the host chooses one for each peer. */
+    /** The source address of this node's vxlan packets. When it is empty, the host chooses an address for each peer. */
     readonly local: string;
     readonly encryption?: DataPlaneOptions['encryption'];
-    /** Why it can't encrypt; absent where it can. */
+    /** Why this node can't encrypt network traffic. Absent when it can. */
     readonly encryptionMissing?: string | undefined;
     /**
-     * The program of the DNS process, which answers queries while this process is not running; absent: this
-     * process answers them.
+     * The command that starts the DNS process, which keeps answering queries while the daemon is down. When absent, the daemon
+     * answers queries itself.
      */
     readonly namesProgram?: readonly string[];
-    /** Features that are missing or work differently on this host, in words; absent: none. */
+    /** A message that lists the features that are missing or work differently on this host, if there are any. */
     readonly limits?: string | undefined;
-    /** Which optional kernel features rules may use. */
+    /** The optional kernel features that the nftables rules may use. */
     readonly rules?: KernelRules;
-    /** Absent: this node serves no routes. */
+    /** Settings for HAProxy. Absent when this node serves no routes. */
     readonly haproxy?: HaproxyOptions;
   };
-  /** For tasks that mount the engine's socket; absent: they get that one. */
+  /** Settings for shoald's replacement of the Docker socket. When absent, tasks that mount the socket get the engine's own. */
   readonly dockerSocket?: Pick<DockerSocketOptions, 'program' | 'enginePath'> | undefined;
-  /** Called with the time from the arrival of each update of networks until its rules were programmed. */
+  /** Called for each network update, with the time from its arrival until its rules were programmed. */
   readonly onProgrammed?: (tookMs: number) => void;
-  /** Why this node has no networks between hosts; absent where it has them, or they are not wanted. */
+  /** Why this node has no overlay networks. Absent when it has them, or when they are not wanted. */
   readonly dataPlaneMissing?: string | undefined;
   readonly networkCauses?: NetworkCauses | undefined;
-  /** Set where a proxy answers published ports instead; `limits`: what that can't do, in words. */
+  /** Set when a TCP proxy serves published ports instead of a data plane. `limits` describes what the proxy can't do. */
   readonly proxy?: { readonly limits: string };
-  /** Replacements for gRPC, the task store on disk and the files in memory. */
+  /** Optional substitutes for the gRPC client, the on-disk task store and the in-memory task files. */
   readonly connect?: ConnectDispatcher;
   readonly taskStore?: TaskStore;
   readonly files?: TaskFiles;

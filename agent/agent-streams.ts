@@ -1,6 +1,5 @@
 /** The list of the streams that the agent keeps open to the manager of its session. */
-import type { HostMaintenanceOptions } from './maintenance/maintenance.ts';
-import { HostMaintenance } from './maintenance/maintenance.ts';
+import { HostMaintenance, type HostMaintenanceOptions } from './maintenance/maintenance.ts';
 import { type EndpointsListener, endpointsStream } from './network/endpoints-watch.ts';
 import type { AgentStream } from './reconnecting-stream.ts';
 import { openGrpcExecStream } from './streams/exec-client.ts';
@@ -14,7 +13,7 @@ export interface StreamContext
   extends Omit<LogSources, 'engine'>,
     Omit<HostMaintenanceOptions, 'engine'>,
     VolumeStreamOptions {
-  /** Undefined where the node has neither a data plane nor a proxy. */
+  /** Undefined when the node has neither a data plane nor a proxy. */
   readonly endpoints: EndpointsListener | undefined;
   readonly routes: AgentStream | undefined;
 }

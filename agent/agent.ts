@@ -111,26 +111,23 @@ export class Agent {
       onEngineEvent: (listener) => this.#engineListeners.push(listener),
     });
     this.#session = new Session({
+      ...options,
       connect: options.connect ?? grpcDispatcher(clock),
       identity,
       description: () => describer.describe(),
-      clock,
-      random,
-      log,
       remotes: this.#remotes,
       worker,
       reporter,
       streams: this.#streams,
       onMessage: (message) => this.#onMessage(message),
       onManagers: (managers) => this.#taskStore.putManagers(managers),
-      onDuplicate: options.onDuplicate,
       onCertificateRejected: () => options.identity.onCertificateRejected?.(),
     });
   }
 
   /**
-   * Resumes the tasks that were running and opens a session; resolves when both are under way. Throws
-   * `failed-precondition` when the node has no certificate.
+   * Resumes the tasks that were running and opens a session. Resolves when both have been started. Throws `failed-precondition`
+   * when the node has no certificate.
    */
   async start(): Promise<void> {
     this.#nodeId = this.#currentIdentity().certificate.nodeId;
@@ -140,7 +137,7 @@ export class Agent {
       ...managers,
       ...this.#remotes.list().filter(({ address }) => !managers.some((known) => known.address === address)),
     ]);
-    // First, so that DNS and rules work even when the engine is busy.
+    // The data plane starts first, so that DNS and rules work even when the engine is busy.
     await this.#dataPlane?.start();
     this.#attachments?.start();
     await this.#describer.describeEngine();
@@ -152,17 +149,17 @@ export class Agent {
       this.#session.reopen();
     });
     this.#session.start();
-    // The description is sent only at the start of a session.
+    // A changed node description needs a new session, because the description is sent only when a session starts.
     this.#describer.watch(() => this.#session.reopen());
   }
 
   /**
-   * Ends the session; containers keep running. `end`: the daemon or its host ends in good order, which is
-   * announced to the managers first. That takes seconds at most, during which a manager in this process must
+   * Closes the session and leaves containers running. `end` is set when the daemon or its host shuts down gracefully, which is
+   * first announced to the managers. The announcement takes a few seconds at most, during which a manager in this process must
    * keep running.
    */
   async stop(end?: OrderlyEnd): Promise<void> {
-    // Without the engine it is not known whether the tasks run, so the managers must not wait for them.
+    // While the engine is down, the tasks may not be running, so a restart is not announced and the managers don't wait for it.
     if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
       await announceEnd(end, this.#session, this.#options.clock, this.#options.log);
     }
@@ -180,9 +177,9 @@ export class Agent {
   }
 
   /**
-   * Leaves the cluster: ends the node's tasks and removes their containers, networks, files and stored state.
-   * Resolves after a minute even when the engine does not answer, with what could not be removed from the
-   * host, in words. `isAnnounced`: the managers are told first.
+   * Leaves the cluster: stops the node's tasks and removes their containers, networks, files and stored state. Resolves with
+   * messages about anything that could not be removed from the host. It waits at most a minute for an unresponsive engine. With
+   * `isAnnounced`, the managers are notified first.
    */
   async leave(isAnnounced = false): Promise<string[]> {
     if (isAnnounced) await announceLeave(this.#session, this.#options.clock, this.#options.log);
@@ -202,7 +199,7 @@ export class Agent {
       .clear()
       .catch((error: unknown) => leftovers.push(`files of tasks could not be removed: ${messageOf(error)}`));
     if (leftovers.length > 0)
-      this.#options.log.error({ leftovers }, 'this node could not be removed completely from its host');
+      this.#options.log.error({ leftovers }, 'the cleanup after leaving the cluster was incomplete');
     return leftovers;
   }
 
@@ -211,33 +208,33 @@ export class Agent {
     return this.#session.state;
   }
 
-  /** What the data plane shows of itself; undefined where there is none. */
+  /** The data plane's metrics and status. Undefined when the node has no data plane. */
   get dataPlane(): Pick<DataPlane, 'figures' | 'kernelFigures' | 'ingressNetworkId'> | undefined {
     return this.#dataPlane;
   }
 
-  /** Asks HAProxy for its counters; none where it does not run. */
+  /** Reads HAProxy's counters. The result is empty when HAProxy is not running. */
   async routeFigures(): Promise<RouteFigures[]> {
     return (await this.#routes?.figures()) ?? [];
   }
 
-  /** The managers and their addresses, from their last list. */
+  /** The managers and their addresses, according to the last list that a manager sent. */
   get managers(): readonly { readonly nodeId: string; readonly address: string }[] {
     return this.#remotes.list();
   }
 
   /**
-   * Addresses of all possible managers, including former ones and the last reported leader: for when no other
-   * address works.
+   * Addresses of all possible managers, including former managers and the last reported leader. They are the fallback when no
+   * other address works.
    */
   get managerAddresses(): readonly string[] {
     return this.#remotes.addresses();
   }
 
   /**
-   * Calls `listener` with every session message: the node as the managers see it (its wanted role, its
-   * availability, whether its certificate must be renewed), the managers, the root certificate. It is called
-   * at once with the last one, if there is one. The function returned removes the listener.
+   * Calls `listener` with every session message, and immediately with the last message if there is one. A message contains the
+   * managers, the root certificate, and the managers' view of this node: its desired role, its availability, and whether its
+   * certificate must be renewed. Returns a function that removes the listener.
    */
   onSessionMessage(listener: (message: WireSessionMessage) => void): () => void {
     this.#listeners.add(listener);
@@ -245,7 +242,7 @@ export class Agent {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Sets the leader's address (host:port), which the manager in this process reports. */
+  /** Passes the leader's address (host:port) from the manager in this process to the session. */
   leaderHint(address: string): void {
     this.#session.leaderHint(address);
   }
@@ -257,9 +254,8 @@ export class Agent {
   }
 
   /**
-   * Attaches a container that is no task to a network of the cluster (id or name); others find it by the DNS
-   * names `names`. Errors: see AttachmentRequests.attach; 'failed-precondition' where this node has no
-   * networks between hosts.
+   * Attaches a standalone container to a cluster network, given by id or name. Other containers can resolve it by `names`. Throws
+   * the errors of AttachmentRequests.attach, and 'failed-precondition' when this node has no overlay networks.
    */
   attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork> {
     if (this.#attachments !== undefined) return this.#attachments.attach(network, names);
@@ -267,7 +263,7 @@ export class Agent {
     return Promise.reject(
       new ShoalError(
         'failed-precondition',
-        `a container of this node can't join network ${network}: it has no networks between hosts (${reason})`,
+        `a container of this node can't join network ${network}: the node has no overlay networks (${reason})`,
       ),
     );
   }

@@ -38,9 +38,7 @@ const reportTimeoutMs = 10_000;
 
 export interface StreamHandlers<Message> {
   onMessage(message: Message): void;
-  /**
-   * Called once, unless the stream was cancelled; undefined when the other side ended it without an error.
-   */
+  /** Called once when the stream ends, unless it was cancelled. `error` is undefined when the manager ended it normally. */
   onEnd(error: ShoalError | undefined): void;
 }
 
@@ -72,16 +70,16 @@ export interface DuplexStream<Message> extends Stream {
 export interface LogUpload {
   /** Resolves when more can be sent; rejects when the other side is gone. */
   send(message: PublishLogsMessage): Promise<void>;
-  /** Ends the stream; resolves when it is received. */
+  /** Ends the stream. Resolves when the manager has received the whole stream. */
   close(): Promise<void>;
 }
 
-/** A connection to one manager. Errors are ShoalErrors; `details.leader` names the leader when it is another. */
+/** A connection to one manager. Errors are ShoalErrors. When another manager is the leader, `details.leader` names it. */
 export interface DispatcherClient {
   readonly address: string;
-  /** Whether the manager's host has accepted a connection. Absent where that is not known. */
+  /** Whether the manager's host has accepted a connection. Absent when the transport can't tell. */
   isReached?(): boolean;
-  /** How many times longer than usual to wait for managers, by the response to the last heartbeat; absent: 1. */
+  /** The multiplier for timeouts of calls to managers, taken from the last heartbeat response. Defaults to 1. */
   readonly timeoutFactor?: number;
   /** The address of the most likely next leader, if the manager named one at the start of the session. */
   readonly successor?: string | undefined;
@@ -91,7 +89,7 @@ export interface DispatcherClient {
   updateTaskStatus(sessionId: string, updates: StatusUpdate[]): Promise<void>;
   assignments(sessionId: string, handlers: StreamHandlers<WireAssignments>): Stream;
   publishLogs(): LogUpload;
-  /** Opens a stream. A method on which only the manager sends gets an empty request. */
+  /** Opens a stream. For server-streaming methods it sends an empty request. */
   openStream<Method extends MethodName>(
     method: Method,
     handlers: StreamHandlers<Received<Method>>,
@@ -239,7 +237,7 @@ function follow<Message>(call: ClientReadableStream<Message>, handlers: StreamHa
   };
 }
 
-/** Why a stream ended, in words. */
+/** Returns a message that says why a stream ended. */
 export function reasonOfEnd(error: ShoalError | undefined): string {
   return error === undefined ? 'the manager ended the stream' : messageOf(error);
 }

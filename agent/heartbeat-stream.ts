@@ -1,6 +1,6 @@
 /**
- * Heartbeats as messages on one open stream, which cost both sides a third of separate calls. Each still has its own
- * response, error and time limit. Between them go the keepalives that the manager of a large cluster asks for.
+ * Sends heartbeats as messages on one open stream, which costs both sides a third as much as separate calls. Each heartbeat still
+ * has its own response, error and timeout. In a large cluster, the manager also asks for keepalives between heartbeats.
  */
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../proto/generated/shoal/v1/SessionHeartbeat.ts';
@@ -10,13 +10,13 @@ import { fromGrpcError } from '../proto/rpc/grpc-status.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock, Timer } from '../proto/runtime/runtime.ts';
 
-/** How long a busy manager gets to read that the stream ends on purpose. */
+/** How long a busy manager gets to read the notice that the agent is closing the stream on purpose. */
 const closingMs = 20_000;
 const batchMs = 100;
 
 /**
- * A wait of up to `waitMs` that ends at a full tenth of a second. Messages of many nodes then arrive together, and
- * waking up costs a manager more than reading one.
+ * Shortens `waitMs` so that the wait ends on a multiple of 100 ms. Messages from many nodes then arrive together, which helps
+ * because waking up costs a manager more than reading a message.
  */
 export function batchedWaitMs(waitMs: number, now: number): number {
   return waitMs > 10 * batchMs ? waitMs - ((now + waitMs) % batchMs) : waitMs;
@@ -29,11 +29,11 @@ interface Unanswered {
 }
 
 export class HeartbeatStream {
-  /** Of the last response. */
+  /** The timeout factor from the manager's last response. */
   timeoutFactor = 1;
   readonly #call: ClientDuplexStream<SessionHeartbeat, Response>;
   readonly #clock: Clock;
-  /** Oldest first, as the responses arrive. */
+  /** Heartbeats that await a response, oldest first, which is the order in which responses arrive. */
   readonly #unanswered: Unanswered[] = [];
   #failure: ShoalError | undefined;
   #closingTimer: Timer | undefined;
@@ -60,7 +60,7 @@ export class HeartbeatStream {
     this.#call.on('end', () => this.close());
   }
 
-  /** Resolves with the milliseconds until the next heartbeat. Once one has failed, all later ones fail. */
+  /** Resolves with the milliseconds until the next heartbeat. After one heartbeat has failed, all later heartbeats fail too. */
   send(sessionId: string, timeoutMs: number): Promise<number> {
     if (this.#failure) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
@@ -73,7 +73,7 @@ export class HeartbeatStream {
   }
 
   close(): void {
-    this.#fail(new ShoalError('unavailable', 'the stream of heartbeats has ended'));
+    this.#fail(new ShoalError('unavailable', 'the heartbeat stream has ended'));
   }
 
   #scheduleKeepalive(): void {
@@ -85,7 +85,7 @@ export class HeartbeatStream {
     });
   }
 
-  /** A manager that expects keepalives, or is about to ask for them, takes a cancelled stream for an agent that died. */
+  /** A manager that expects keepalives, or is about to ask for them, interprets a cancelled stream as a crash of the agent. */
   #endCall(): void {
     if (this.#keepaliveMs === 0 && this.#unanswered.length === 0) {
       this.#call.cancel();

@@ -32,30 +32,32 @@ export type WireDescription = NodeDescription;
 /** A task's observed status. */
 export interface AgentStatus {
   readonly state: TaskState;
-  /** Docker's word for the step, e.g. "started". */
+  /** Docker's status message for the step, such as "started". */
   readonly message: string;
-  /** Why it waits or failed; empty when all is well. */
+  /** Why the task is waiting or has failed. Empty when there is no problem. */
   readonly err: string;
   /** Milliseconds since the epoch. */
   readonly atMs: number;
   readonly container?: { readonly id: string; readonly pid: number; readonly exitCode: number };
   readonly ports?: ContainerState['ports'];
-  /** The digests of its container's image; absent when the task names a digest. */
+  /** The digests of the container's image. Absent when the task's image reference already has a digest. */
   readonly imageDigests?: readonly string[];
-  /** Why it uses the node's copy of the image, which may be outdated. */
+  /** Why the task uses the node's copy of the image, which may be outdated. */
   readonly pullWarning?: string | undefined;
+  /** Set when the task failed before its program was executed. */
+  readonly isStartFailure?: true;
 }
 
-/** The managers' desired state of a task; `shutdown` includes all states that end it. */
+/** The managers' desired state of a task. `shutdown` stands for all states that stop the task. */
 export type Desired = 'ready' | 'running' | 'shutdown';
 
-export function desiredOf(task: WireTask): Desired {
+export function desiredTaskState(task: WireTask): Desired {
   const desired = taskStateRank[taskStateOfWire(task.desired_state)];
   if (desired >= taskStateRank.shutdown) return 'shutdown';
   return desired >= taskStateRank.running ? 'running' : 'ready';
 }
 
-/** The last status that the managers have of a task. */
+/** Converts the task status that the managers last stored. */
 export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatus {
   return {
     state: taskStateOfWire(status?.state),
@@ -71,6 +73,7 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
     }),
     ...(status?.image_digests?.length ? { imageDigests: status.image_digests } : {}),
     ...(status?.pull_warning && { pullWarning: status.pull_warning }),
+    ...(status?.is_start_failure && { isStartFailure: true }),
   };
 }
 
@@ -90,6 +93,7 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   }
   if (status.imageDigests !== undefined) wire.image_digests = [...status.imageDigests];
   if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
+  if (status.isStartFailure) wire.is_start_failure = true;
   if (status.ports !== undefined && status.ports.length > 0) {
     wire.port_status = {
       ports: status.ports.map(({ protocol, targetPort, publishedPort }) => ({

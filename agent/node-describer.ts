@@ -22,8 +22,8 @@ import { type Timer, within } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
 import type { AgentOptions } from './agent-options.ts';
 import type { NodeForTasks } from './engine/container-spec.ts';
-import { fullnessOf } from './engine/disk-fullness.ts';
-import { diskUseOf } from './engine/disk-use.ts';
+import { describeFullDisk } from './engine/disk-fullness.ts';
+import { readDiskUse } from './engine/disk-use.ts';
 import type { EngineDescription, EngineEvent } from './engine/engine.ts';
 import type { WireDescription } from './message-conversion.ts';
 import type { StatusReporter } from './status-reporter.ts';
@@ -31,7 +31,7 @@ import type { StatusReporter } from './status-reporter.ts';
 const describeEveryMs = 30_000;
 const measureEveryMs = 5_000;
 const describeTimeoutMs = 3_000;
-/** An engine that restarts is unavailable for about a second, which is not reported to the managers. */
+/** Shorter engine outages are not reported to the managers. An engine restart takes about a second. */
 const reportUnavailableMs = 3_000;
 
 export class NodeDescriber {
@@ -41,7 +41,7 @@ export class NodeDescriber {
   #fullDisk: string | undefined;
   #unavailableBecause: string | undefined;
   #sentDescription = '';
-  /** Undefined until it starts; false once it has stopped. */
+  /** Whether the disks are being watched. Undefined until watching starts, and false once it has stopped. */
   #watchesDisks: boolean | undefined;
   #refreshTimer: Timer | undefined;
   #diskTimer: Timer | undefined;
@@ -62,7 +62,10 @@ export class NodeDescriber {
     return this.#unavailableBecause === undefined && this.#unavailableTimer === undefined;
   }
 
-  /** Until the containers are listed, the managers must not assume that tasks still run: others may depend on them. */
+  /**
+   * Waits for the container listing, and reports the engine as unavailable on a timeout. Until the containers are listed, the
+   * managers must not assume that tasks still run, because other tasks may depend on them.
+   */
   async awaitListing(listed: Promise<unknown>): Promise<void> {
     if (this.#unavailableBecause !== undefined) return;
     const isListed = await within(
@@ -88,7 +91,7 @@ export class NodeDescriber {
     };
   }
 
-  /** A node whose engine never answered has no resources, so that no task is placed there. */
+  /** Describes the node. Until the engine has answered once, the node reports no resources, so that it gets no tasks. */
   describe(): WireDescription {
     const engine = this.#engine;
     const tlsInfo = this.#options.identity.tlsInfo();
@@ -140,8 +143,7 @@ export class NodeDescriber {
     if (event.kind === 'engine-back') {
       this.#unavailableTimer?.cancel();
       this.#unavailableTimer = undefined;
-      // Once the engine is reported as available the managers trust the tasks' statuses, so these must be
-      // acknowledged first.
+      // Managers trust task statuses as soon as the engine is reported as available, so the statuses must be acknowledged first.
       const acknowledged = within(this.#options.clock, describeTimeoutMs, this.#reporter.acknowledged());
       void Promise.all([this.describeEngine(), acknowledged]).then(() => this.#sendChanges());
     } else if (event.kind === 'engine-lost') {
@@ -169,7 +171,7 @@ export class NodeDescriber {
       if (description === undefined) throw new Error('the engine does not answer');
       this.#engine = description;
       this.#unavailableBecause = undefined;
-      // The first description must not say that a full disk has room.
+      // The disks are measured first, so that the first description doesn't hide a full disk.
       if (description.directories && this.#watchesDisks === undefined)
         await within(this.#options.clock, describeTimeoutMs, this.#watchDisks());
     } catch (error) {
@@ -178,14 +180,14 @@ export class NodeDescriber {
     }
   }
 
-  /** It does not ask the engine, which may hang on a full disk. */
+  /** Measures the disks without querying the engine, which may hang on a full disk. */
   async #watchDisks(): Promise<void> {
     this.#watchesDisks = true;
     const { root, images } = this.#engine?.directories ?? {};
-    const disks = await Promise.all([...new Set([root, images])].map((path) => diskUseOf(path)));
+    const disks = await Promise.all([...new Set([root, images])].map((path) => readDiskUse(path)));
     if (!this.#watchesDisks) return;
     const before = this.#fullDisk;
-    this.#fullDisk = fullnessOf(
+    this.#fullDisk = describeFullDisk(
       disks.filter((disk) => disk !== undefined),
       before,
     );
@@ -193,7 +195,7 @@ export class NodeDescriber {
     this.#diskTimer = this.#options.clock.after(measureEveryMs, () => void this.#watchDisks());
   }
 
-  /** Asks the engine again every 30 s. Calls `onChange` when the description differs from the last one returned. */
+  /** Queries the engine every 30 s. Calls `onChange` when the description differs from the last description returned. */
   watch(onChange: () => void): void {
     this.#onChange = onChange;
     this.#refreshTimer = this.#options.clock.after(describeEveryMs, async () => {
@@ -213,7 +215,7 @@ export class NodeDescriber {
   }
 }
 
-/** Generic resources of each kind from the daemon's flags, else from the engine. */
+/** Returns the generic resources. For each kind, the daemon's flags override the engine's configuration. */
 function genericOf(
   own: readonly GenericResource[],
   engine: readonly GenericResource[],

@@ -16,7 +16,7 @@ import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import type { Remotes } from './remotes.ts';
 import { RouteServer } from './routes/route-server.ts';
 
-/** How long stopping waits for an engine that does not answer. */
+/** How long a shutdown waits for an unresponsive engine. */
 const stopTimeoutMs = 2_000;
 
 export function createNodeNetwork(
@@ -34,9 +34,7 @@ export function createNodeNetwork(
   }
   const addressesInUse = async () => (await engine.addressesInUse?.()) ?? new Set<string>();
   const attachments = new AttachmentRequests({
-    clock,
-    random,
-    log,
+    ...options,
     ready: (id) => plane.network(id),
     onChange: () => plane.onAttachments(),
     addressesInUse,

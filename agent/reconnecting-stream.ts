@@ -1,9 +1,11 @@
 /**
- * Keeps one stream to the manager of the agent's session open. In: the start and end of each session. Out: the
- * manager's messages, to the handlers. A stream that ends while the session lasts is opened again with back-off.
+ * Keeps one stream open to the manager that holds the agent's session. In: the start and end of each session. Out: the manager's
+ * messages, which go to the handlers. A stream that ends during a session is reopened with back-off.
  */
+
+import { backoffMs } from '../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../proto/runtime/runtime.ts';
+import type { Clock, ClockAndLog, Log, Timer } from '../proto/runtime/runtime.ts';
 import {
   type DispatcherClient,
   type DuplexStream,
@@ -14,23 +16,23 @@ import {
   type Sent,
 } from './dispatcher-client.ts';
 
-/** The waits need no jitter: when a manager fails for many nodes, their sessions end too, and those have jitter. */
+/** The retry delays need no jitter. When a manager fails for many nodes, their sessions end too, and session retries have jitter. */
 const firstRetryMs = 1_000;
 const longestRetryMs = 8_000;
 
-/** One opening of the stream. */
+/** One connection of the stream, from when it opens until it closes. */
 export interface Connection<Method extends MethodName> {
-  /** For other calls to the same manager. */
+  /** The client for other calls to the same manager. */
   readonly client: DispatcherClient;
-  /** Drops the message once this connection is closed, so a late response never reaches another manager. */
+  /** Sends a message, or drops it if this connection is closed, so that a late response never reaches another manager. */
   send(message: Sent<Method>): void;
 }
 
 export interface ReconnectingStreamHandlers<Method extends MethodName> {
-  /** Whether managers of a Docker Swarm have the method too. */
+  /** Whether Docker Swarm managers also implement the method. */
   readonly worksWithDocker?: boolean;
   onOpen?(connection: Connection<Method>): void;
-  /** When it throws or rejects, the stream is opened again, so that the manager sends its state anew. */
+  /** If this handler throws or rejects, the stream is reopened so that the manager resends its state. */
   onMessage(message: Received<Method>, connection: Connection<Method>): unknown;
   /** Called once for each connection, whichever side closed it. */
   onClose?(): void;
@@ -38,7 +40,7 @@ export interface ReconnectingStreamHandlers<Method extends MethodName> {
   onAgentStop?(): void;
 }
 
-/** A stream as the session and the agent see it. */
+/** The part of a stream's interface that the session and the agent use. */
 export type AgentStream = Pick<ReconnectingStream<MethodName>, 'connect' | 'disconnect' | 'stop'>;
 
 export class ReconnectingStream<Method extends MethodName> {
@@ -50,11 +52,7 @@ export class ReconnectingStream<Method extends MethodName> {
   #call: DuplexStream<Sent<Method>> | undefined;
   #retry: Timer | undefined;
 
-  constructor(
-    method: Method,
-    { clock, log }: { readonly clock: Clock; readonly log: Log },
-    handlers: ReconnectingStreamHandlers<Method>,
-  ) {
+  constructor(method: Method, { clock, log }: ClockAndLog, handlers: ReconnectingStreamHandlers<Method>) {
     this.#method = method;
     this.#clock = clock;
     this.#log = log;
@@ -69,7 +67,7 @@ export class ReconnectingStream<Method extends MethodName> {
   /** To be called when a session is established. */
   connect(client: DispatcherClient, managers: ManagerKind | undefined): void {
     this.#close();
-    if (managers === 'shoal' || this.#handlers.worksWithDocker) this.#open(client, firstRetryMs);
+    if (managers === 'shoal' || this.#handlers.worksWithDocker) this.#open(client, 0);
   }
 
   /** To be called when the session has ended. No message is delivered and no timer runs afterwards. */
@@ -83,8 +81,8 @@ export class ReconnectingStream<Method extends MethodName> {
     this.#handlers.onAgentStop?.();
   }
 
-  /** `retryMs` is the wait that follows if this attempt fails soon. */
-  #open(client: DispatcherClient, retryMs: number): void {
+  /** `failures` counts the consecutive attempts that failed quickly. */
+  #open(client: DispatcherClient, failures: number): void {
     const openedMs = this.#clock.monotonicMs();
     const isCurrent = (): boolean => this.#connection === connection;
     const connection: Connection<Method> = {
@@ -96,9 +94,10 @@ export class ReconnectingStream<Method extends MethodName> {
     const reopen = (): void => {
       if (!isCurrent()) return;
       this.#close();
-      // A message does not reset the back-off, because it may be what makes the stream fail each time.
-      const waitMs = this.#clock.monotonicMs() - openedMs >= longestRetryMs ? firstRetryMs : retryMs;
-      this.#retry = this.#clock.after(waitMs, () => this.#open(client, Math.min(waitMs * 2, longestRetryMs)));
+      // Receiving a message does not reset the back-off, because that message may be what makes the stream fail each time.
+      const waits = this.#clock.monotonicMs() - openedMs >= longestRetryMs ? 0 : failures;
+      const waitMs = backoffMs(waits, firstRetryMs, longestRetryMs);
+      this.#retry = this.#clock.after(waitMs, () => this.#open(client, waits + 1));
     };
     const guarded = async (work: () => unknown): Promise<void> => {
       try {
@@ -121,7 +120,7 @@ export class ReconnectingStream<Method extends MethodName> {
             { stream: this.#method, reason: reasonOfEnd(error) },
             'a stream to the manager ended',
           );
-          // An older manager lacks the method. It can't be upgraded without ending the session.
+          // An older manager lacks the method. Retrying is pointless, because upgrading the manager would end this session.
           if (isShoalError(error, 'not-supported')) this.#close();
           else reopen();
         },

@@ -1,27 +1,27 @@
 /**
- * Chooses the manager to try next. In: the managers' list, which ones worked or failed, reports of who leads.
- * Out: one address at a time. Managers with the fewest failures come first; among them the choice is random
- * by weight, which spreads the agents.
+ * Chooses the manager to try next. In: the list of managers, their successes and failures, and hints about the leader. Out: one
+ * address at a time. Managers with the fewest failures come first. Among those, a weighted random choice spreads the agents over
+ * the managers.
  */
 import type { Random } from '../proto/runtime/runtime.ts';
 import type { KnownManager } from './tasks/task-store.ts';
 
 const defaultWeight = 1;
-/** When every manager in the list has failed this often, those of earlier lists are tried too. */
+/** Once every manager in the current list has failed this often, managers from earlier lists are tried too. */
 const maxFailures = 3;
 const maxFormer = 8;
 
 export class Remotes {
   readonly #random: Random;
   #managers: readonly KnownManager[];
-  /** Managers of earlier lists, for a node that was offline while all managers were replaced. */
+  /** Managers from earlier lists. They help a node that was offline while all managers were replaced. */
   #former: readonly KnownManager[] = [];
   /** Address → how often it failed since it last worked. */
   readonly #failures = new Map<string, number>();
   #hint: string | undefined;
   #lastLeader: string | undefined;
 
-  /** `addresses`: host:port of managers; with none, nothing is tried before `hint` or `replace` is called. */
+  /** `addresses` are the managers' host:port addresses. If the list is empty, nothing is tried until `hint` or `replace` is called. */
   constructor(random: Random, addresses: readonly string[]) {
     this.#random = random;
     this.#managers = [...new Set(addresses)].map((address) => ({
@@ -31,22 +31,19 @@ export class Remotes {
     }));
   }
 
-  /** The managers' last list. */
+  /** Returns the last list of managers that was received. */
   list(): readonly KnownManager[] {
     return this.#managers;
   }
 
-  /**
-   * Addresses of all possible managers: those of the last list, the last reported leader and those of earlier
-   * lists, in this order.
-   */
+  /** Returns all candidate addresses in order: the current managers, the last reported leader, then former managers. */
   addresses(): readonly string[] {
     const hinted = this.#lastLeader === undefined ? [] : [this.#lastLeader];
     const ofLists = (managers: readonly KnownManager[]) => managers.map(({ address }) => address);
     return [...new Set([...ofLists(this.#managers), ...hinted, ...ofLists(this.#former)])];
   }
 
-  /** Replaces the list; an empty one is ignored. */
+  /** Replaces the list of managers, unless the new list is empty. */
   replace(managers: readonly KnownManager[]): void {
     if (managers.length === 0) return;
     const current = new Set(managers.map(({ address }) => address));
@@ -59,7 +56,7 @@ export class Remotes {
     for (const address of [...this.#failures.keys()]) if (!known.has(address)) this.#failures.delete(address);
   }
 
-  /** `address` was reported to be the leader: it is tried next, once. */
+  /** Records that `address` was reported as the leader, so that the next attempt uses it. */
   hint(address: string): void {
     this.#hint = address;
     this.#lastLeader = address;
@@ -70,7 +67,7 @@ export class Remotes {
     this.#failures.set(address, (this.#failures.get(address) ?? 0) + 1);
   }
 
-  /** As `failed`; `successor` is tried next if it is still a manager, which saves asking another one for the leader. */
+  /** Like `failed`, but tries `successor` next if it is still a manager, which saves asking another manager for the leader. */
   lostLeader(address: string, successor: string | undefined): void {
     this.failed(address);
     if (this.#managers.some((manager) => manager.address === successor)) this.#hint ??= successor;
@@ -80,7 +77,7 @@ export class Remotes {
     this.#failures.delete(address);
   }
 
-  /** The address to try now; undefined while none is known. */
+  /** Returns the address to try next, or undefined while no address is known. */
   pick(): string | undefined {
     const hint = this.#hint;
     this.#hint = undefined;

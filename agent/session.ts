@@ -1,18 +1,17 @@
 /**
- * The agent's session with the managers. In: the managers' addresses, the node's description. Out: one
- * session at a time with the leader: heartbeats, assignments to the worker, status reports, the streams of
- * agent-streams.ts. When it fails another one is opened at once, with another manager if necessary; tasks are not
- * affected. It retries for ever.
+ * The agent's session with the managers. In: the managers' addresses and the node's description. Out: one session at a time with
+ * the leader, which carries heartbeats, assignments, status reports and the streams of agent-streams.ts. When a session fails, a
+ * new session is opened immediately, with another manager if necessary. Retries never stop, and tasks are not affected.
  *
- * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the
- * leader: opening a session costs a busy leader more than all heartbeats of a minute.
+ * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the leader, because
+ * opening a session costs a busy leader more than a minute of heartbeats.
  */
 import { noCertificate } from '../proto/rpc/caller-identity.ts';
 import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
-import { afterReading } from '../proto/runtime/after-pending-input.ts';
+import { backoffMs } from '../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Random, Timer } from '../proto/runtime/runtime.ts';
+import type { Clock, Runtime, Timer } from '../proto/runtime/runtime.ts';
 import {
   type ConnectDispatcher,
   type DispatcherClient,
@@ -28,40 +27,38 @@ import type { StatusReporter } from './status-reporter.ts';
 import type { Worker } from './tasks/assigned-tasks.ts';
 import type { KnownManager } from './tasks/task-store.ts';
 
+/** If a timer fires more than this late, the event loop is considered to have been busy. */
+const lateMs = 100;
+const readMs = 100;
+
 /**
- * The time that a manager has to answer a new session: the last heartbeat period, which grows with the
- * cluster and so with the load of a new leader, and twice as long after each attempt without an answer. A
- * host without power never answers, and a node that waits for it would itself be treated as lost.
+ * The minimum timeout for opening a session. The actual timeout is the last heartbeat period, which grows with the cluster and
+ * thus with a new leader's load. It doubles after each unanswered attempt. It starts short because a host without power never
+ * answers, and a node that waits for it would itself be considered lost.
  */
 const shortestOpenTimeoutMs = 1_000;
 const longestOpenTimeoutMs = 5_000;
-/** The time for a manager whose host accepts connections: it is busy. */
+/** The longest wait for a manager whose host accepts connections, and which is therefore assumed to be busy. */
 const longestBusyMs = 20_000;
 const firstRetryMs = 50;
 const lastRetryMs = 1_500;
 /** Prevents a busy loop when a manager sends a period of 0. */
 const shortestPeriodMs = 100;
-/** After this time without an answer to a heartbeat, other managers are asked for the leader. */
+/** If a heartbeat is unanswered for this long, the agent asks other managers who the leader is. */
 const shortestAnswerMs = 1_000;
 const longestAnswerMs = 2_000;
-/**
- * A session whose manager does not answer for this time is closed, even if others report that it leads: the
- * connection may be broken.
- */
+/** A session is closed after its manager has been silent this long, even if it still leads: the connection may be broken. */
 const keepSessionMs = 12_000;
 const firstAskMs = 200;
-/** Limit of attempts that only follow another manager's hint, which may lead in a circle. */
+/** The maximum number of consecutive leader hints to follow, because hints may form a loop. */
 const maxHintsInARow = 3;
-/** The first refusal as a duplicate may rest on heartbeats of this agent's own previous session. */
+/** Being refused as a duplicate is final only the second time. The first refusal may be caused by this agent's previous session. */
 const finalRefusal = 2;
 
-export interface SessionOptions {
+export interface SessionOptions extends Runtime {
   readonly connect: ConnectDispatcher;
   readonly identity: () => NodeIdentity;
   readonly description: () => WireDescription;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
   readonly remotes: Remotes;
   readonly worker: Worker;
   readonly reporter: StatusReporter;
@@ -70,7 +67,7 @@ export interface SessionOptions {
   readonly onManagers: (managers: readonly KnownManager[]) => void;
   /** Called when a Shoal manager rejected the certificate. */
   readonly onCertificateRejected: () => void;
-  /** Called when the leader has established that another host runs as this node. */
+  /** Called when the leader has determined that another host is using this node's id. */
   readonly onDuplicate?: ((error: ShoalError) => void) | undefined;
 }
 
@@ -94,7 +91,7 @@ interface Attempt {
 /** A session whose manager does not answer. */
 interface UnansweredSession {
   readonly attempt: Attempt;
-  /** When the session is closed. */
+  /** The time at which the session will be closed. */
   readonly keepUntilMs: number;
   askAgainMs: number;
 }
@@ -102,17 +99,17 @@ interface UnansweredSession {
 export class Session {
   readonly #options: SessionOptions;
   #attempt: Attempt | undefined;
-  /** The session whose manager does not answer; kept until it does, or another session is established. */
+  /** The session whose manager does not answer. It is kept until the manager answers or another session is established. */
   #unansweredSession: UnansweredSession | undefined;
   #retry: Timer | undefined;
   #retryMs = firstRetryMs;
   #hints = 0;
-  /** How often it was refused as a duplicate since a manager last answered a heartbeat. */
+  /** How often this agent was refused as a duplicate since a manager last answered a heartbeat. */
   #refusals = 0;
   /** The number of attempts in a row without any answer. */
   #unanswered = 0;
   #periodMs = shortestOpenTimeoutMs;
-  /** Lengthens the longest waits in a large cluster. */
+  /** The multiplier that extends the longest timeouts in a large cluster. */
   #timeoutFactor = 1;
   #isRunning = false;
   #reason = 'not connected yet';
@@ -129,7 +126,7 @@ export class Session {
     return { kind: 'established', address: attempt.client.address, sessionId: attempt.sessionId };
   }
 
-  /** The connection of the established session, even if its manager does not answer now. */
+  /** The connection of the established session, even if its manager is currently unresponsive. */
   get established(): { readonly client: DispatcherClient; readonly sessionId: string } | undefined {
     const { client, sessionId } = this.#unansweredSession?.attempt ?? this.#attempt ?? {};
     return client === undefined || sessionId === undefined ? undefined : { client, sessionId };
@@ -160,7 +157,7 @@ export class Session {
     this.#open();
   }
 
-  /** Sets the leader's address; a session with another manager is replaced by one with the leader. */
+  /** Sets the leader's address. A session with any other manager is replaced by a session with the leader. */
   leaderHint(address: string): void {
     const { remotes } = this.#options;
     const attempt = this.#attempt;
@@ -207,10 +204,7 @@ export class Session {
     });
   }
 
-  /**
-   * The manager to open a session with; undefined when the agent must wait, in which case a retry is
-   * scheduled.
-   */
+  /** Returns the manager to open a session with. If the agent must wait, this schedules a retry and returns undefined. */
   #pick(): string | undefined {
     const { remotes, clock } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -236,7 +230,7 @@ export class Session {
       this.#fail(attempt, new ShoalError('timeout', `${client.address} does not answer`));
     };
     attempt.timer = afterReading(clock, firstMs, () => {
-      // The new leader of a large cluster needs about two periods for the sessions of all nodes.
+      // The new leader of a large cluster needs about two heartbeat periods to open the sessions of all nodes.
       const queueMs = Math.max(0, this.#periodMs - shortestOpenTimeoutMs);
       const longestMs = longestBusyMs * this.#timeoutFactor;
       const busyMs = remotes.list().length > 1 ? Math.min(timeoutMs + queueMs, longestMs) : longestMs;
@@ -250,14 +244,15 @@ export class Session {
     if (attempt.hasEnded) return;
     const { remotes, onManagers, onMessage } = this.#options;
     const managers = managersOf(message);
-    // Without a session the list only names the leader, which the error that follows also does.
+    // Before a session exists, the list of managers has only the leader. Ignore it, since the following error names the leader
+    // too.
     if (managers.length > 0 && (message.session_id || attempt.sessionId !== undefined)) {
       remotes.replace(managers);
       onManagers(managers);
     }
     if (message.session_id && attempt.sessionId !== message.session_id) {
       if (attempt.sessionId !== undefined) {
-        this.#fail(attempt, new ShoalError('conflict', 'the manager changed the session'));
+        this.#fail(attempt, new ShoalError('conflict', 'the manager sent a different session id'));
         return;
       }
       attempt.sessionId = message.session_id;
@@ -277,7 +272,7 @@ export class Session {
     if (this.#unansweredSession) this.#end(this.#unansweredSession.attempt);
     this.#beat(attempt, sessionId);
     this.#assign(attempt, sessionId);
-    // The new leader may not have what the previous one received, so all statuses are reported again.
+    // The new leader may lack the statuses that the previous leader received, so all statuses are reported again.
     for (const { taskId, status } of worker.statuses()) reporter.report(taskId, status);
     reporter.connect((updates) => attempt.client.updateTaskStatus(sessionId, updates));
     for (const stream of streams) stream.connect(attempt.client, attempt.managers);
@@ -322,10 +317,7 @@ export class Session {
     );
   }
 
-  /**
-   * To be called when the manager does not answer: it may be dead or busy, so another one is asked for the
-   * leader.
-   */
+  /** Handles a silent manager, which may be dead or just busy, by asking another manager who the leader is. */
   #onNoAnswer(attempt: Attempt): void {
     if (attempt.hasEnded || this.#unansweredSession !== undefined) return;
     const { clock, log, remotes } = this.#options;
@@ -333,7 +325,7 @@ export class Session {
     this.#reason = `${address} does not answer`;
     log.info(
       { manager: address },
-      'the manager does not answer; the session is kept while others are asked for the leader',
+      'the manager does not answer; the session is kept while this node asks the other managers who the leader is',
     );
     this.#unansweredSession = {
       attempt,
@@ -374,7 +366,7 @@ export class Session {
       unansweredSession.askAgainMs *= 2;
       return;
     }
-    // This session was already unanswered, and the search for another one continues.
+    // This session was already marked as unanswered, and the search for another manager is still in progress.
     if (this.#attempt !== undefined || this.#retry !== undefined) {
       if (leader !== undefined) this.leaderHint(leader);
       return;
@@ -385,8 +377,7 @@ export class Session {
       this.#open();
       return;
     }
-    // The leader is elected but not ready yet. It is retried for a while, because other managers could only
-    // name it again.
+    // The leader is elected but not ready yet. Retry it for a while, because other managers would only redirect back to it.
     if (leader === address && this.#retryMs < lastRetryMs / 2) remotes.hint(address);
     else if (!wasEstablished) remotes.failed(address);
     else if (!isStaleSession(error)) remotes.lostLeader(address, attempt.client.successor);
@@ -397,7 +388,7 @@ export class Session {
     if (!this.#isRunning) return;
     this.#reason = messageOf(error);
     const waitMs = this.#retryMs * (1 + this.#options.random.float());
-    this.#retryMs = Math.min(this.#retryMs * 2, (lastRetryMs * this.#timeoutFactor) / 2);
+    this.#retryMs = backoffMs(1, this.#retryMs, (lastRetryMs * this.#timeoutFactor) / 2);
     this.#retryIn(waitMs);
   }
 
@@ -433,7 +424,7 @@ export class Session {
   }
 }
 
-/** Whether the manager works and leads, but no longer has this session. */
+/** Whether the error means that the manager is a healthy leader, but no longer has this session. */
 function isStaleSession(error: unknown): boolean {
   return isShoalError(error) && ['not-found', 'invalid-argument', 'conflict'].includes(error.code);
 }
@@ -442,4 +433,17 @@ function managersOf(message: WireSessionMessage): KnownManager[] {
   return (message.managers ?? []).flatMap(({ peer, weight }) =>
     peer?.addr ? { nodeId: peer.node_id ?? '', address: peer.addr, weight: Number(weight ?? 1) } : [],
   );
+}
+
+/**
+ * Calls the timeout handler `action` after `delayMs`. After a stall, the event loop runs overdue timers before it reads from its
+ * sockets, so `action` is postponed until the received data has been read.
+ */
+function afterReading(clock: Clock, delayMs: number, action: () => void): Timer {
+  const dueMs = clock.monotonicMs() + delayMs;
+  let timer = clock.after(delayMs, () => {
+    if (clock.monotonicMs() - dueMs < lateMs) action();
+    else timer = clock.after(readMs, action);
+  });
+  return { cancel: () => timer.cancel() };
 }

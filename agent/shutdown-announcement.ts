@@ -1,21 +1,21 @@
 /**
- * Announces to the managers that a daemon stops in good order: either it restarts, so they leave the node's
- * tasks assigned, or its host shuts down, so they replace them at once.
+ * Announces a graceful shutdown to the managers. If the daemon restarts, they keep the node's tasks assigned. If the host shuts
+ * down, they replace the tasks immediately.
  */
 import { isShoalError, messageOf } from '../proto/runtime/errors.ts';
 import { type Clock, delay, type Log } from '../proto/runtime/runtime.ts';
 import type { Session } from './session.ts';
 
-/** What stops: the daemon alone, or the whole host. */
+/** The scope of a graceful shutdown: only the daemon, or the whole host. */
 export type OrderlyEnd = 'daemon' | 'host';
 
-/** How long stopping waits. In this time a new leader can be elected and open a session with this node. */
+/** How long a shutdown waits for the announcement. This leaves time for a new leader to be elected and open a session with this node. */
 const announceTimeoutMs = 4_000;
 const retryMs = 100;
 
 /**
- * Sends the announcement to the leader. Resolves when that succeeded or is not possible; then the node is
- * treated as lost as usual.
+ * Sends the announcement to the leader. Resolves on success, and also when sending is impossible, in which case the managers
+ * treat the node as lost.
  */
 export async function announceEnd(
   end: OrderlyEnd,
@@ -34,11 +34,11 @@ export async function announceEnd(
         const { grace_ms: graceMs = 0 } = await client.call('Restart', 'Announce', request, { deadline });
         log.info(
           { graceMs },
-          `the managers were notified that this ${end} ${end === 'host' ? 'shuts down' : 'restarts'}`,
+          `the managers were notified that this ${end} ${end === 'host' ? 'is shutting down' : 'is restarting'}`,
         );
         return;
       } catch (error) {
-        // Older managers and Docker's don't support it.
+        // Older managers and Docker's managers don't support the announcement.
         if (isShoalError(error, 'not-supported')) return;
         reason = messageOf(error);
       }
@@ -51,7 +51,7 @@ export async function announceEnd(
   );
 }
 
-/** Tells the leader that this node leaves the cluster, so that its tasks are replaced at once. It tries only once. */
+/** Notifies the leader that this node is leaving the cluster, so that its tasks are replaced immediately. It does not retry. */
 export async function announceLeave(
   session: Pick<Session, 'established'>,
   clock: Clock,

@@ -1,7 +1,7 @@
 /**
- * Reports tasks' statuses to the managers. In: every change of a task's status. Out: batches in the order of
- * change, retried until they are acknowledged; of each task only the newest status is sent. It never drops a
- * status that no manager has acknowledged, and never blocks the task.
+ * Reports tasks' statuses to the managers. In: every change of a task's status. Out: batches in the order of change, retried
+ * until they are acknowledged. Only each task's newest status is sent. An unacknowledged status is never dropped, and reporting
+ * never blocks the task.
  */
 import { messageOf } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../proto/runtime/runtime.ts';
@@ -9,7 +9,7 @@ import { type AgentStatus, statusToWire, type WireStatus } from './message-conve
 
 /** Changes within this time are sent together: a task often changes its state twice within milliseconds. */
 const gatherMs = 10;
-/** States that often last only moments are gathered this many times longer: each report is a write of all managers. */
+/** How often a report of short-lived states may be postponed, because each report causes a write on all managers. */
 const maxPostponements = 8;
 const briefStates: readonly AgentStatus['state'][] = ['accepted', 'preparing', 'starting'];
 const retryMs = 500;
@@ -28,14 +28,11 @@ export class StatusReporter {
   readonly #log: Log;
   readonly #nodeId: () => string;
   readonly #pending = new Map<string, AgentStatus>();
-  /** Resolvers of those that wait until nothing is pending. */
+  /** Resolvers of the callers that wait until nothing is pending. */
   readonly #waiting: (() => void)[] = [];
   #deliver: Deliver | undefined;
   #timer: Timer | undefined;
-  /**
-   * The connection that a batch is being sent on. A batch on an earlier connection is not awaited, because it
-   * may never be answered.
-   */
+  /** The connection on which a batch is in flight. Batches on earlier connections may never be answered, so they are not awaited. */
   #sending: Deliver | undefined;
 
   constructor(clock: Clock, log: Log, nodeId: () => string) {
@@ -64,13 +61,13 @@ export class StatusReporter {
     this.#schedule(gatherMs);
   }
 
-  /** The task is no longer assigned to this node: drops its status. */
+  /** Drops the status of a task that is no longer assigned to this node. */
   forget(taskId: string): void {
     this.#pending.delete(taskId);
     this.#settle();
   }
 
-  /** Sends statuses by `deliver` from now on; undefined: they wait. */
+  /** Sets the function that sends statuses. While it is undefined, statuses are queued. */
   connect(deliver: Deliver | undefined): void {
     this.#deliver = deliver;
     this.#timer?.cancel();

@@ -1,7 +1,7 @@
-/** Programs that the build bundled into one file each (deploy/bundle.ts), which Node loads faster. */
+/** Finds the single-file bundles that the build makes of programs (deploy/bundle.ts). Node loads a bundle faster. */
 import { existsSync } from 'node:fs';
 
-/** The URL of the bundle of `program`, a module of this folder; undefined when there is none. */
+/** Returns the URL of the bundle for `program`, a module in this folder, or undefined when no bundle exists. */
 export function bundledProgram(program: string): string | undefined {
   const url = new URL(`./bundle/${program}.js`, import.meta.url);
   return existsSync(url) ? url.href : undefined;

@@ -4,10 +4,10 @@
 import { randomBytes } from 'node:crypto';
 import type { Clock, Random, Timer } from '../proto/runtime/runtime.ts';
 
-/** Node clamps longer delays to 1 ms; such a timer is set again until its time has come. */
+/** Node's maximum timer delay. A longer delay would fire after 1 ms, so it is split into several timers. */
 const longestTimerMs = 2 ** 31 - 1;
 
-/** Counted from the machine's boot, so that a restarted daemon can compare times that it saved before. */
+/** The process's start, counted from the machine's boot, so that a restarted daemon can compare times that it saved before. */
 const startedMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
 
 export const realClock: Clock = {

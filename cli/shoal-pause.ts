@@ -1,6 +1,6 @@
 /**
- * shoal-pause, which pauses containers for a backup and resumes them whatever happens to shoald. In: `--engine ADDRESS
- * --limit-ms NUMBER CONTAINER…`, and an input whose end ends the pause. Out: see agent/engine/docker/docker-pauses.ts.
+ * shoal-pause, which pauses containers for a backup and resumes them whatever happens to shoald. In: `--engine ADDRESS --limit-ms
+ * NUMBER CONTAINER…`. Closing standard input ends the pause. Out: see agent/engine/docker/docker-pauses.ts.
  */
 import { parseArgs } from 'node:util';
 import { connectEngine } from '../agent/engine/docker/connection.ts';
@@ -20,9 +20,9 @@ if (engine === undefined || !(limitMs > 0)) {
   process.exit(2);
 }
 setProcessName('shoal-pause');
-// Nobody reads the output after shoald was killed.
+// Ignore write errors, which occur when shoald has been killed and no longer reads the output.
 process.stdout.on('error', () => {});
-// A signal ends the pause early. Nothing is reported then, so that shoald does not use its copy.
+// A signal ends the pause early. Nothing is reported then, so that shoald doesn't use the copy that it was making.
 let isInterrupted = false;
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
   process.on(signal, () => {

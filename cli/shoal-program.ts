@@ -9,7 +9,7 @@ import { printError } from './output/output.ts';
 import { takeSwitchValues } from './usage-error.ts';
 
 async function main(): Promise<void> {
-  // A reader that stops early (`| head`) is no error.
+  // A reader that closes the pipe early (`| head`) is not an error.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => process.exit(error.code === 'EPIPE' ? 0 : 1));
   try {
     const program = makeProgram();

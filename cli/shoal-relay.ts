@@ -15,8 +15,8 @@ if (directory === undefined) {
 }
 setProcessName('shoal-relay');
 void moveToOwnScope('shoal-relay', "Docker socket of Shoal's tasks");
-// Only root may use the sockets until shoald has set the group of the one for tasks.
+// Only root may use the sockets until shoald has set the group of the tasks' socket.
 process.umask(0o177);
 await startRelay({ directory, clock: realClock, onEnd: () => process.exit(0) });
-// Once containers have the socket, an error of one connection must not take it from all of them.
+// Once containers have mounted the socket, an error in one connection must not crash the relay for all containers.
 process.on('uncaughtException', () => {});

@@ -1,7 +1,6 @@
 /**
- * What shoald does. In: flags and signals. Out: the API on its sockets, metrics, a log on
- * standard error. It reads its flags, creates the adapters to the machine and passes them to the daemon; it
- * holds no state of its own.
+ * The main program of shoald. In: flags and signals. Out: the API on its sockets, metrics, a log on standard error. It reads its
+ * flags, creates the adapters to the machine and passes them to the daemon. It holds no state of its own.
  */
 import { accessSync, constants, mkdirSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
@@ -28,26 +27,25 @@ import { Daemon } from './daemon/daemon.ts';
 import {
   daemonPortsOf,
   type Flags,
-  genericResourcesOf,
   hostsOf,
+  parseGenericResources,
   readFlags,
-  tlsOf,
+  readTlsFiles,
 } from './daemon/daemon-flags.ts';
 import { lockDataDirectory } from './daemon/directory/data-directory-lock.ts';
 import { runDirectoryOf } from './daemon/directory/run-directory.ts';
 import { withPort } from './daemon/host-addresses.ts';
 import { serveMonitoring } from './daemon/http/monitoring-server.ts';
 import { realLog } from './daemon/log.ts';
+import { formatFailure } from './daemon/log-lines.ts';
 import { probeHostNetwork } from './daemon/network-capabilities.ts';
-import { formatFailure } from './daemon/service/log-lines.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
-import { takeReadyNotifier, writesToJournal } from './daemon/service/systemd.ts';
-import { findShutdownReason } from './daemon/shutdown-reason.ts';
+import { findShutdownReason, takeReadyNotifier, writesToJournal } from './daemon/service/systemd.ts';
 import { proxyVariableAdvice, proxyVariableOf } from './proxy-settings.ts';
 import { realClock, realRandom } from './runtime.ts';
 import { UsageError } from './usage-error.ts';
 
-/** How long the daemon waits for requests in progress when it stops: building an image takes minutes. */
+/** How long a stopping daemon waits for requests in progress. It can't wait for all of them, because an image build takes minutes. */
 const finishTimeoutMs = 2_000;
 
 async function engineOf(address: string, dataDir: string, log: Log): Promise<Engine> {
@@ -55,7 +53,10 @@ async function engineOf(address: string, dataDir: string, log: Log): Promise<Eng
   return new DockerEngine({ address, clock: realClock, random: realRandom, log, pauseProgram });
 }
 
-/** A file keeps its containers while this process restarts, as a real engine would. All daemons of a machine share its id. */
+/**
+ * The simulated engine stores its containers in a file, so they survive a restart as with a real engine. All daemons of a machine
+ * share the engine's id.
+ */
 async function simulatedEngine(path: string, log: Log): Promise<Engine> {
   const saved = await readRebuildableJsonFile<object>(path, log, 'the simulated containers are lost');
   return new SimulatedEngine({
@@ -70,7 +71,7 @@ async function simulatedEngine(path: string, log: Log): Promise<Engine> {
   });
 }
 
-/** Creates a directory of this daemon. An error names the flag that chooses another one. */
+/** Creates one of the daemon's directories. On failure, the error names the flag that selects a different directory. */
 function makeDirectory(path: string, what: string, mode?: number): void {
   try {
     mkdirSync(path, { recursive: true, ...(mode === undefined ? {} : { mode }) });
@@ -88,7 +89,7 @@ function makeDirectory(path: string, what: string, mode?: number): void {
 }
 
 function apiOptionsOf(flags: Flags, log: Log): ApiOptions {
-  const { ca, cert = '' } = tlsOf(flags).tls ?? {};
+  const { ca, cert = '' } = readTlsFiles(flags).tls ?? {};
   return {
     audit: {
       node: flags.name ?? hostname(),
@@ -98,7 +99,7 @@ function apiOptionsOf(flags: Flags, log: Log): ApiOptions {
       address: hostsOf(flags)
         .find((host) => host.startsWith('tcp://'))
         ?.slice('tcp://'.length),
-      // Only the certificates: such a file may also have the key.
+      // Extract only the certificates, because the file may also contain the private key.
       rootsPem: cert && readCertificates(ca && leadsToRoots(cert, ca) ? ca : cert).join(''),
     },
   };
@@ -111,7 +112,7 @@ async function run(flags: Flags): Promise<void> {
   endOnFault(log);
   const proxyVariable = proxyVariableOf(process.env);
   if (proxyVariable) log.info({}, `${proxyVariable} ${proxyVariableAdvice}`);
-  const tls = tlsOf(flags);
+  const tls = readTlsFiles(flags);
   const apiOptions = apiOptionsOf(flags, log);
   const dataDir = resolve(flags.dataDir);
   const fatal = (error: unknown): void => {
@@ -125,7 +126,7 @@ async function run(flags: Flags): Promise<void> {
   const inherited = inheritedSockets(process.env, process.pid);
   const hosts = withInherited(hostsOf(flags), [...inherited.keys()]);
   if (enginePath !== undefined) {
-    // For the relay of the Docker socket that tasks mount.
+    // The relay for the tasks' Docker socket needs this directory.
     mkdirSync(runDir, { recursive: true, mode: 0o700 });
     hosts.push(`unix://${relaySockets(runDir).shoald}`);
   }
@@ -133,7 +134,7 @@ async function run(flags: Flags): Promise<void> {
     const path = host.slice('unix://'.length);
     if (!host.startsWith('unix://') || inherited.has(path)) continue;
     makeDirectory(dirname(path), '--host');
-    // Checked before the agent starts, so that a mistake in a flag moves no tasks.
+    // Check the sockets before the agent starts, so that a mistake in a flag doesn't cause tasks to move.
     await removeStaleSocket(path);
   }
   const hostNetwork = await probeHostNetwork(flags, log);
@@ -144,7 +145,7 @@ async function run(flags: Flags): Promise<void> {
     advertiseAddress: flags.advertiseAddr,
     gossipAddress: flags.gossipAddr && withPort(flags.gossipAddr, '--gossip-addr', gossipPort),
     hostname: flags.name ?? hostname,
-    genericResources: genericResourcesOf(flags),
+    genericResources: parseGenericResources(flags),
     daemonPorts: daemonPortsOf(flags),
     engine: await engineOf(flags.engine, dataDir, log),
     hostNetwork,
@@ -226,9 +227,9 @@ function endOnSignal(daemon: Daemon, api: ApiListener, metrics: Server | undefin
   }
 }
 
-/** Ends after a message when the settings are only to be checked. */
+/** Implements --check-config: checks the remaining settings and prints a confirmation, without starting the daemon. */
 function checkOnly(flags: Flags): void {
-  tlsOf(flags);
+  readTlsFiles(flags);
   process.stdout.write('the settings are valid\n');
 }
 

@@ -1,12 +1,12 @@
 /**
- * Errors of usage, which end the program with status 2. Also docker's flags that Shoal does not support yet, which are
- * refused by name, and switches with a value (`--force=false`), which docker accepts.
+ * Usage errors, which make the program exit with status 2. This file also refuses the docker flags that Shoal doesn't support
+ * yet, and handles switches with a value (`--force=false`), which docker accepts.
  */
 import { type Command, Option } from 'commander';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import { splitKeyValue } from '../proto/syntax/key-value.ts';
 
-/** A command line is wrong. The message names the part that is wrong and what to write instead. */
+/** An error in the command line. The message names the wrong part and what to write instead. */
 export class UsageError extends ShoalError {
   constructor(message: string) {
     super('invalid-argument', message);
@@ -15,8 +15,8 @@ export class UsageError extends ShoalError {
 }
 
 /**
- * Refuses flags that docker's command has and this one has not. `flags` are as commander writes them; `reason`
- * follows the flag's name in the message.
+ * Refuses flags that docker's command has and Shoal's lacks. `flags` are in commander's notation. `reason` follows the flag's
+ * name in the message.
  */
 export function refuseFlags(
   command: Command,
@@ -37,8 +37,8 @@ const yes = ['1', 't', 'T', 'TRUE', 'true', 'True'];
 const no = ['0', 'f', 'F', 'FALSE', 'false', 'False'];
 
 /**
- * The words of a command line with `--switch=true` as `--switch`, and `--switch=false` removed and stored
- * on its command as an explicit false. The last one counts. Throws UsageError for any other value of a switch.
+ * Rewrites `--switch=true` to `--switch`. Removes `--switch=false` and stores an explicit false on its command. The last
+ * occurrence wins. Throws UsageError for any other value of a switch.
  */
 export function takeSwitchValues(program: Command, words: readonly string[]): string[] {
   let kept: { word: string; turnsOn?: Option }[] = [];
@@ -50,7 +50,7 @@ export function takeSwitchValues(program: Command, words: readonly string[]): st
     if (skipsNext || !word.startsWith('-')) {
       if (!skipsNext) {
         const next = command.commands.find((one) => one.name() === word || one.aliases().includes(word));
-        // From the first argument on, words may be the container's command.
+        // The words from the first argument on may be the container's command, so leave them unchanged.
         if (!next && takesContainerWords(command)) return withRest(index);
         command = next ?? command;
       }

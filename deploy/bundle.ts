@@ -1,4 +1,4 @@
-/** The last step of the build: bundles the page and the main programs, which would otherwise load their modules one by one. */
+/** The last build step. It bundles the dashboard's page and the main programs, so that they don't load modules one by one. */
 import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';

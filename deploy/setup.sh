@@ -3,6 +3,7 @@
 # and quick when there is nothing to do.
 #   deploy/setup.sh build   npm packages and the build only, with the Node version that Shoal is developed on (deploy/with-node), installed into the clone
 #   deploy/setup.sh test    also what the lab and its Docker clients need; without root or apt this is skipped, and the tests report what they skip
+#   deploy/setup.sh programs   only what `test` adds to `build`
 #   deploy/setup.sh use     npm packages and the build, with the machine's own Node
 #   deploy/setup.sh demo    also what a real engine needs (docker.io nftables iproute2 conntrack busybox-static)
 # When it can't continue, it prints what is missing and which command installs it.
@@ -86,7 +87,7 @@ engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:r
 
 # shellcheck disable=SC2086
 need_test_programs() {
-  install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump debootstrap:debootstrap mmdebstrap:mmdebstrap systemd-nspawn:systemd-container pgrep:procps promtool:prometheus restic:restic zsh:zsh fish:fish rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy pebble:pebble wrk:wrk $client_packages
+  install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump mmdebstrap:mmdebstrap systemd-nspawn:systemd-container pgrep:procps promtool:prometheus restic:restic zsh:zsh fish:fish rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy pebble:pebble wrk:wrk $client_packages
   deploy/newer-engine.sh || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/compose forky docker-compose || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
@@ -107,10 +108,11 @@ case $purpose in
   build) build ;;
   # The pipe carries nothing. It runs both at once, waits for both, and fails if one of them fails.
   test) need_test_programs >&2 | build ;;
+  programs) need_test_programs >&2 ;;
   use | demo)
     [ "$purpose" = use ] || install_packages strict $engine_packages
     need_modules
     npm run -s build >&2
     ;;
-  *) say "usage: deploy/setup.sh build|test|use|demo"; exit 2 ;;
+  *) say "usage: deploy/setup.sh build|test|programs|use|demo"; exit 2 ;;
 esac

@@ -7,7 +7,7 @@
 import { retryOnConflict } from '../proto/api/conflict-retry.ts';
 import type { Backup } from '../proto/backup/backup-file.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Random } from '../proto/runtime/runtime.ts';
+import type { Runtime } from '../proto/runtime/runtime.ts';
 import { type ConsistencyReport, checkConsistency } from './backup/consistency-check.ts';
 import { planRestore } from './backup/restore.ts';
 import { upgradeStep } from './leader/upgrade-step.ts';
@@ -20,17 +20,11 @@ import { Store } from './store/store.ts';
 
 export type { ConsistencyReport };
 
-/** Short ticks, because the election of a single member needs no waiting. */
+/** Ticks are short, because a single member has no reason to wait before its election. */
 const tickMs = 5;
 
-export interface VerificationOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-}
-
-/** Returns the backup's contents. `faults` is empty when it is consistent and can be restored. */
-export async function verifyBackup(backup: Backup, context: VerificationOptions): Promise<ConsistencyReport> {
+/** Returns a report of the backup's contents. `faults` is empty when the backup is consistent and can be restored. */
+export async function verifyBackup(backup: Backup, context: Runtime): Promise<ConsistencyReport> {
   const { clock, random } = context;
   const store = new Store();
   store.restore(backup.facts.index, backup.state);
@@ -50,7 +44,7 @@ export async function verifyBackup(backup: Backup, context: VerificationOptions)
  */
 async function restoreAndRestart(
   backup: Backup,
-  { clock, random, log }: VerificationOptions,
+  { clock, random, log }: Runtime,
 ): Promise<string | undefined> {
   const now = clock.now();
   const plan = await planRestore(backup, { now, random, availability: 'drain', awaitNodesMs: 3_600_000 });
@@ -106,7 +100,7 @@ async function restoreAndRestart(
     : undefined;
 }
 
-/** Brings the state of an older release up to this one. The leader does so too, but only logs a refusal. */
+/** Migrates the state of an older release to this release. The leader migrates too, but only logs a failure. */
 async function migrate(manager: Manager): Promise<void> {
   for (;;) {
     const changes = upgradeStep(manager.store, manager.raft.status());
@@ -115,7 +109,7 @@ async function migrate(manager: Manager): Promise<void> {
   }
 }
 
-/** Each kind's objects as text. Of nodes only the ids, because the leader updates their status. */
+/** Returns the objects of each kind as text. Nodes are represented only by their ids, because the leader updates their status. */
 function contentOf(store: Store): Record<string, string> {
   return Object.fromEntries(
     kinds.map((kind) => [
@@ -128,6 +122,6 @@ function contentOf(store: Store): Record<string, string> {
 const noTransport: RaftTransport = {
   send: () => {},
   setMembers: () => {},
-  forwardProposal: () => Promise.reject(new Error('a verification has no other members')),
-  forwardReadIndex: () => Promise.reject(new Error('a verification has no other members')),
+  forwardProposal: () => Promise.reject(new Error('there are no other managers while a backup is verified')),
+  forwardReadIndex: () => Promise.reject(new Error('there are no other managers while a backup is verified')),
 };

@@ -1,9 +1,9 @@
 /**
- * Authorizes callers on the cluster's port beyond TLS: certificates stay valid after a node's removal and a manager's
- * demotion, but the rights end.
+ * Authorizes callers on the cluster's port beyond TLS. A certificate stays valid after a node's removal or a manager's demotion,
+ * but the node must lose its rights.
  *
- * In: calls, the store, the Raft group. Out: the caller's identity, or an error. A follower may be behind, so it
- * rejects only what it knows to have ended: it must not reject a node that has just joined or was just promoted.
+ * In: calls, the store, the Raft group. Out: the caller's identity, or an error. A follower may be behind, so it rejects only
+ * callers that it knows have lost their rights. It must not reject a node that has just joined or was just promoted.
  */
 import { X509Certificate } from 'node:crypto';
 import { asId, type ClusterId, type NodeId } from '../proto/objects/ids.ts';
@@ -21,14 +21,14 @@ export interface CallersOptions {
   readonly clusterId: ClusterId;
   readonly store: View;
   readonly raft: Pick<RaftNode, 'standing'>;
-  /** Whether this manager is the leader and has applied everything before. */
+  /** Whether this manager is the leader and has applied all entries of earlier terms. */
   readonly isLeading: () => boolean;
 }
 
 /**
- * As requireRole. Also rejects certificates of other clusters and, on the leader, removed nodes ('not-found', by
- * which an agent learns of its removal) and, for calls between managers, nodes that are none. Followers reject
- * the same calls of former managers.
+ * Like requireRole, but also rejects certificates of other clusters. The leader also rejects removed nodes with 'not-found',
+ * which tells an agent of its removal, and rejects non-managers in calls between managers. Followers apply these two checks only
+ * to former managers.
  */
 export function callerAuthorization({ clusterId, store, raft, isLeading }: CallersOptions): RequireCaller {
   return (call, ...roles) => {
@@ -43,7 +43,7 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
     if (!isLeader && (raft.standing(caller.nodeId) !== 'former' || mayReEnrol(store, call, caller.nodeId)))
       return caller;
     if (!store.get('node', asId<NodeId>(caller.nodeId))) {
-      // An agent ends its tasks on 'not-found', so only the leader may answer with it.
+      // An agent stops its tasks on 'not-found', so only the leader may respond with that code.
       throw new ShoalError(
         isLeader ? 'not-found' : 'permission-denied',
         `node ${caller.nodeId} not found: it was removed from the cluster`,
@@ -52,7 +52,7 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
     if (!roles.includes('worker') && raft.standing(caller.nodeId) !== 'member') {
       throw new ShoalError(
         'permission-denied',
-        `${call.getPath()}: node ${caller.nodeId} is not one of the cluster's managers (any more)`,
+        `${call.getPath()}: node ${caller.nodeId} is not currently a manager of this cluster`,
       );
     }
     return caller;
@@ -60,8 +60,8 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
 }
 
 /**
- * Whether a former manager, as far as this manager knows, may be one again: it is to become one, or its certificate
- * is newer than the last one that is recorded here.
+ * Whether a node that this manager knows as a former manager may be a manager again: either its desired role is manager, or its
+ * certificate is newer than the last certificate recorded here.
  */
 export function mayReEnrol(store: View, call: AuthenticatedCall, nodeId: string): boolean {
   const node = store.get('node', asId<NodeId>(nodeId));

@@ -1,15 +1,15 @@
 /**
- * Lets stock engines find each other. They expect the gossip of Docker's overlay networks at the managers' addresses,
- * port 7946, but our managers don't take part in it. A manager therefore forwards such a connection to another stock
- * worker. After that the engines know each other's addresses and communicate directly. The relay listens only while
- * there are stock workers, and does not read the data, which is encrypted with the cluster's network keys.
+ * Lets Docker Engine workers find each other. They expect to gossip about overlay networks on port 7946 of the managers, but
+ * Shoal's managers don't gossip. A manager therefore forwards such a connection to another Docker Engine worker. After that the
+ * engines know each other's addresses and communicate directly. The relay listens only while there are such workers, and does not
+ * read the data, which is encrypted with the cluster's network keys.
  */
 
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import { dataPlaneOf } from '../proto/networks/data-plane.ts';
 import { gossipPort } from '../proto/options/ports.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../proto/runtime/runtime.ts';
 import { peerAddress } from '../proto/syntax/host-port.ts';
 import type { StoreEvent } from './model/store-event.ts';
 import type { Store } from './store/store.ts';
@@ -17,15 +17,13 @@ import type { Store } from './store/store.ts';
 const connectTimeoutMs = 3_000;
 const retryListenMs = 30_000;
 
-export interface GossipRelayOptions {
+export interface GossipRelayOptions extends ClockAndLog {
   readonly store: Store;
   /** Address to listen on, without a port. */
   readonly host: string;
   readonly port?: number;
-  /** The port of the workers' gossip when it is not Docker's (in tests). */
+  /** Overrides Docker's gossip port for connections to workers. Only tests set it. */
   readonly workerPort?: number;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 function concernsStockEngine(event: StoreEvent): boolean {
@@ -60,7 +58,7 @@ export class GossipRelay {
     await this.#close();
   }
 
-  /** Addresses of the stock workers that are up, without `source`. */
+  /** Returns the addresses of the Docker Engine workers that are up, except `source`. */
   #workers(source: string): string[] {
     return this.#options.store
       .list('node')
@@ -83,7 +81,7 @@ export class GossipRelay {
     server.on('error', (error) => {
       log.warn(
         { address: `${host}:${port}`, error: messageOf(error) },
-        'stock engines can’t find each other through this manager: their overlay networks need this port',
+        'can’t listen on the gossip port, which stock engines need to find each other for their overlay networks',
       );
       this.#server = undefined;
       this.#retry = clock.after(retryListenMs, () => {

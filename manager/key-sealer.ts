@@ -1,6 +1,6 @@
-/** Autolock on a manager's disk: keeps its keys sealed under the cluster's unlock key, or unsealed without one. */
+/** Implements autolock on a manager's disk: keeps the keys sealed with the cluster's unlock key, or unsealed if there is none. */
 import { messageOf } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Random, Timer } from '../proto/runtime/runtime.ts';
+import type { Runtime, Timer } from '../proto/runtime/runtime.ts';
 import { featureVersionOf } from './model/feature-version.ts';
 import type { Disk } from './raft/log/disk.ts';
 import { sealKeyFile, switchDataKey, withNewDataKey } from './raft/log/key-file.ts';
@@ -10,21 +10,15 @@ import type { Store } from './store/store.ts';
 
 const sealRetryMs = 5_000;
 
-export interface KeySealerOptions {
+export interface KeySealerOptions extends Runtime {
   readonly disk: Disk;
   readonly dataKeys: DataKeys;
-  /** The unlock key that seals the file of data keys at present; undefined when it is not sealed. */
+  /** The unlock key that currently seals the data key file; undefined when the file is not sealed. */
   readonly sealedUnder?: string | undefined;
-  /**
-   * Seals the node's own key on disk in the same way as the data keys, which `alongside` seals. When absent, only the
-   * data keys are sealed.
-   */
+  /** Seals the node's own key on disk, and calls `alongside` to seal the data keys too. When absent, only the data keys are sealed. */
   readonly sealIdentity?:
     | ((unlockKey: string | undefined, alongside: () => Promise<void>) => Promise<void>)
     | undefined;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 export class KeySealer {
@@ -46,17 +40,21 @@ export class KeySealer {
     this.#unlockKey = options.sealedUnder;
   }
 
+  get unlockKey(): string | undefined {
+    return this.#unlockKey;
+  }
+
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#sealRetry?.cancel();
     await this.#sealing;
   }
 
-  /** Seals the file of data keys again when autolock was switched, its key was replaced, or the feature version rose. */
+  /** Reseals the data key file after autolock was turned on or off, the unlock key was rotated, or the feature version was raised. */
   update(): void {
     const cluster = this.#store.cluster();
     const wanted = cluster?.Private.UnlockKey;
-    // A manager that has not received the cluster's state has no key, but there may be one.
+    // A manager that has not received the cluster's state yet can't know whether there is an unlock key.
     if (!cluster || this.#sealing || this.#stopped) return;
     const isSameKey = wanted === this.#unlockKey;
     if (isSameKey && (this.#options.dataKeys.format ?? 1) >= featureVersionOf(this.#store)) return;
@@ -84,7 +82,7 @@ export class KeySealer {
     );
   }
 
-  /** After a restart the store is outdated for some time. Nothing must be unsealed because of that state. */
+  /** After a restart the store is outdated for a while, and keys must never be unsealed because of outdated state. */
   async #catchUp(): Promise<void> {
     if (this.#catchingUp) return;
     this.#catchingUp = true;
@@ -99,7 +97,7 @@ export class KeySealer {
     if (!this.#stopped) this.update();
   }
 
-  /** A data key that was stored unsealed is not used any more: the log continues with a new one. */
+  /** A data key that was stored unsealed is retired, and the log continues with a new data key. */
   async #sealUnder(unlockKey: string | undefined): Promise<void> {
     const { disk, random, dataKeys, sealIdentity } = this.#options;
     const wasOpen = this.#unlockKey === undefined;

@@ -1,6 +1,6 @@
 /**
- * Delays the end of a cluster's only manager when its host shuts down. The replacements of its tasks start on other
- * nodes, and they get names and connections only if a manager sees them run.
+ * Delays the exit of a cluster's only manager when its host shuts down. Its tasks are replaced on other nodes, and the
+ * replacements get DNS names and connections only if a manager sees them run.
  */
 import type { NodeId } from '../proto/objects/ids.ts';
 import { compareTaskStates } from '../proto/objects/task-state.ts';
@@ -8,14 +8,14 @@ import { type Clock, delay } from '../proto/runtime/runtime.ts';
 import type { Manager } from './manager.ts';
 import type { View } from './model/view.ts';
 
-/** Well within the 90 s that systemd gives a service to stop. */
+/** This limit is well within the 90 s that systemd gives a service to stop. */
 const longestWaitMs = 30_000;
-/** The time for creating replacements, and for sending their endpoints to the nodes once they run. */
+/** The time allowed for creating replacement tasks, and for sending their endpoints to the nodes once the tasks are running. */
 const settleMs = 1_500;
 const pollMs = 250;
 
 /** Whether a task that was created at `sinceMs` or later is starting on one of `nodeIds`. */
-export function hasStartingTasks(view: View, nodeIds: readonly NodeId[], sinceMs: number): boolean {
+function hasStartingTasks(view: View, nodeIds: readonly NodeId[], sinceMs: number): boolean {
   return nodeIds.some((nodeId) =>
     view
       .find('task', 'node', nodeId)
@@ -28,7 +28,7 @@ export function hasStartingTasks(view: View, nodeIds: readonly NodeId[], sinceMs
   );
 }
 
-/** Resolves when the tasks that were created since `sinceMs` run, and at once where another manager takes over. */
+/** Resolves when the tasks created since `sinceMs` are running. Resolves at once if the cluster has another manager. */
 export async function awaitReplacements(manager: Manager, sinceMs: number, clock: Clock): Promise<void> {
   const { store, nodeId } = manager;
   if (manager.members().length > 1 || store.get('node', nodeId)?.Status.State !== 'down') return;

@@ -8,26 +8,21 @@ import type { RpcServer } from '../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../proto/rpc/grpc-status.ts';
 import { withManagerChannel } from '../proto/rpc/manager-channel.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
-import { type Clock, delay, type Log } from '../proto/runtime/runtime.ts';
+import { type ClockAndLog, delay } from '../proto/runtime/runtime.ts';
 import { notLeader } from './dispatcher/session-errors.ts';
 import type { Manager } from './manager.ts';
 
 const callTimeoutMs = 5_000;
 const retryMs = 500;
 const warnEveryMs = 30_000;
-/** The time for telling each worker the new address of the only manager. Their tasks stay meanwhile. */
+/** How long the operator has to tell the workers the new address of a cluster's only manager. Their tasks are kept meanwhile. */
 const awaitWorkersMs = 10 * 60_000;
-
-interface Runtime {
-  readonly clock: Clock;
-  readonly log: Log;
-}
 
 /** Registers shoal.v1.ManagerAddress. A manager can change its own address only. */
 export function registerManagerAddress(
   server: RpcServer,
   manager: Manager,
-  runtime: Runtime,
+  runtime: ClockAndLog,
   requireCaller: RequireCaller,
 ): void {
   server.addService('ManagerAddress', {
@@ -46,7 +41,7 @@ async function changeAsLeader(
   manager: Manager,
   nodeId: string,
   address: string,
-  { clock, log }: Runtime,
+  { clock, log }: ClockAndLog,
 ): Promise<void> {
   if (!manager.isLeader()) throw notLeader(manager.leaderMember()?.address);
   await manager.readBarrier();
@@ -65,25 +60,25 @@ async function changeAsLeader(
   if (members.length > 1 || manager.store.count('node') === 1) return;
   log.warn(
     {},
-    `the workers don't know the new address of the only manager: within ${awaitWorkersMs / 60_000} minutes, run on each worker the command that \`shoal swarm join-token worker\` prints; their tasks then stay`,
+    `the workers don't know the new address of the only manager: within ${awaitWorkersMs / 60_000} minutes, run on each worker the command that \`shoal swarm join-token worker\` prints; their tasks then keep running`,
   );
 }
 
-export interface AddressAnnouncerOptions extends Runtime {
+export interface AddressAnnouncerOptions extends ClockAndLog {
   readonly manager: Manager;
   /** host:port that this manager advertises. */
   readonly address: string;
   readonly identity: () => NodeIdentity;
   /**
-   * The address of the leader with which this node's agent has a session. A manager at a new address gets no Raft
-   * messages, so it does not know the leader itself. The leader gives no session to a clone of a running manager.
+   * Returns the address of the leader with which this node's agent has a session. A manager at a new address gets no Raft
+   * messages, so it can't learn the leader from Raft. The leader refuses sessions from a clone of a running manager.
    */
   readonly sessionLeader: () => string | undefined;
   /** Whether the manager still runs. */
   readonly isRunning: () => boolean;
 }
 
-/** Has the group's address of this manager corrected whenever it differs from the advertised one. */
+/** Requests a correction whenever this manager's address in the Raft group differs from its advertised address. */
 export function keepAddressCurrent(options: AddressAnnouncerOptions): void {
   const { manager, address, isRunning, clock, log } = options;
   const isOutdated = (): boolean =>
@@ -114,15 +109,9 @@ export function keepAddressCurrent(options: AddressAnnouncerOptions): void {
   void announce();
 }
 
-async function requestChange({
-  manager,
-  address,
-  identity,
-  sessionLeader,
-  clock,
-  log,
-}: AddressAnnouncerOptions): Promise<void> {
-  if (manager.isLeader()) return changeAsLeader(manager, manager.nodeId, address, { clock, log });
+async function requestChange(options: AddressAnnouncerOptions): Promise<void> {
+  const { manager, address, identity, sessionLeader, clock } = options;
+  if (manager.isLeader()) return changeAsLeader(manager, manager.nodeId, address, options);
   const leader = sessionLeader();
   if (leader === undefined) {
     throw new ShoalError(

@@ -27,6 +27,8 @@ import { refuseReplaced } from './leader/role-manager.ts';
 import { otherMembers } from './leader/upgrade-step.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
 import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
+import { timeoutFactorOf } from './model/timeout-factor.ts';
+import type { View } from './model/view.ts';
 import type { Post } from './notifications/http-post.ts';
 import { Notifier } from './notifications/notifications.ts';
 import { ProblemList } from './problems/problem-list.ts';
@@ -39,7 +41,7 @@ import type {
   RaftStatus,
   RaftTransport,
 } from './raft/raft-node.ts';
-import { raftOptionsOf } from './raft-options.ts';
+import type { RaftNodeOptions } from './raft/settings.ts';
 import { Store } from './store/store.ts';
 import { volumeAdviser } from './volumes/volume-advice.ts';
 
@@ -49,9 +51,9 @@ type LeaderSettings = Omit<LeaderOptions, 'store' | 'raft' | 'propose' | 'selfNo
 export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly nodeId: NodeId;
   readonly start: RaftStart;
-  /** The first entry of a new cluster; only with start.kind 'bootstrap'. */
+  /** The first entry of a new cluster. Used only when start.kind is 'bootstrap'. */
   readonly firstChanges?: readonly Change[];
-  /** The state before the first entry; only with start.kind 'bootstrap' and its `after`. */
+  /** The state before the first entry. Used only when start.kind is 'bootstrap' and start.after is set. */
   readonly restored?: RestoredState;
   readonly transport: RaftTransport;
   readonly observeCommit?: (latencyMs: number) => void;
@@ -59,13 +61,13 @@ export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly onFailure: (error: unknown) => void;
   /** An empty store to use; created when absent. */
   readonly store?: Store;
-  /** How certificates are issued and read; with the cluster's key when absent. */
+  /** Issues and reads certificates. Defaults to an authority that uses the cluster's key. */
   readonly authority?: Authority;
-  /** Sends requests to webhooks. A manager without it, such as one that verifies a backup, notifies nobody. */
+  /** Sends requests to webhooks. When absent, as during a backup verification, no notifications are sent. */
   readonly post?: Post;
-  /** The problems that webhooks are told of; the manager's own list when absent. */
+  /** Lists the problems that are sent to webhooks. Defaults to the manager's own list. */
   readonly listProblems?: () => readonly Problem[];
-  /** Raft's settings where they are not the defaults; see RaftNodeOptions. */
+  /** Overrides Raft's default settings; see RaftNodeOptions. */
   readonly tuning?: {
     readonly tickMs?: number;
     readonly electionTicks?: number;
@@ -81,7 +83,7 @@ const bootstrapIndex = 1;
 const raftIdBytes = 6;
 const applyPollMs = 5;
 const selfIssueTimeoutMs = 10_000;
-/** How often a proposal gets new addresses when others have been assigned the same ones. */
+/** How often a proposal is retried with new addresses when its addresses were assigned to other objects meanwhile. */
 const maxAllocations = 10;
 
 export class Manager {
@@ -104,17 +106,13 @@ export class Manager {
     this.store = store;
     this.raft = raft;
     this.nodeId = options.nodeId;
-    const { clock, random, log } = options;
     this.certificates = new CertificateIssuer({
+      ...options,
       store,
       propose: (changes) => this.propose(changes),
       readBarrier: () => raft.readBarrier(),
-      clock,
-      random,
-      log,
-      authority: options.authority,
     });
-    this.problems = new ProblemList(store, clock, volumeAdviser);
+    this.problems = new ProblemList(store, options.clock, volumeAdviser);
     this.#keySealer = new KeySealer(options, store, raft);
     const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
     const sealedBackup = (key: string) => this.sealedBackup(key);
@@ -192,9 +190,14 @@ export class Manager {
     return this.raft.status().leader;
   }
 
-  /** All managers, as far as this one knows. */
+  /** All managers, as far as this manager knows. */
   members(): readonly Member[] {
     return this.raft.status().members;
+  }
+
+  /** The unlock key that opens this manager's disk; undefined without autolock. */
+  sealedUnder(): string | undefined {
+    return this.#keySealer.unlockKey;
   }
 
   isLeader(): boolean {
@@ -202,9 +205,9 @@ export class Manager {
   }
 
   /**
-   * See Propose. Works on any manager. New objects get their addresses and ports in the same entry. Of the entries in
-   * which this manager allocates something, only one is in progress at a time. When another manager has allocated the
-   * same in the meantime, the allocation is repeated.
+   * See Propose. Works on any manager. New objects get their addresses and ports in the same entry. This manager has at most one
+   * entry with allocations in progress at a time. If another manager has allocated the same values meanwhile, the allocation is
+   * repeated.
    */
   async propose(changes: readonly Change[], audit?: Entry['audit']): Promise<number> {
     if (!this.#needsAllocation(changes)) return this.#proposeOnce(changes, audit);
@@ -236,10 +239,7 @@ export class Manager {
     return this.raft.readBarrier();
   }
 
-  /**
-   * As readBarrier, but without a time limit while entries are being applied: a long log takes longer than a read may
-   * wait.
-   */
+  /** Like readBarrier, but never times out while entries are being applied, because applying a long log can exceed a read's timeout. */
   async untilCaughtUp(): Promise<void> {
     for (let before = -1; ; ) {
       try {
@@ -252,7 +252,7 @@ export class Manager {
     }
   }
 
-  /** The state with everything acknowledged before the call, and the facts from which a restore continues. */
+  /** Returns the state, including all changes acknowledged before the call, and the metadata that a restore needs. */
   async stateForBackup(): Promise<{ facts: BackupFacts; state: Iterable<Uint8Array> }> {
     await this.raft.readBarrier();
     const { appliedIndex, term, members } = this.raft.status();
@@ -294,8 +294,8 @@ export class Manager {
   }
 
   /**
-   * Issues this manager's own certificate with the cluster's key: it has expired while the manager was stopped, and
-   * the other managers, perhaps in the same state, would reject the connection.
+   * Issues this manager's own certificate with the cluster's key. This is needed when the certificate expired while the manager
+   * was stopped, because the other managers, whose certificates may have expired too, would reject the connection.
    */
   async issueToSelf(): Promise<NodeIdentity> {
     const { clock, random } = this.#options;
@@ -311,7 +311,7 @@ export class Manager {
     if (!cluster) {
       throw new ShoalError(
         'unauthenticated',
-        'this node’s certificate has expired before it had received the cluster: run `shoal swarm leave --force` and join again with a current token',
+        'this node’s certificate expired before it finished joining: run `shoal swarm leave --force` and join again with a current token',
       );
     }
     const issued = await (this.#options.authority ?? x509Authority).issueLocally(
@@ -323,8 +323,8 @@ export class Manager {
   }
 
   /**
-   * Called before a forced recovery. Throws 'failed-precondition' when this manager does not have the cluster's
-   * state, because it had only just joined: a cluster from it alone would be empty.
+   * Called before a forced recovery. Throws 'failed-precondition' if this manager had only just joined and lacks the cluster's
+   * state, because the recovered cluster would be empty.
    */
   refuseWithoutState(): void {
     if (this.store.cluster() !== undefined && this.store.get('node', this.nodeId) !== undefined) return;
@@ -334,7 +334,7 @@ export class Manager {
     );
   }
 
-  /** Called after a forced recovery: makes the lost managers workers, in case they come back. */
+  /** Called after a forced recovery: demotes the lost managers to workers, in case they come back. */
   async forgetOtherManagers(): Promise<void> {
     const others = this.store.find('node', 'role', 'manager').filter((node) => node.ID !== this.nodeId);
     const changes = others.map((node): Change => {
@@ -344,9 +344,9 @@ export class Manager {
   }
 
   /**
-   * Adds a node with a manager's certificate to the group; only on the leader. It starts as a learner and gets its
-   * vote when it has caught up. A former member that comes back with an empty disk gets a new Raft id, because the
-   * old one may have voted.
+   * Adds a node with a manager's certificate to the Raft group. Works only on the leader. The node starts as a learner and
+   * becomes a voter when it has caught up. A former member that returns with an empty disk gets a new Raft id, because its old id
+   * may have voted.
    */
   async admit(
     nodeId: string,
@@ -371,7 +371,7 @@ export class Manager {
     return { raftId, members: this.raft.status().members };
   }
 
-  /** Stops. With `orderly` it transfers its leadership first. */
+  /** Stops the manager. With `orderly`, a leader first transfers its leadership. */
   async stop(options: { readonly orderly: boolean }): Promise<void> {
     if (this.#stopped) return;
     if (options.orderly && this.isLeader() && this.raft.status().members.length > 1) {
@@ -398,7 +398,7 @@ export class Manager {
   }
 }
 
-/** The index of an applied proposal. Throws the store's error when it was refused. */
+/** Returns the index of an applied proposal. Throws the store's error if the proposal was refused. */
 function committed({ index, result }: ProposalResult): number {
   const applied = result as ApplyResult;
   if (!applied.ok) throw new ShoalError(applied.code, applied.message);
@@ -410,4 +410,30 @@ export function newRaftId(random: Random): number {
   let id = 0;
   while (id === 0) id = [...random.bytes(raftIdBytes)].reduce((sum, byte) => sum * 256 + byte, 0);
   return id;
+}
+
+/** Returns the Raft options that depend on the cluster's state. `tuning` overrides the settings of `docker swarm update`. */
+function raftOptionsOf(
+  view: View,
+  tuning: Pick<RaftNodeOptions, 'snapshotEntries' | 'keepEntries'> = {},
+  mayLeave: (nodeId: string) => boolean = () => true,
+) {
+  return {
+    compactionPolicy() {
+      const settings = view.cluster()?.Spec.Raft;
+      return {
+        snapshotEntries: tuning.snapshotEntries ?? (settings?.SnapshotInterval || undefined),
+        keepEntries: tuning.keepEntries ?? settings?.LogEntriesForSlowFollowers,
+        keepSnapshots: settings?.KeepOldSnapshots,
+      };
+    },
+    timeoutFactor: () => timeoutFactorOf(view),
+    hostnameOf: (nodeId) => view.get('node', nodeId as NodeId)?.Description.Hostname,
+    isAutolocked: () => view.cluster()?.Spec.EncryptionConfig?.AutoLockManagers === true,
+    // If the replaced manager may not leave yet, it is demoted after the promotion, in a separate membership change.
+    replacedBy(nodeId) {
+      const replaced = view.get('node', nodeId as NodeId)?.Private.Replaces;
+      return replaced !== undefined && mayLeave(replaced) ? replaced : undefined;
+    },
+  } satisfies Partial<RaftNodeOptions>;
 }

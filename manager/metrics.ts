@@ -6,6 +6,7 @@
 import { Counter, Gauge, Histogram, type Metric, Registry } from 'prom-client';
 import type { Problem } from '../proto/api/problems.ts';
 import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
+import { nodeName } from '../proto/objects/node.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
 import type { RouteFigures } from '../proto/routes/figures.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
@@ -18,18 +19,18 @@ import { addServiceGauges } from './service-metrics.ts';
 import type { Store } from './store/store.ts';
 import { backupGauges } from './volumes/backups/backup-figures.ts';
 
-/** The sources of the gauges. They return undefined while this node is no manager, or has no data plane. */
+/** The sources of the gauges. They return undefined while this node is not a manager, or has no data plane. */
 export interface MetricsSource {
   store(): Store | undefined;
   raft(): RaftStatus | undefined;
   problems?(): readonly Problem[] | undefined;
   networks(): NetworkSource | undefined;
   routes?(): Promise<readonly RouteFigures[]> | undefined;
-  /** The ids of this node and its cluster; undefined outside of one. */
+  /** Returns the ids of this node and its cluster; undefined while the node is in no cluster. */
   node(): { readonly nodeId: string; readonly clusterId: string } | undefined;
 }
 
-/** Counters of its kernel. */
+/** Counters from this node's kernel. */
 interface KernelFigures {
   readonly connections: Readonly<Record<(typeof destinations)[number], number>>;
   readonly drops: Readonly<Record<(typeof dropReasons)[number], number>>;
@@ -55,7 +56,7 @@ export interface Metrics {
   observeSchedulingDelay(delayMs: number): void;
   /** Time from the arrival of an update at this node's data plane until its rules are programmed. */
   observeProgramming(tookMs: number): void;
-  /** Time from the leader's commit of a change until a node reports that its kernel has it. */
+  /** Records the time from the leader's commit of a change until a node reports that the change is programmed in its kernel. */
   observeConvergence(tookMs: number): void;
 }
 
@@ -125,17 +126,11 @@ function addProblemGauge(registry: Registry, source: MetricsSource): void {
 }
 
 function addNetworkGauges(registry: Registry, source: MetricsSource): void {
-  const gauge = (name: string, help: string, read: (figures: DataPlaneMetrics) => number): void => {
-    new Gauge({
-      name,
-      help,
-      registers: [registry],
-      collect() {
-        const figures = source.networks()?.figures();
-        this.set(figures ? read(figures) : 0);
-      },
+  const gauge = (name: string, help: string, read: (figures: DataPlaneMetrics) => number) =>
+    addGauge(registry, name, help, () => {
+      const figures = source.networks()?.figures();
+      return figures ? read(figures) : 0;
     });
-  };
   gauge('shoal_network_networks', 'Networks between hosts on this node', (f) => f.networks);
   gauge('shoal_network_services', 'Services in the rules of this node', (f) => f.services);
   gauge('shoal_network_endpoints', 'Tasks that are targets of the rules of this node', (f) => f.endpoints);
@@ -148,83 +143,67 @@ function addNetworkGauges(registry: Registry, source: MetricsSource): void {
   );
 }
 
-type ReadKernel = () => Promise<KernelFigures | undefined>;
-
-/** Gauges of the kernel's counters, which are read once for each collection. */
+/** Adds gauges for the kernel's counters, which are read once per scrape. */
 function addKernelCounters(registry: Registry, source: MetricsSource): void {
   let reading: Promise<KernelFigures | undefined> | undefined;
-  const read: ReadKernel = () => {
+  const read = () => {
     reading ??= Promise.resolve(source.networks()?.kernelFigures()).finally(() => {
       reading = undefined;
     });
     return reading;
   };
-  addConnections(registry, read);
-  addDrops(registry, read);
-  const name = 'shoal_network_conntrack_entries';
-  const now = async () => (await read())?.tracked ?? 0;
-  const limit = async () => (await read())?.trackedMax ?? 0;
-  addKernelGauge(registry, name, 'Connections that the kernel of this host is tracking', now);
-  addKernelGauge(registry, `${name}_limit`, 'Connections that the kernel of this host can track', limit);
-}
-
-function addConnections(registry: Registry, read: ReadKernel): void {
-  registry.registerMetric(
+  const counter = (
+    name: string,
+    help: string,
+    label: string,
+    values: readonly string[],
+    field: 'connections' | 'drops',
+  ) => {
     new Counter({
-      name: 'shoal_network_connections_total',
-      help: 'Connections that this node forwarded, to virtual addresses and to published ports',
-      labelNames: ['to'],
-      registers: [],
-      async collect() {
-        const figures = await read();
-        this.reset();
-        for (const to of destinations) this.inc({ to }, figures?.connections[to] ?? 0);
-      },
-    }),
-  );
-}
-
-function addDrops(registry: Registry, read: ReadKernel): void {
-  registry.registerMetric(
-    new Counter({
-      name: 'shoal_network_drops_total',
-      help: 'Packets that the rules of this node dropped, by reason',
-      labelNames: ['reason'],
-      registers: [],
-      async collect() {
-        const figures = await read();
-        this.reset();
-        for (const reason of dropReasons) this.inc({ reason }, figures?.drops[reason] ?? 0);
-      },
-    }),
-  );
-}
-
-function addKernelGauge(registry: Registry, name: string, help: string, read: () => Promise<number>): void {
-  registry.registerMetric(
-    new Gauge({
       name,
       help,
-      registers: [],
-      async collect() {
-        this.set(await read());
-      },
-    }),
-  );
-}
-
-function addRaftGauges(registry: Registry, source: MetricsSource): void {
-  const gauge = (name: string, help: string, read: (status: RaftStatus) => number): void => {
-    new Gauge({
-      name,
-      help,
+      labelNames: [label],
       registers: [registry],
-      collect() {
-        const status = source.raft();
-        this.set(status ? read(status) : 0);
+      async collect() {
+        const counts: Readonly<Record<string, number>> = (await read())?.[field] ?? {};
+        this.reset();
+        for (const value of values) this.inc({ [label]: value }, counts[value] ?? 0);
       },
     });
   };
+  const forwarded = 'Connections that this node forwarded, to virtual addresses and to published ports';
+  const dropped = 'Packets that the rules of this node dropped, by reason';
+  counter('shoal_network_connections_total', forwarded, 'to', destinations, 'connections');
+  counter('shoal_network_drops_total', dropped, 'reason', dropReasons, 'drops');
+  const name = 'shoal_network_conntrack_entries';
+  const now = async () => (await read())?.tracked ?? 0;
+  const limit = async () => (await read())?.trackedMax ?? 0;
+  addGauge(registry, name, 'Connections that the kernel of this host is tracking', now);
+  addGauge(registry, `${name}_limit`, 'Connections that the kernel of this host can track', limit);
+}
+
+function addGauge(
+  registry: Registry,
+  name: string,
+  help: string,
+  read: () => number | Promise<number>,
+): void {
+  new Gauge({
+    name,
+    help,
+    registers: [registry],
+    async collect() {
+      this.set(await read());
+    },
+  });
+}
+
+function addRaftGauges(registry: Registry, source: MetricsSource): void {
+  const gauge = (name: string, help: string, read: (status: RaftStatus) => number) =>
+    addGauge(registry, name, help, () => {
+      const status = source.raft();
+      return status ? read(status) : 0;
+    });
   gauge('swarm_manager_leader', 'Indicates if this manager node is a leader', (s) =>
     s.role === 'leader' ? 1 : 0,
   );
@@ -255,7 +234,7 @@ function addClockGauge(registry: Registry, source: MetricsSource): void {
     collect() {
       this.reset();
       for (const { ID, Description, ClockAheadMs = 0, ManagerStatus } of source.store()?.list('node') ?? []) {
-        if (ManagerStatus) this.set({ node: Description.Hostname || ID }, ClockAheadMs / 1000);
+        if (ManagerStatus) this.set({ node: nodeName({ Description, ID }) }, ClockAheadMs / 1000);
       }
     },
   });
@@ -277,7 +256,7 @@ function addCertificateGauges(registry: Registry, source: MetricsSource): void {
   }
 }
 
-/** The series of the cluster's own backup have an empty label `volume`. */
+/** In the time series for the cluster's own backup, the label `volume` is empty. */
 function addBackupGauges(registry: Registry, source: MetricsSource, clock: Clock): void {
   for (const { name, help, read } of backupGauges) {
     new Gauge({
@@ -325,14 +304,9 @@ function addObjectGauges(registry: Registry, source: MetricsSource): void {
   });
   const totals = { service: 'services', network: 'networks', secret: 'secrets', config: 'configs' } as const;
   for (const [kind, plural] of Object.entries(totals)) {
-    new Gauge({
-      name: `swarm_manager_${plural}_total`,
-      help: `The number of ${plural} in the cluster object store`,
-      registers: [registry],
-      collect() {
-        this.set(source.store()?.count(kind as keyof typeof totals) ?? 0);
-      },
-    });
+    const help = `The number of ${plural} in the cluster object store`;
+    const count = () => source.store()?.count(kind as keyof typeof totals) ?? 0;
+    addGauge(registry, `swarm_manager_${plural}_total`, help, count);
   }
 }
 

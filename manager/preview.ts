@@ -8,13 +8,13 @@
 import type { ServicePreview, TaskPreview } from '../proto/api/services.ts';
 import type { NewId, TaskId } from '../proto/objects/ids.ts';
 import type { Service, Task } from '../proto/objects/objects.ts';
-import { isTerminal } from '../proto/objects/task-state.ts';
+import { isLive } from '../proto/objects/task-state.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import { allocate } from './allocator/allocator.ts';
 import { type Change, newMeta } from './model/change.ts';
 import type { Reconciliation } from './model/reconciler-interface.ts';
 import { dirtyTest } from './model/services/dirty-task.ts';
-import type { View } from './model/view.ts';
+import { nodeNameById, type View } from './model/view.ts';
 import { claimsOfTask } from './model/volumes/claims.ts';
 import { serviceReconcilers } from './orchestrator/orchestrator.ts';
 import { mustStopFirst } from './orchestrator/slot/partition-policy.ts';
@@ -84,7 +84,7 @@ class Preview {
     const store = this.#store;
     const service = view.get('service', ID)!;
     const before = activeTasks(store, service);
-    // The number of tasks changes first: removed ones are not replaced, and new ones are placed beside existing ones.
+    // Scaling is previewed first, because removed tasks are not replaced, and new tasks are placed while the existing tasks run.
     const wanted = serviceReconcilers.flatMap((one) =>
       allChanges(one.reconcile(view, ID, this.#now, this.#newId), this.#now),
     );
@@ -94,7 +94,7 @@ class Preview {
     this.apply(wanted.filter((change) => change.kind === 'task'));
     this.#place(created);
     const isDirty = dirtyTest(view, service);
-    const staying = before.filter((task) => isActiveTask(view.get('task', task.ID)));
+    const staying = before.filter((task) => isLive(view.get('task', task.ID)));
     const outdated = service.JobStatus ? [] : staying.filter(isDirty);
     const Replaced = outdated.map((task) => this.#replace(service, task));
     return {
@@ -159,11 +159,11 @@ class Preview {
   }
 
   #nodeName(task: Task): string {
-    return this.#view.get('node', task.NodeID)?.Description.Hostname || (task.NodeID ?? '');
+    return nodeNameById(this.#view, task.NodeID ?? '');
   }
 }
 
-/** All changes of a reconciler, which the leader proposes in batches. */
+/** Collects all of a reconciler's changes, which the leader would propose in batches. */
 function allChanges(first: Reconciliation, now: number): Change[] {
   const changes: Change[] = [];
   for (let batch: Reconciliation | undefined = first; batch; batch = batch.rest?.(now)) {
@@ -173,10 +173,5 @@ function allChanges(first: Reconciliation, now: number): Change[] {
 }
 
 function activeTasks(store: View, service: Service): Task[] {
-  return store.find('task', 'service', service.ID).filter(isActiveTask);
-}
-
-function isActiveTask(task: Task | undefined): task is Task {
-  if (!task || isTerminal(task.Status.State)) return false;
-  return task.DesiredState !== 'shutdown' && task.DesiredState !== 'remove';
+  return store.find('task', 'service', service.ID).filter(isLive);
 }

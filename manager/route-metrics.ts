@@ -1,4 +1,4 @@
-/** The metrics of the routes that this node serves. HAProxy counts, and is asked once for each collection. */
+/** The metrics of the routes that this node serves. HAProxy keeps the counters, and is queried once per scrape. */
 import { type RouteFigures, responseClasses } from '../proto/routes/figures.ts';
 
 interface Sample {
@@ -7,7 +7,7 @@ interface Sample {
   readonly value: number;
 }
 
-/** In the form in which prom-client's registry reads a metric: its own classes can't take buckets that are counted elsewhere. */
+/** Returns plain objects that prom-client's registry can read, because its metric classes can't accept externally counted buckets. */
 export function routeMetrics(source: () => Promise<readonly RouteFigures[]> | undefined) {
   let reading: Promise<readonly RouteFigures[]> | undefined;
   const read = () => {

@@ -1,7 +1,7 @@
 /**
- * A manager on the cluster's port: its services for agents and other managers, bound to gRPC and TLS, with its log on
- * disk. In: the node's identity, addresses, directory, and how to start. Out: a running manager with the interface
- * for the API. port/services.ts lists the services.
+ * Runs a manager on the cluster's port: binds its services for agents and other managers to gRPC and TLS, and keeps its log on
+ * disk. In: the node's identity, addresses, directory, and start mode. Out: a running manager with the interface for the API.
+ * port/services.ts lists the services.
  */
 
 import type { ClusterId } from '../proto/objects/ids.ts';
@@ -50,7 +50,7 @@ export interface ManagerServerOptions extends StartOptions {
   readonly folder: string;
   /** Directory of the blobs of images. */
   readonly blobFolder: string;
-  /** The release that it reports to other managers; this build when absent. */
+  /** The release that this manager reports to other managers. Defaults to this build. */
   readonly release?: ReleaseEncoder;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -103,7 +103,7 @@ export class ManagerServer {
     this.#context = { manager, clusterId, commands, transfers, blobs, copies, identity, clock, random, log };
   }
 
-  /** Opens the port and starts the member. When either fails it closes everything and throws. */
+  /** Opens the port and starts the Raft member. If either step fails, closes everything and throws. */
   static async start(options: ManagerServerOptions): Promise<ManagerServer> {
     const { identity, clusterId, clock, random, log, metrics, start } = options;
     const disk = await openDisk(options.folder, clock);
@@ -192,13 +192,13 @@ export class ManagerServer {
     await this.#server.close();
   }
 
-  /** This manager's cluster for the API. */
+  /** Returns the cluster interface that this manager's API uses. */
   cluster(): ManagedCluster {
     return clusterForApi(this.#context);
   }
 }
 
-/** `release` without the link versions below the cluster's feature version, whose managers can't read its log. */
+/** Removes link versions below the cluster's feature version from `release`, because such old managers can't read the log. */
 function releaseFor(store: Store, release: ReleaseEncoder): ReleaseEncoder {
   return {
     ...release,

@@ -1,10 +1,10 @@
-/** Metrics of services: their tasks, and how their updates go. Read from the store at each scrape. */
+/** Metrics of services: their task counts and update status. They are read from the store at each scrape. */
 import { Gauge, type Registry } from 'prom-client';
 import type { ServiceStatus } from '../proto/api/docker.ts';
 import type { Service } from '../proto/objects/objects.ts';
 import { isTerminal } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
-import { lostNodes, statusOf } from './api/http/object-responses.ts';
+import { buildServiceStatus, lostNodes } from './api/http/object-responses.ts';
 import { runInSlices } from './event-loop/time-slicing.ts';
 import type { Store } from './store/store.ts';
 
@@ -48,7 +48,7 @@ export function addServiceGauges(registry: Registry, readStore: () => Store | un
   });
 }
 
-/** The tasks of all services by name; counted in slices, because there may be a hundred thousand. */
+/** Counts each service's tasks, by service name. The work is split into time slices, because there may be 100,000 tasks. */
 async function statusesOf(store: Store | undefined, clock: Clock): Promise<Map<string, ServiceStatus>> {
   const statuses = new Map<string, ServiceStatus>();
   if (!store) return statuses;
@@ -63,9 +63,9 @@ async function statusesOf(store: Store | undefined, clock: Clock): Promise<Map<s
   return statuses;
 }
 
-/** As the API counts, but for jobs: there a job that is done, or waits for its schedule, still desires tasks. */
+/** Counts tasks like the API, except for jobs: the API reports desired tasks even for a job that is done or awaits its schedule. */
 function countsOf(store: Store, service: Service, lost: ReadonlySet<string>): ServiceStatus {
-  const status = statusOf(store, service, lost);
+  const status = buildServiceStatus(store, service, lost);
   if (!service.Spec.Mode.ReplicatedJob && !service.Spec.Mode.GlobalJob) return status;
   const unfinished = store
     .find('task', 'service', service.ID)

@@ -1,4 +1,4 @@
-/** Checks that all tests exist that test/conformance/swarmkit.md and test/conformance/services.md name. */
+/** Checks that every test named in test/conformance/swarmkit.md and test/conformance/services.md exists. */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -55,7 +55,7 @@ describe("checklist of SwarmKit's tests", () => {
   });
 });
 
-/** A behaviour of services, and the tests of it. */
+/** A behaviour of services, and the tests that cover it. */
 interface Behaviour {
   readonly name: string;
   readonly tests: { readonly file: string; readonly titles: string[] }[];

@@ -2,8 +2,8 @@
 import { type ParseArgsConfig, parseArgs } from 'node:util';
 
 /**
- * The parsed command line. Prints `usage` and ends the process for `--help` (exit code 0) and for options that
- * `config` does not have (exit code 2, with the reason).
+ * Parses the command line. Prints `usage` and exits for `--help` (exit code 0) and for options that `config` does not have (exit
+ * code 2, with the reason).
  */
 export function commandLine<T extends ParseArgsConfig>(
   usage: string,
@@ -22,7 +22,7 @@ export function commandLine<T extends ParseArgsConfig>(
   }
 }
 
-/** The value of `--flag` as a number above 0. Ends the process with exit code 2 when it is none. */
+/** Parses the value of `--flag` as a positive number. Exits with code 2 for any other value. */
 export function numberAbove0(flag: string, text: string): number {
   const number = Number(text);
   if (Number.isFinite(number) && number > 0) return number;
@@ -30,7 +30,7 @@ export function numberAbove0(flag: string, text: string): number {
   process.exit(2);
 }
 
-/** As numberAbove0, for whole numbers. */
+/** Like numberAbove0, but for whole numbers. */
 export function countAbove0(flag: string, text: string): number {
   const number = numberAbove0(flag, text);
   if (Number.isSafeInteger(number)) return number;

@@ -20,8 +20,8 @@ export const whyNoCorpus = `SHOAL_CORPUS is not set, and ${defaultCorpus} does n
 const placeholders = new WeakSet<Mocha.Test>();
 
 /**
- * Like `describe`, for tests that need a folder of the corpus; `define` gets the folder's path. Many such tests are
- * generated from the data, so without the corpus one skipped placeholder stands for the whole group.
+ * Like `describe`, for tests that need a folder of the corpus; `define` gets the folder's path. Many such tests are generated
+ * from the data, so without the corpus one skipped placeholder represents the whole group.
  */
 export function describeWithCorpus(title: string, folder: string, define: (path: string) => void): void {
   describe(title, () => {
@@ -30,7 +30,7 @@ export function describeWithCorpus(title: string, folder: string, define: (path:
   });
 }
 
-/** Whether `test` stands for a group of tests that could not run without the corpus. */
+/** Whether `test` is the placeholder for a group of tests that could not run without the corpus. */
 export function isCorpusPlaceholder(test: Mocha.Test): boolean {
   return placeholders.has(test);
 }

@@ -1,8 +1,8 @@
 /**
- * `npm run mutants`: plants bugs (test/mutants/mutants.ts) one at a time into a copy of the compiled project, and
- * runs the tests of Raft, log and store on it. Prints a line for each bug. Exit code 0 when all bugs are found, 1
- * when a bug is not, 2 when the tests fail without a bug or the list is out of date. `--only WORDS` chooses the bugs
- * whose names contain the words; `--jobs N` runs N at once (two by default).
+ * `npm run mutants` plants bugs (test/mutants/mutants.ts) one at a time into a copy of the compiled project, and runs the tests
+ * of Raft, log and store on it. It prints a line for each bug. The exit code is 0 when all bugs are found, 1 when a bug is
+ * missed, and 2 when the tests fail without a bug or the list is out of date. `--only WORDS` chooses the bugs whose names contain
+ * the words; `--jobs N` runs N at once (two by default).
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -19,12 +19,12 @@ const root = resolve(import.meta.dirname, '../..');
 /** A bug counts as found when the tests take longer than this. See boundShare for busy machines. */
 const boundMs = 120_000;
 const intactBoundMs = 1_800_000;
-/** The tests may take this many times as long as without a bug. */
+/** With a bug, the tests may take this many times as long as they take without a bug. */
 const boundShare = 3;
 const testTimeoutMs = 20_000;
 
 const specs = {
-  // Fast tests first. The test that finds most bugs takes longest.
+  // Fast tests come first, so the slowest test runs late even though it finds the most bugs.
   core: [
     ...'quorum log progress election replication flow snapshot membership one-change transfer read-index chaos'
       .split(' ')
@@ -44,7 +44,7 @@ const specs = {
   store: ['manager/store/*.test.js', 'manager/model/**/*.test.js', 'manager/event-loop/*.test.js'],
 };
 
-/** The tests to run, those closest to the bug first. */
+/** Returns the tests to run, starting with the tests closest to the bug. */
 function specsFor(file: string): readonly string[] {
   const { core, raft, recovery, store } = specs;
   if (/^(store|model|event-loop)\//.test(file)) return store;
@@ -81,7 +81,7 @@ class ProjectCopy {
     }
   }
 
-  /** Returns the first of these tests that fails, or that they took longer than `timeoutMs`; undefined when all pass. */
+  /** Returns the first failing test, or a timeout message after `timeoutMs`; undefined when all tests pass. */
   failure(patterns: readonly string[], timeoutMs: number): Promise<string | undefined> {
     const mocha = join(root, 'node_modules/mocha/bin/mocha.js');
     const files = patterns.map((pattern) => join(this.#folder, 'dist/test', pattern));
@@ -110,7 +110,7 @@ class ProjectCopy {
     });
   }
 
-  /** Also called when the run is interrupted. */
+  /** This is also called when the run is interrupted. */
   clear(): void {
     rmSync(this.#folder, { recursive: true, force: true });
   }
@@ -125,10 +125,7 @@ function firstFailure(output: string): string {
   }
 }
 
-/**
- * How long the tests may take with a bug, measured by how long they take without; undefined when they fail without
- * one.
- */
+/** Derives the tests' timeout from how long they take without a bug. Returns undefined when they fail without a bug. */
 async function timeoutWithoutBug(copies: readonly ProjectCopy[]): Promise<number | undefined> {
   const groups = Object.values(specs);
   const began = performance.now();

@@ -1,7 +1,7 @@
 /**
- * `npm run scenarios -- FILE…`: runs text scenarios of the consensus core and prints a line for each file. The files
- * are those of etcd's raft, without comparing log lines, or our own. Exit code 0 when all pass, 1 when one fails, 2
- * without a file. `--rewrite` writes the output into our own scenarios instead of comparing it.
+ * `npm run scenarios -- FILE…` runs text scenarios of the consensus core and prints a line for each file. It accepts our own
+ * files and etcd's, whose log lines are not compared. The exit code is 0 when all pass, 1 when one fails, and 2 without a file.
+ * `--rewrite` writes the output into our own scenarios instead of comparing it.
  */
 import { statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';

@@ -31,7 +31,7 @@ const progressMs = 30_000;
 /** The campaign ends after this number of violations. */
 const mostViolations = 20;
 
-/** Flags that choose what the runs are about. */
+/** Flags that select the kind of simulation. */
 const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes', 'scarce'] as const;
 type Subjects = Readonly<Record<(typeof subjects)[number], boolean>>;
 
@@ -138,7 +138,7 @@ class Campaign {
   readonly #range: Range;
   readonly #workers: Worker[] = [];
   #tally: Tally;
-  /** The first seeds of all chunks that are running. */
+  /** The first seed of each chunk that is running. */
   readonly #open = new Set<number>();
   #next: number;
   #isOver = false;
@@ -236,7 +236,7 @@ class Campaign {
     return `${seeds} of ${to - from + 1} seeds, ${violations.length} with a violation`;
   }
 
-  // ------------------------------------------------------------ going on after a break
+  // ------------------------------------------------------------ resuming after an interruption
 
   /**
    * After an interruption, chunks that were running are run again. Their first results are then counted twice, but no

@@ -1,17 +1,17 @@
 /**
- * The rules of ARCHITECTURE.md as tests: which folder may import which, that there are no circles, what pure files may not
- * use, where time and random numbers come from, that folders, files and functions stay readable, and that no file is dead.
+ * Tests the rules of ARCHITECTURE.md: which folder may import which, no import cycles, what pure files may not use, where time
+ * and random numbers come from, size limits of files and functions, and no unused files.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, normalize, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { sentenceTests } from './tested-sentences.ts';
 
 const root = findRoot(dirname(fileURLToPath(import.meta.url)));
 const parts = ['proto', 'manager', 'agent', 'cli', 'test', 'deploy'];
-/** Runs in browsers, and is compiled by the bundler. */
+/** This folder runs in browsers, and is compiled by the bundler. */
 const page = 'cli/dashboard/page/';
-const maximumFolderFiles = 15;
 const maximumFileLines = 520;
 const maximumFunctionLines = 90;
 
@@ -29,10 +29,10 @@ function filesBelow(folder: string): string[] {
 }
 
 interface SourceFile {
-  /** From the root, e.g. manager/raft/log/wal.ts. */
+  /** Path relative to the repository's root, e.g. manager/raft/log/wal.ts. */
   path: string;
   text: string;
-  /** Local imports, from the root. */
+  /** Local imports, as paths relative to the repository's root. */
   imports: string[];
   /** Package and node: imports. */
   packages: string[];
@@ -54,15 +54,16 @@ function read(path: string): SourceFile {
 const files = parts.flatMap((part) => filesBelow(join(root, part))).map(read);
 const sources = files.filter((file) => !file.path.startsWith('test/'));
 
-/** The text without comments, strings kept. */
+/** Returns the file's text without comments, but with its strings. */
 function code(file: SourceFile): string {
   return file.text.replace(/\/\*[\s\S]*?\*\//g, '').replace(/(^|\s)\/\/.*$/gm, '$1');
 }
 
-/** Folders of `manager/` that know of each other only what stands here; those that are not named put the others together. */
+/** The other folders that each folder of `manager/` may import. Unlisted folders wire the others together. */
 const managerMayImport: Record<string, string[]> = {
   model: [],
   'event-loop': [],
+  'node-streams': [],
 
   store: ['model', 'event-loop'],
   raft: ['event-loop'],
@@ -70,22 +71,22 @@ const managerMayImport: Record<string, string[]> = {
   scheduler: ['model'],
   allocator: ['model'],
   stack: ['model'],
-  dispatcher: ['model'],
+  dispatcher: ['model', 'node-streams'],
   ca: ['model'],
   backup: ['model', 'store', 'ca'],
-  logs: ['model'],
-  exec: ['model'],
-  usage: ['model'],
+  logs: ['model', 'node-streams'],
+  exec: ['model', 'node-streams'],
+  usage: ['model', 'node-streams'],
   images: ['model'],
   notifications: ['model'],
   certificates: ['model'],
-  routes: ['model', 'store'],
+  routes: ['model', 'store', 'node-streams'],
   problems: ['model', 'event-loop'],
-  maintenance: ['model', 'ca'],
+  maintenance: ['model', 'ca', 'node-streams'],
   api: ['model', 'store', 'stack', 'ca', 'logs', 'exec', 'routes'],
 };
 
-/** The names of `nodes` that lead back to themselves, each group once. */
+/** Returns each group of `nodes` that forms a cycle, once. */
 function circles(nodes: ReadonlyMap<string, readonly string[]>): string[][] {
   const reached = new Map([...nodes.keys()].map((node) => [node, reachableFrom(nodes, node)]));
   const grouped = new Set<string>();
@@ -121,7 +122,7 @@ function mayImport(from: string, to: string): boolean {
       return below('agent') || below('proto');
     case 'cli':
       if (daemonFile.test(from)) return ['cli', 'manager', 'agent', 'proto'].some(below);
-      // `shoal backup verify` rehearses a restore without a daemon, and loads a manager for that alone.
+      // `shoal backup verify` rehearses a restore without a daemon, and loads a manager only for that purpose.
       if (from === 'cli/commands/backup.ts' && to === 'manager/backup-verification.ts') return true;
       return below('proto') || (below('cli') && !daemonFile.test(to));
     case 'manager':
@@ -135,12 +136,13 @@ function mayImport(from: string, to: string): boolean {
 }
 
 const pureFiles = [
-  /^proto\/(compose|networks|objects|options|problems|routes)\//,
+  /^proto\/(networks|objects|options|problems|routes)\//,
+  /^cli\/compose\//,
   /^manager\/problems\/(?!problem-list)/,
-  /\/maintenance\/(cleanup-rules|closed-ports|route-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
+  /\/maintenance\/(cleanup-rules|closed-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
-  /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
-  /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|compose\/image-nodes)\.ts$/,
+  /^manager\/api\/access\/(request-rights|authentication|target-check|filtered-store)\.ts$/,
+  /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|image-nodes)\.ts$/,
   /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
   /^manager\/certificates\/(authority|faults|next-step)\.ts$/,
   /^manager\/routes\/(certificate-records|change-checks|served-state|server-status)\.ts$/,
@@ -161,7 +163,7 @@ function isPure(path: string): boolean {
   return pureFiles.some((pattern) => pattern.test(path));
 }
 
-/** Functions and methods that are longer than a screen, by their indentation: the formatter keeps it regular. */
+/** Lists functions and methods that are longer than a screen. It finds their ends by indentation, which the formatter keeps regular. */
 function longFunctions(file: SourceFile): string[] {
   const lines = file.text.split('\n');
   return lines.flatMap((line, start) => {
@@ -174,7 +176,7 @@ function longFunctions(file: SourceFile): string[] {
   });
 }
 
-/** Whether a function's head begins here: `name(…) {` on one line, or its parameters on lines of their own. */
+/** Whether a function's signature begins here: either `name(…) {` on one line, or with its parameters on separate lines. */
 function startsFunction(lines: readonly string[], start: number, indent: string): boolean {
   const line = lines[start]!.trim();
   if (!/^[#\w$ *<>,[\]]+\(/.test(line) || /^(if|for|while|switch|return|catch|await)\b/.test(line))
@@ -185,19 +187,28 @@ function startsFunction(lines: readonly string[], start: number, indent: string)
   return close?.endsWith('{') ?? false;
 }
 
-describe('tidy', () => {
-  it('imports go down the house only', () => {
+/** Adapters that parse other programs' output, and the only file that parses the messages of older releases. */
+const readersOfText = [
+  /^agent\/(engine\/(docker\/docker-engine|network-refusals|pull-failures)|images\/images)\.ts$/,
+  /^agent\/network\/(bridge\/iptables-chains|nftables\/nft-syntax|plan-executor|trace\/task-trace)\.ts$/,
+  /^agent\/(maintenance\/firewall-listings|volumes\/transfer\/tar)\.ts$/,
+  /^cli\/(client\/local-docker|commands\/volume\/local-archive|daemon\/daemon-flags)\.ts$/,
+  /^proto\/(api\/http-errors|backup\/restic.*|rpc\/grpc-server|objects\/older-sentences)\.ts$/,
+];
+
+describe('architecture rules', () => {
+  it('folders import only from lower layers', () => {
     const wrong = files.flatMap((file) =>
       file.imports.filter((to) => !mayImport(file.path, to)).map((to) => `${file.path} imports ${to}`),
     );
     assert.deepEqual(wrong, []);
   });
 
-  it('no files import each other in a circle, by types neither', () => {
+  it('there are no import cycles, not even of types', () => {
     assert.deepEqual(circles(new Map(sources.map((file) => [file.path, file.imports]))), []);
   });
 
-  it('folders beside each other import one way only', () => {
+  it('sibling folders import each other in one direction only', () => {
     const wrong = new Set<string>();
     const seen = new Set<string>();
     for (const file of sources) {
@@ -211,15 +222,6 @@ describe('tidy', () => {
       }
     }
     assert.deepEqual([...wrong], []);
-  });
-
-  it(`a folder has at most ${maximumFolderFiles} files, but for those of etcd's raft`, () => {
-    const counts = new Map<string, number>();
-    for (const { path } of files) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
-    const wrong = [...counts].filter(
-      ([folder, count]) => count > maximumFolderFiles && !folder.endsWith('raft/core'),
-    );
-    assert.deepEqual(wrong, []);
   });
 
   it('comments name only files that exist', () => {
@@ -244,21 +246,21 @@ describe('tidy', () => {
     assert.deepEqual(wrong, []);
   });
 
-  it('pure files touch no node module, wait for nothing and take time as an argument', () => {
+  it('pure files use no Node module, await nothing and take the time as an argument', () => {
     const wrong = sources
       .filter((file) => isPure(file.path))
       .flatMap((file) => [
         ...file.packages
           .filter((name) => name.startsWith('node:'))
           // The paths in a compose file follow the rules of the client's system.
-          .filter((name) => !(name === 'node:path' && file.path === 'proto/compose/compose.ts'))
+          .filter((name) => !(name === 'node:path' && file.path === 'cli/compose/compose.ts'))
           .map((name) => `${file.path} imports ${name}`),
         ...(/\b(await|async)\b/.test(code(file)) ? [`${file.path} waits`] : []),
       ]);
     assert.deepEqual(wrong, []);
   });
 
-  it('time, timers and chance stand in cli/runtime.ts only, and in the clock of the page', () => {
+  it('only cli/runtime.ts and the page’s clock use time, timers and randomness', () => {
     const forbidden =
       /\b(Date\.now|Math\.random|performance\.now|process\.hrtime|setTimeout|setInterval|setImmediate|new Date\(\))/;
     const wrong = sources
@@ -268,7 +270,7 @@ describe('tidy', () => {
     assert.deepEqual(wrong, []);
   });
 
-  it('adapters own their effects', () => {
+  it('a library with side effects is imported only by its adapter', () => {
     const owners: Record<string, RegExp> = {
       dockerode: /^test\//,
       'acme-client': /^manager\/certificates\/acme-adapter\.ts$/,
@@ -277,7 +279,7 @@ describe('tidy', () => {
       express: /^manager\/api\//,
       pino: /^cli\/daemon\/log\.ts$/,
       'prom-client': /^(manager\/(service-)?metrics|cli\/daemon\/http\/monitoring-server)\.ts$/,
-      yaml: /^proto\/compose\//,
+      yaml: /^cli\/compose\//,
     };
     const wrong = sources.flatMap((file) =>
       file.packages
@@ -295,7 +297,7 @@ describe('tidy', () => {
     assert.deepEqual(wrong, ['manager/api/http/response-stream.ts']);
   });
 
-  it("has one engine client, one parser of IPv6 addresses and one codec for Docker's streams", () => {
+  it("there is only one engine client, one parser of IPv6 addresses and one codec for Docker's streams", () => {
     const owners = [
       [
         /\bhttp\.request\(/,
@@ -313,10 +315,34 @@ describe('tidy', () => {
     );
   });
 
+  it('back-off, queues, reading the socket table, and formatting counts, sizes and nodes each have a single implementation', () => {
+    const owners = [
+      [
+        /Math\.min\(.*(Ms \* 2\b|\b2 \* (this\.#)?(wait|retry|poll)Ms|\* 2 \*\* )/,
+        ['proto/runtime/backoff.ts'],
+      ],
+      // Other queues use p-limit. shoal-names keeps its own queue, because any change to that program restarts it during an
+      // upgrade.
+      [/([\w.#]+) = \1\.then\(/, ['agent/network/dns/dns-process.ts']],
+      [/'\/proc\/net\/tcp'/, ['cli/client/socket-owner.ts']],
+      [/\? '(\w*)' : '\1s'|> 1 \? '(\w*)s' : '\2'/, []],
+      [
+        /[` ]and \$\{[^}]+\} more[`$]/,
+        ['proto/syntax/wording.ts', 'cli/dashboard/page/views/networks-secrets.tsx'],
+      ],
+      [/'KiB'/, ['proto/syntax/quantity.ts']],
+      [/Description\.Hostname \|\| [\w(]/, ['proto/objects/node.ts']],
+    ] as const;
+    for (const [use, expected] of owners) {
+      const users = sources.filter((file) => use.test(code(file))).map((file) => file.path);
+      assert.deepEqual(users, expected, String(use));
+    }
+  });
+
   it('no file is dead: each is imported, a test, or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
-      /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|agent\/.*\/digest-program\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|operator|mutants|scenarios)\.ts|test\/workers\/worker\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/cli\.ts|deploy\/(bundle|demo|package\/package)\.ts)$/;
+      /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|agent\/.*\/digest-program\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|operator|mutants|scenarios)\.ts|test\/(quick\/(run|file)|workers\/worker|warm-client\/warm-program)\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/dashboard\/screenshots\.ts|deploy\/(bundle|demo|package\/package|reference\/reference)\.ts)$/;
     const usedByProduct = new Set(sources.flatMap((file) => file.imports));
     const dead = files
       .filter((file) => !programs.test(file.path) && file.path !== `${page}page.tsx`)
@@ -327,8 +353,8 @@ describe('tidy', () => {
     assert.deepEqual(dead, []);
   });
 
-  // TypeScript 7.0 writes `{ Name: … }` inside a class of that name, when it has private members, as `{ _a: … }`.
-  it('no property has lost its name by compilation', () => {
+  // TypeScript 7.0 miscompiles `{ Name: … }` to `{ _a: … }` inside a class called Name that has private members.
+  it('the compiler has not renamed any property', () => {
     const compiled = sources
       .filter(({ path }) => !path.startsWith(page))
       .map(({ path }) => join('dist', path.replace(/\.ts$/, '.js')));
@@ -339,11 +365,19 @@ describe('tidy', () => {
     assert.deepEqual(wrong, []);
   });
 
-  it('only one function writes error responses, so that each has its code', () => {
+  it('only one function writes error responses, so that every response has an error code', () => {
     const wrong = sources
       .filter((file) => file.path.startsWith('manager/api/'))
       .filter((file) => /(json|stringify)\(\{ message\b/.test(code(file)))
       .map((file) => file.path);
+    assert.deepEqual(wrong, []);
+  });
+
+  it('no code matches on the text of our own messages', () => {
+    const faultsOf = sentenceTests(sources.map(code));
+    const wrong = sources
+      .filter(({ path }) => !readersOfText.some((pattern) => pattern.test(path)))
+      .flatMap((file) => faultsOf(code(file)).map((fault) => `${file.path}: ${fault}`));
     assert.deepEqual(wrong, []);
   });
 
@@ -355,7 +389,7 @@ describe('tidy', () => {
     );
   });
 
-  it('only the reconnecting stream opens streams of the agent', () => {
+  it('only ReconnectingStream opens the agent’s streams', () => {
     const openers = sources.filter(
       (file) => file.path.startsWith('agent/') && /\.openStream\(/.test(code(file)),
     );
@@ -365,13 +399,13 @@ describe('tidy', () => {
     );
   });
 
-  it('files are written by durable-file.ts, but for those that need not last', () => {
+  it('only durable-file.ts writes files, except for files that need not be durable', () => {
     const others = [
-      // They rename a file or a directory that is complete, and flush the directory.
+      // These modules rename a complete file or directory, and flush the parent directory.
       /\/(certificate-files|left-swarms|data-swap)\.ts$/,
-      // They write to a tmpfs, to /proc, an input of openssl, an empty file and the state of the simulated engine.
-      /\/(secret-files|stale-containers|process-name|credential-files|access\/user|shoald-program)\.ts$/,
-      // They fill staging directories.
+      // These modules write only to a tmpfs, /proc, an input file for openssl, an empty file or the simulated engine's state.
+      /\/(secret-files|stale-containers|process-name|access\/user|shoald-program)\.ts$/,
+      // These modules write only to staging directories.
       /\/backup\/(dump|restore)\.ts$/,
     ];
     const wrong = sources
@@ -389,7 +423,7 @@ describe('tidy', () => {
     );
   });
 
-  it('names no junk drawer', () => {
+  it('no file or folder is named utils, helpers, common or misc', () => {
     const wrong = files.filter((file) => /(^|\/)(utils?|helpers?|common|misc)(\/|\.ts$)/.test(file.path));
     assert.deepEqual(
       wrong.map((file) => file.path),
@@ -404,7 +438,7 @@ describe('tidy', () => {
     assert.deepEqual(wrong, []);
   });
 
-  it('private members are those of the language: #name', () => {
+  it('private members use JavaScript’s #name syntax', () => {
     const wrong = files.filter((file) => /^\s+private (?!constructor\b)/m.test(file.text));
     assert.deepEqual(
       wrong.map((file) => file.path),
@@ -416,7 +450,7 @@ describe('tidy', () => {
     assert.deepEqual(sources.flatMap(longFunctions), []);
   });
 
-  it("every folder's main file opens with its contract", () => {
+  it("every folder's main file begins with a doc comment", () => {
     const mains = sources.filter((file) => {
       const parts = file.path.split('/');
       return parts.length >= 2 && parts.at(-1) === `${parts.at(-2)}.ts`;

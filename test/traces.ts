@@ -21,7 +21,7 @@ function processes(): string[] {
     });
 }
 
-/** Everything of these kinds that exists now. */
+/** Returns all such resources that currently exist. */
 export function traces(): ReadonlySet<string> {
   const interfaces = lines('ip', ['-br', 'link']).map((line) => `interface ${line.split(/\s+/)[0]}`);
   const tables = lines('nft', ['list', 'tables']).map((line) => `nft ${line}`);
@@ -34,7 +34,7 @@ export function traces(): ReadonlySet<string> {
   return new Set([...processes(), ...interfaces, ...tables, ...namespaces, ...mounts]);
 }
 
-/** What exists now and did not exist before. */
+/** Returns the resources that exist now and did not exist before. */
 export function leftovers(before: ReadonlySet<string>): string[] {
   return [...traces()].filter((trace) => !before.has(trace));
 }

@@ -1,14 +1,14 @@
 /**
- * The Docker socket of a node's tasks. In: tasks that mount the engine's socket. Out: the same tasks with a socket on
- * which the node's shoald answers, kept open by a relay (relay.ts). The first such task starts the relay, and the last
- * one ends it; a restarted shoald finds it again.
+ * Provides the Docker socket for a node's tasks. In: tasks that mount the engine's socket. Out: the same tasks with a socket that
+ * the node's shoald serves and a relay (relay.ts) keeps open. The relay starts with the first such task and stops with the last.
+ * A restarted shoald reconnects to the running relay.
  */
 import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import pLimit from 'p-limit';
 import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, type Log, within } from '../../proto/runtime/runtime.ts';
+import { type ClockAndLog, within } from '../../proto/runtime/runtime.ts';
 import type { WireTask } from '../message-conversion.ts';
 import { relaySockets } from './relay.ts';
 import { wantsClusterSocket, withClusterSocket } from './socket-mounts.ts';
@@ -16,25 +16,23 @@ import { wantsClusterSocket, withClusterSocket } from './socket-mounts.ts';
 const endTimeoutMs = 3_000;
 const socketMode = 0o660;
 
-export interface DockerSocketOptions {
+export interface DockerSocketOptions extends ClockAndLog {
   /** The relay's program and its first parameters; `--directory PATH` is appended. */
   readonly program: readonly string[];
   /** The directory of the relay's sockets; only this daemon uses it. */
   readonly directory: string;
   /** The engine's socket. */
   readonly enginePath: string;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export class DockerSocket {
   readonly #options: DockerSocketOptions;
   readonly #sockets: ReturnType<typeof relaySockets>;
-  /** The services of the tasks that use the socket, by task id. */
+  /** Task id → service, for each task that uses the socket. */
   readonly #users = new Map<string, string>();
-  /** Closes when the relay ends. */
+  /** The control connection to the relay. It closes when the relay exits. */
   #relay: Socket | undefined;
-  /** The relay is started, found and ended in the order of the calls. */
+  /** Serializes starting, finding and stopping the relay. */
   readonly #inTurn = pLimit(1);
 
   constructor(options: DockerSocketOptions) {
@@ -43,8 +41,8 @@ export class DockerSocket {
   }
 
   /**
-   * The task as its container is to be created; undefined when it is not concerned. Rejects when the socket can't be
-   * opened.
+   * Returns the task with its socket mount replaced, or undefined when the task needs no replacement. Rejects when the socket
+   * can't be opened.
    */
   async attach(task: WireTask): Promise<WireTask | undefined> {
     const { enginePath } = this.#options;
@@ -54,7 +52,7 @@ export class DockerSocket {
     return withClusterSocket(task, enginePath, this.#sockets.task);
   }
 
-  /** To be called for a task that has a container already. */
+  /** Registers a task whose container already exists. */
   adopt(task: WireTask): void {
     if (!wantsClusterSocket(task, this.#options.enginePath)) return;
     this.#use(task);
@@ -68,7 +66,7 @@ export class DockerSocket {
     void this.#inTurn(() => this.#endUnused());
   }
 
-  /** To be called when this process ends; the relay keeps running. */
+  /** To be called when the daemon exits. The relay keeps running. */
   stop(): void {
     const relay = this.#relay;
     this.#relay = undefined;
@@ -86,7 +84,7 @@ export class DockerSocket {
     this.#protect();
   }
 
-  /** Finds the relay that an earlier shoald started. Tasks that are older than this feature have none. */
+  /** Finds the relay that an earlier shoald started. No relay exists if the tasks were created by a release without relays. */
   async #find(): Promise<void> {
     if (this.#relay !== undefined || !existsSync(this.#sockets.control)) return;
     const relay = await connected(this.#sockets.control);
@@ -115,13 +113,13 @@ export class DockerSocket {
   }
 
   #onLost(): void {
-    // A container that is started later must not get a socket that nobody serves.
+    // Remove the socket files, so that a container that starts later does not mount a dead socket.
     this.#removeSockets();
     if (this.#users.size === 0) return;
     const services = [...new Set(this.#users.values())].sort();
     this.#options.log.error(
       { services },
-      'shoal-relay has exited: running tasks of these services can no longer use the Docker socket that they mount; replace them with "shoal service update --force NAME"',
+      'shoal-relay has exited: running tasks of the listed services can no longer use their mounted Docker socket; replace the tasks with "shoal service update --force NAME"',
     );
   }
 
@@ -129,14 +127,17 @@ export class DockerSocket {
     for (const path of [this.#sockets.control, this.#sockets.task]) rmSync(path, { force: true });
   }
 
-  /** Lets those use the socket who can use the engine's. */
+  /** Gives the socket the same access permissions as the engine's socket. */
   #protect(): void {
     const { enginePath } = this.#options;
     try {
       chownSync(this.#sockets.task, -1, statSync(enginePath).gid);
       chmodSync(this.#sockets.task, socketMode);
     } catch (error) {
-      throw new ShoalError('unavailable', `the group of ${enginePath} is not known: ${messageOf(error)}`);
+      throw new ShoalError(
+        'unavailable',
+        `can't determine the group that owns ${enginePath}: ${messageOf(error)}`,
+      );
     }
   }
 
@@ -150,7 +151,7 @@ export class DockerSocket {
       () => connected(this.#sockets.control),
       (reason) => new ShoalError('internal', `no Docker socket for the container: shoal-relay ${reason}`),
     );
-    log.info({ process: pid }, 'shoal-relay started, for tasks that mount the Docker socket');
+    log.info({ process: pid }, 'shoal-relay started for tasks that mount the Docker socket');
     return connection;
   }
 }

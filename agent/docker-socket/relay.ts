@@ -1,8 +1,7 @@
 /**
- * The relay of the Docker socket that tasks get. In: connections to one socket. Out: the same bytes on a connection to
- * the node's shoald, and back. A container's socket is a bind mount of this one file, so it must outlive every shoald.
- * This process therefore knows nothing of what it passes on, and is never replaced by another version. While no shoald
- * answers, connections wait.
+ * Relays the Docker socket that tasks mount. In: connections to that socket. Out: the same bytes on a connection to the node's
+ * shoald, and back. A container bind-mounts the socket file itself, so the socket must outlive every shoald. The relay therefore
+ * never interprets the data and is never upgraded. Connections wait while shoald is down.
  */
 import { existsSync } from 'node:fs';
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
@@ -12,17 +11,17 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 /** How long a connection waits for shoald. */
 const holdMs = 30_000;
 const retryMs = 100;
-/** How often it checks whether it can still be found: without its control socket, no shoald ends it any more. */
+/** How often the relay checks that its control socket still exists. Without that socket, shoald could never stop the relay. */
 const checkEveryMs = 60_000;
 
 /** The sockets in the directory of a relay. Their names must stay the same in all versions. */
 export function relaySockets(directory: string) {
   return {
-    /** What containers get. */
+    /** The socket that containers mount. */
     task: join(directory, 'docker.sock'),
-    /** Where shoald answers. */
+    /** The socket on which shoald listens. */
     shoald: join(directory, 'api.sock'),
-    /** An open connection here shows that the relay is running; it ends when it receives anything. */
+    /** The control socket. An open connection shows that the relay is running, and sending any data makes the relay exit. */
     control: join(directory, 'relay.sock'),
   };
 }
@@ -30,9 +29,9 @@ export function relaySockets(directory: string) {
 export interface RelayOptions {
   readonly directory: string;
   readonly clock: Clock;
-  /** Called when it was told to end, or when its control socket is gone. */
+  /** Called when the relay is asked to exit, or when its control socket is gone. */
   readonly onEnd: () => void;
-  /** Replace the times above. */
+  /** Overrides for the default hold time and check interval. */
   readonly holdMs?: number;
   readonly checkEveryMs?: number;
 }
@@ -86,13 +85,13 @@ function connectToShoald(client: Socket, path: string, options: RelayOptions): v
   connect();
 }
 
-/** The end of what `from` sends ends only this direction: a client may close its input and wait for the output. */
+/** Forwards one direction. EOF on `from` closes only this direction, because a client may close its input and still wait for output. */
 function passOn(from: Socket, to: Socket): void {
   from.on('error', () => to.destroy());
   from.pipe(to);
 }
 
-/** Nothing has been sent on this connection yet, so its client waits for an HTTP response. */
+/** Sends an HTTP error. That is safe because nothing has been sent yet, so the client is still waiting for a response. */
 function refuse(client: Socket): void {
   const message = 'shoald is not running on this node: start it, or check its log, and try again';
   const body = `${JSON.stringify({ message })}\n`;

@@ -1,6 +1,6 @@
 /**
- * Which tasks get the node's shoald on the Docker socket that they mount, and their mounts with it. Pure. In: a task as
- * the managers sent it. Out: the task for whose container the engine is asked; the managers never see it.
+ * Decides which tasks get shoald's socket in place of the engine's socket, and rewrites their mounts. Pure. In: a task as the
+ * managers sent it. Out: the task from which the container is created, which the managers never see.
  */
 import { dockerSocketLabel } from '../../proto/options/docker-socket.ts';
 import type { WireTask } from '../message-conversion.ts';
@@ -10,13 +10,13 @@ const usualPaths = ['/var/run/docker.sock', '/run/docker.sock'];
 
 type Mounts = NonNullable<NonNullable<NonNullable<WireTask['spec']>['container']>['mounts']>;
 
-/** Whether `task` mounts the socket of the engine at `enginePath`, and its service does not want that of the engine alone. */
+/** Whether `task` mounts the engine's socket at `enginePath`, and its service has not opted out of the cluster's socket. */
 export function wantsClusterSocket(task: WireTask, enginePath: string): boolean {
   if (task.service_annotations?.labels?.[dockerSocketLabel] === 'engine') return false;
   return (task.spec?.container?.mounts ?? []).some((mount) => isEngineSocket(mount, enginePath));
 }
 
-/** `task` with the socket at `path` in place of the engine's. */
+/** Returns `task` with the socket at `path` mounted in place of the engine's socket. */
 export function withClusterSocket(task: WireTask, enginePath: string, path: string): WireTask {
   const { spec } = task;
   if (spec?.container === undefined) return task;

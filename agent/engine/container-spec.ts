@@ -10,6 +10,7 @@ import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v
 import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
 import type { PortConfig } from '../../proto/objects/objects.ts';
+import { type Privileges, privilegesLabel } from '../../proto/options/privileges.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -18,14 +19,13 @@ import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
 import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { ContainerRequest } from './engine.ts';
-import { privilegedConfig } from './host-privileges.ts';
 
 export const nodeIdLabel = 'com.docker.swarm.node.id';
 export const taskIdLabel = 'com.docker.swarm.task.id';
 export const taskNameLabel = 'com.docker.swarm.task.name';
 export const serviceIdLabel = 'com.docker.swarm.service.id';
 
-/** Docker's time between the stop signal and the kill when a service sets none. */
+/** Docker's default time between the stop signal and SIGKILL. */
 const defaultStopGraceMs = 10_000;
 
 /** Engines reject a memory limit or reservation below this. */
@@ -36,10 +36,7 @@ export interface NodeForTasks {
   readonly hostname: string;
   readonly architecture: string;
   readonly os: string;
-  /**
-   * Whether a proxy serves published ports: then TCP ports in ingress mode are bound to host ports that the
-   * engine chooses.
-   */
+  /** Whether a proxy serves published ports. If so, ingress-mode TCP ports are bound to host ports that the engine chooses. */
   readonly hasProxy?: boolean;
 }
 
@@ -50,18 +47,18 @@ export interface AttachedNetwork {
   readonly addresses: readonly string[];
   readonly aliases: readonly string[];
   readonly driverOptions: Readonly<Record<string, string>>;
-  /** DNS servers for the network's names; empty where the engine's own answers them. */
+  /** DNS servers for the network's names. Empty when the engine's embedded DNS server resolves them. */
   readonly nameservers: readonly string[];
 }
 
-/** A resolv.conf that the agent gives a container, and the options that the engine is told instead. */
+/** A resolv.conf that the agent mounts into a container, and the DNS options that are passed to the engine instead. */
 export interface OwnResolvConf {
   readonly target: string;
   readonly text: string;
   readonly engineOptions: readonly string[];
 }
 
-/** What a container is attached to: networks of the cluster, or one of the engine's own modes. */
+/** A container's network setup: either cluster networks, or one of the engine's own network modes. */
 export type Attachment =
   | {
       readonly kind: 'networks';
@@ -70,7 +67,7 @@ export type Attachment =
     }
   | { readonly kind: 'mode'; readonly mode: string };
 
-/** A file of the host that appears in the container, by default read-only. */
+/** A host file that is mounted into the container, read-only by default. */
 export interface FileMount {
   readonly source: string;
   readonly target: string;
@@ -79,21 +76,31 @@ export interface FileMount {
 
 type ContainerWire = NonNullable<NonNullable<WireTask['spec']>['container']>;
 
-/** The container's part of a task. Throws `not-supported` for a task without one. */
+/** Returns the task's container spec. Throws `not-supported` when the task has none. */
 export function containerOf(task: WireTask): ContainerWire {
   const container = task.spec?.container;
   if (container !== undefined) return container;
   throw new ShoalError('not-supported', `task ${task.id ?? ''}: this node runs containers only`);
 }
 
-/** `web.1.<task id>`; for a task of a global service, which has no slot, `web.<node id>.<task id>`. */
+/** Whether the task has its own mount, config or secret at `path`. */
+export function hasOwnFileAt(task: WireTask, path: string): boolean {
+  const { mounts = [], configs = [], secrets = [] } = task.spec?.container ?? {};
+  const targets = [
+    ...mounts.map(({ target }) => target),
+    ...[...configs, ...secrets].map(({ file }) => file?.name),
+  ];
+  return targets.some((target) => `/${target}`.replace(/\/+/g, '/') === path);
+}
+
+/** Returns the task's name: `web.1.<task id>`, or `web.<node id>.<task id>` for a global service, which has no slots. */
 export function taskName(task: WireTask): string {
   if (task.annotations?.name) return task.annotations.name;
   const slot = Number(task.slot ?? 0) > 0 ? task.slot : task.node_id;
   return `${task.service_annotations?.name || (task.service_id ?? '')}.${slot ?? ''}.${task.id ?? ''}`;
 }
 
-/** Milliseconds between the stop signal and the kill. */
+/** Returns the time in milliseconds between the stop signal and SIGKILL. */
 export function stopGraceMs(task: WireTask): number {
   const nanoseconds = nanosecondsOf(task.spec?.container?.stop_grace_period);
   return nanoseconds === undefined ? defaultStopGraceMs : nanoseconds / 1e6;
@@ -120,7 +127,7 @@ export function templateValues(task: WireTask, node: NodeForTasks): TemplateValu
   };
 }
 
-/** The labels of a task's container: its own, and those that Docker's tools search for. */
+/** Returns the labels of a task's container: the labels from its spec, and the labels that Docker's tools search for. */
 export function containerLabels(task: WireTask, node: NodeForTasks): Record<string, string> {
   const { [taskVolumesLabel]: _, ...annotations } = task.annotations?.labels ?? {};
   return {
@@ -209,7 +216,7 @@ function hostConfig(
         Source: source,
         Target: target,
         ReadOnly: !isWritable,
-        // A recursively read-only mount, the default since Engine 25, would keep the noexec that /run has on Debian.
+        // Avoid a recursive read-only mount (the default since Engine 25), which would inherit the noexec flag of /run on Debian.
         BindOptions: { ReadOnlyNonRecursive: !isWritable },
       })),
     ],
@@ -248,7 +255,7 @@ function resources(task: WireTask): Record<string, unknown> {
     ...(swap_bytes !== undefined && memoryBytes > 0
       ? { MemorySwap: swapBytes < 0 ? -1 : memoryBytes + swapBytes }
       : {}),
-    // -1 means the engine's default, for which the field is left out.
+    // -1 selects the engine's default swappiness, so the field is omitted.
     ...(Number(memory_swappiness?.value ?? -1) < 0
       ? {}
       : { MemorySwappiness: Number(memory_swappiness?.value) }),
@@ -277,10 +284,7 @@ function portKey(port: WirePort): string {
   return `${port.target_port ?? 0}/${(port.protocol ?? 'TCP').toLowerCase()}`;
 }
 
-/**
- * Ports in host mode. Those in ingress mode are served by the routing mesh, unless the node has a proxy
- * instead.
- */
+/** Binds the host-mode ports. Ingress-mode ports are bound only when the node has a proxy instead of the routing mesh. */
 function portBindings(
   task: WireTask,
   { hasProxy }: NodeForTasks,
@@ -315,8 +319,8 @@ function portConfigOf(port: WirePort): PortConfig {
 }
 
 /**
- * The engine queries at most three, in order: the node's server comes first, because only it has the
- * services' names. It answers for all of the task's networks on each of them.
+ * Returns the container's DNS servers. The engine queries at most three, in order. The node's server comes first, because only it
+ * knows the services' names. Each of its addresses answers for all of the task's networks.
  */
 function nameservers(attachment: Attachment, own: readonly string[]): readonly string[] {
   return attachment.kind === 'mode'
@@ -411,7 +415,7 @@ function healthcheck(check: HealthConfig__Output): Record<string, unknown> {
   };
 }
 
-/** "10.0.0.1 a b", the form of /etc/hosts, as the engine's "a:10.0.0.1", "b:10.0.0.1". */
+/** Converts an /etc/hosts line such as "10.0.0.1 a b" to the engine's format: "a:10.0.0.1", "b:10.0.0.1". */
 function extraHosts(line: string): string[] {
   const [address, ...names] = line.trim().split(/\s+/);
   return names.map((name) => `${name}:${address ?? ''}`);
@@ -432,4 +436,39 @@ function securityOptions(privileges: Privileges__Output | undefined): string[] {
   if (apparmor?.mode === 'DISABLED') options.push('apparmor=unconfined');
   if (privileges.no_new_privileges === true) options.push('no-new-privileges=true');
   return options;
+}
+
+/** Converts a task's host privileges to HostConfig. `securityOpt` has the task's other security options. */
+export function privilegedConfig(task: WireTask, securityOpt: readonly string[]): Record<string, unknown> {
+  const text = task.annotations?.labels?.[privilegesLabel];
+  const privileges = text === undefined ? {} : (JSON.parse(text) as Privileges);
+  const { privileged, devices, ipc, pid, shmBytes, gpu } = privileges;
+  return {
+    SecurityOpt: [...securityOpt, ...(privileges.securityOpt ?? [])],
+    ...(privileged && { Privileged: true }),
+    ...(devices && {
+      Devices: devices.map(({ host, container, permissions }) => ({
+        PathOnHost: host,
+        PathInContainer: container,
+        CgroupPermissions: permissions,
+      })),
+    }),
+    ...(ipc && { IpcMode: ipc }),
+    ...(pid && { PidMode: pid }),
+    ...(shmBytes !== undefined && { ShmSize: shmBytes }),
+    ...(gpu !== undefined && { DeviceRequests: [gpuRequest(task, gpu)] }),
+  };
+}
+
+/** Returns the device request for the task's assigned GPUs. Named GPUs are requested by name, and others by count. */
+function gpuRequest(task: WireTask, kind: string): Record<string, unknown> {
+  const assigned = task.assigned_generic_resources ?? [];
+  const ids = assigned.flatMap(({ named_resource_spec: named }) =>
+    named?.kind === kind && named.value ? [named.value] : [],
+  );
+  const count = assigned.reduce(
+    (sum, { discrete_resource_spec: one }) => sum + (one?.kind === kind ? Number(one.value ?? 0) : 0),
+    0,
+  );
+  return { Capabilities: [['gpu']], ...(ids.length > 0 ? { DeviceIDs: ids } : { Count: count }) };
 }

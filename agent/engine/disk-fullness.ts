@@ -1,24 +1,24 @@
-/** Whether a disk of a node's engine is filling up, in words that change rarely. Pure. */
+/** Builds the warning that one of the engine's disks is filling up. The text is designed to change rarely. Pure. */
 
 export interface DiskUse {
   readonly path: string;
-  /** From 0 to 1. */
+  /** The fraction of the disk's space that is used, from 0 to 1. */
   readonly usedShare: number;
-  /** Absent where the file system has no fixed number of inodes. */
+  /** Absent when the file system has no fixed number of inodes. */
   readonly usedInodeShare?: number;
 }
 
 const stepsPercent = [95, 90, 85] as const;
-/** A step is left again at this much below it, so that a disk at the step is not reported again and again. */
+/** Hysteresis: usage must fall this far below a threshold to clear it, so that a disk near the threshold is not reported repeatedly. */
 const marginPercent = 2;
 
-/** The share of the space or of the inodes that is free, whichever is less. */
+/** Returns the percentage of free space or of free inodes, whichever is lower. */
 export function freePercentOf({ usedShare, usedInodeShare = 0 }: DiskUse): number {
   return 100 * (1 - Math.max(usedShare, usedInodeShare));
 }
 
-/** What to say of the fullest disk; undefined while all have room. `before` is what was said last. */
-export function fullnessOf(disks: readonly DiskUse[], before: string | undefined): string | undefined {
+/** Returns a warning about the fullest disk, or undefined if all have enough space. `before` is the previous warning. */
+export function describeFullDisk(disks: readonly DiskUse[], before: string | undefined): string | undefined {
   for (const step of stepsPercent) {
     for (const { path, usedShare, usedInodeShare = 0 } of disks) {
       for (const [share, text] of [

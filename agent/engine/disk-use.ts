@@ -2,8 +2,8 @@
 import { statfs } from 'node:fs/promises';
 import type { DiskUse } from './disk-fullness.ts';
 
-/** The use of the disk with this directory; undefined where it can't be seen, as in a container. */
-export async function diskUseOf(path = ''): Promise<DiskUse | undefined> {
+/** Returns the usage of the disk that holds `path`, or undefined when the path is not visible, as in a container. */
+export async function readDiskUse(path = ''): Promise<DiskUse | undefined> {
   const disk = await statfs(path).catch(() => undefined);
   if (!disk?.blocks) return undefined;
   return {

@@ -6,19 +6,19 @@ import type { VolumeSize } from '../../proto/volumes/requests.ts';
 export interface EngineVolume {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** It has another driver than `local`, or mounts something. Such a volume has neither `directory` nor `marker`. */
+  /** Whether the volume uses a driver other than `local`, or mounts another file system. It then has no `directory` or `marker`. */
   readonly isExternal: boolean;
   /**
-   * The directory with its data; absent where this process can't see it, and on a simulated engine. Tasks control
-   * everything in it, so no link in it may be followed.
+   * The volume's data directory. Absent when this process can't see it, and on a simulated engine. Tasks control its contents, so
+   * symlinks in it must never be followed.
    */
   readonly directory?: string;
   readonly marker?: VolumeMarker;
-  /** The directory of the host that the name stands for. `directory` is then absent while the host lacks it. */
+  /** The host directory that this volume name stands for. While that directory is missing, `directory` is absent. */
   readonly hostPath?: string;
 }
 
-/** A mount of a container: of the volume `name`, or of the host's path `source`. */
+/** A container's mount of either the volume `name` or the host path `source`. */
 export interface ContainerMount {
   readonly name?: string | undefined;
   readonly source?: string | undefined;
@@ -30,52 +30,52 @@ export interface VolumeContainer {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** A paused container is `running`. */
+  /** A paused container counts as `running`. */
   readonly phase: 'created' | 'running' | 'ended';
-  /** The engine is removing it. It counts as `running`, because it may not have ended yet. */
+  /** Whether the engine is removing the container. Such a container counts as `running`, because it may not have exited yet. */
   readonly isBeingRemoved?: boolean;
   readonly isWriter: boolean;
-  /** Whether preventStart has succeeded for it. */
+  /** Whether preventStart has succeeded for this container. */
   readonly isStartPrevented: boolean;
 }
 
-/** A container that need not be a task. */
+/** Any container on the host, whether or not it belongs to a task. */
 export interface HostContainer {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Also while it is paused or restarts. */
+  /** Also true while the container is paused or restarting. */
   readonly isRunning: boolean;
   readonly anonymousVolumes: readonly { readonly target: string; readonly directory?: string | undefined }[];
 }
 
-/** What other programs than the agent have on the engine's host. */
+/** Gives access to the containers and files that other programs have created on the engine's host. */
 export interface EngineHost {
-  /** Running or not. Each of `labels` is `KEY` or `KEY=VALUE`. */
+  /** Lists running and stopped containers. Each entry of `labels` is `KEY` or `KEY=VALUE`. */
   containers(labels: readonly string[]): Promise<HostContainer[]>;
-  /** Whether a path means the same in this process as in a bind mount. */
+  /** Whether this process sees the same file at a given path as the engine does for a bind mount. */
   sharesFiles(): Promise<boolean>;
 }
 
 export interface EngineVolumes {
-  /** Without anonymous volumes. */
+  /** Lists the named volumes and leaves out anonymous volumes. */
   list(): Promise<EngineVolume[]>;
   inspect(name: string): Promise<EngineVolume | undefined>;
-  /** Creates a local volume, with the driver's `options`. One that exists stays as it is, with its labels. */
+  /** Creates a local volume with the driver's `options`. An existing volume is left unchanged, including its labels. */
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume>;
-  /** 'not-found' when it is missing, 'already-exists' while any container mounts it. */
+  /** Throws 'not-found' when the volume is missing, and 'already-exists' while any container mounts it. */
   remove(name: string): Promise<void>;
-  /** Running or not. With `showsData`, that function decides which mounts count, in place of the name. */
+  /** Lists the running and stopped containers that mount the volume. If `showsData` is given, it selects the mounts instead of `name`. */
   containersUsing(name: string, showsData?: (mount: ContainerMount) => boolean): Promise<VolumeContainer[]>;
   /**
    * Replaces the marker durably; undefined removes it. Resolves with false when the volume is missing or can't have a
    * marker here. Two calls for one volume must not overlap.
    */
   writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean>;
-  /** Undefined when the volume is missing or its data can't be seen. */
+  /** Resolves with the volume's size, or undefined when the volume is missing or this process can't see its data. */
   measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined>;
   /**
-   * Makes every later start of a container fail, so that it never writes to its volumes again. Its logs and files stay.
-   * Resolves with false when it runs or is gone, or the engine can't do this.
+   * Makes every later start of a container fail, so that it never writes to its volumes again. Its logs and files are kept.
+   * Resolves with false when the container is running or gone, or the engine doesn't support this.
    */
   preventStart(containerId: string): Promise<boolean>;
 }

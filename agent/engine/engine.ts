@@ -12,9 +12,9 @@ import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { GenericResource, Platform } from '../../proto/objects/objects.ts';
 import type { EngineHost, EngineVolumes } from './engine-volumes.ts';
 
-/** The request for a container in the engine's format; made by container-spec.ts. */
+/** A request to create a container, in the engine's format. container-spec.ts builds it. */
 export interface ContainerRequest {
-  /** Unique on the engine, e.g. web.1.<task id>. */
+  /** The container's name, such as web.1.<task id>. It must be unique on the engine. */
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly image: string;
@@ -24,15 +24,15 @@ export interface ContainerRequest {
 
 export type ContainerPhase = 'created' | 'running' | 'exited' | 'dead';
 /**
- * `ended`: the container has ended, and its health check had not failed before. `paused`: it is paused, or its check has
- * neither passed nor failed often enough since a pause.
+ * `ended` means that the container exited without having failed its health check. `paused` means that the container is paused, or
+ * that its health check has not reached a verdict since the pause.
  */
 export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy' | 'ended' | 'paused';
 
 export interface ContainerHealthCheck {
   readonly command: readonly string[];
   readonly timeoutMs: number;
-  /** Whether the engine uses a separate interval while the container starts. */
+  /** Whether the engine uses a separate health check interval while the container starts. */
   readonly hasStartInterval: boolean;
 }
 
@@ -40,29 +40,29 @@ export interface ContainerState {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Absent until it has been inspected, and where the engine has no images. */
+  /** Absent until the container has been inspected, and on engines without images. */
   readonly imageId?: string | undefined;
   readonly phase: ContainerPhase;
   readonly pid: number;
   readonly exitCode: number;
   readonly oomKilled: boolean;
-  /** The result of Engine.endedWithEngine; absent until the engine was asked. */
+  /** The result of Engine.endedWithEngine. Absent until that method has been called. */
   readonly endedWithEngine?: boolean;
-  /** The engine's error, e.g. why it could not start. Empty when there is none. */
+  /** The engine's error message, such as why the container could not start. Empty when there is no error. */
   readonly error: string;
   readonly health: Health;
-  /** Output of the last failed health check, shortened; empty when none. */
+  /** The truncated output of the last failed health check. Empty when no check has failed. */
   readonly healthOutput: string;
-  /** Its health check; absent before it was started, and without one. */
+  /** The container's health check. Absent before the container starts, and when it has no health check. */
   readonly healthCheck?: ContainerHealthCheck;
-  /** Its image or its request declares a TCP port. */
+  /** Set when the container's image or request declares a TCP port. */
   readonly exposesPorts?: true;
-  /** Absent until it has been inspected, and where the engine has no networks. */
+  /** Absent until the container has been inspected, and on engines without networks. */
   readonly network?: {
     readonly hostname: string;
-    /** How many networks it is connected to. */
+    /** The number of networks that the container is connected to. */
     readonly count: number;
-    /** Whether it may change its own routes and firewall. */
+    /** Whether the container may change its own routes and firewall. */
     readonly isAdmin: boolean;
   };
   /** The published ports with their actual host ports. */
@@ -73,12 +73,12 @@ export interface ContainerState {
   }[];
 }
 
-/** `connect`: to a network. */
+/** `connect` means that the container was connected to a network. */
 export type ContainerAction = 'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'unpause' | 'connect';
 
 /**
- * An event after which a container or volume is inspected again. `engine-lost`: the event stream broke. `engine-back`:
- * it is open (sent the first time too), and events before it may have been missed.
+ * An event after which a container or volume is inspected again. `engine-lost` means that the event stream broke. `engine-back`
+ * is sent whenever the stream opens, including the first time. Events before it may have been missed.
  */
 export type EngineEvent =
   | {
@@ -86,22 +86,22 @@ export type EngineEvent =
       readonly containerId: string;
       readonly action: ContainerAction;
     }
-  /** Of a named volume. */
+  /** An event of a named volume. */
   | { readonly kind: 'volume'; readonly name: string; readonly action: 'create' | 'destroy' }
   | { readonly kind: 'volume'; readonly name: string; readonly action: 'mount'; readonly containerId: string }
   | { readonly kind: 'engine-lost'; readonly reason: string }
   | { readonly kind: 'engine-back' };
 
-/** Paths on the engine's host, which this process may not see. They may be the same. */
+/** Paths on the engine's host, which may not be visible to this process. Both fields may name the same directory. */
 export interface EngineDirectories {
-  /** Has volumes and logs. */
+  /** The directory that holds volumes and logs. */
   readonly root: string;
-  /** Has images, and the files of containers. */
+  /** The directory that holds images and the containers' files. */
   readonly images: string;
 }
 
 export interface EngineDescription {
-  /** The engine's id; nodes that share an engine have the same. */
+  /** The engine's id. Nodes that share an engine report the same id. */
   readonly engineId: string;
   readonly hostname: string;
   readonly platform: Platform;
@@ -112,13 +112,13 @@ export interface EngineDescription {
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
   /** The generic resources in the engine's configuration (node-generic-resources). */
   readonly genericResources: readonly GenericResource[];
-  /** Absent where the engine has no disk. */
+  /** Absent when the engine has no disk. */
   readonly directories?: EngineDirectories | undefined;
-  /** Whether it writes its own rules with nftables (`--firewall-backend=nftables`) instead of iptables. */
+  /** Whether the engine writes its rules with nftables (`--firewall-backend=nftables`) instead of iptables. */
   readonly usesNftables?: boolean;
-  /** Whether it confines containers with SELinux. */
+  /** Whether the engine confines containers with SELinux. */
   readonly usesSelinux?: boolean;
-  /** With `userns-remap`: the ids that root of a container has on the host. */
+  /** The host uid and gid of a container's root user, when the engine uses `userns-remap`. */
   readonly remappedRoot?: FileOwner | undefined;
 }
 
@@ -129,9 +129,9 @@ export interface FileOwner {
 
 export interface EngineLogLine {
   readonly stream: 'stdout' | 'stderr';
-  /** RFC 3339 with nanoseconds. */
+  /** The line's time, in RFC 3339 format with nanoseconds. */
   readonly timestamp: string;
-  /** Attributes that the log driver adds to the line, such as labels that its options name. */
+  /** Attributes that the log driver adds to the line, such as the labels listed in the driver's options. */
   readonly attributes?: Readonly<Record<string, string>>;
   readonly data: Uint8Array;
 }
@@ -145,7 +145,7 @@ export interface LogOptions {
   readonly tail?: number;
 }
 
-/** A bridge network of the engine, one for each cluster network. */
+/** A request for a bridge network on the engine. Each cluster network needs one such network. */
 export interface EngineNetworkRequest {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -158,37 +158,35 @@ export interface EngineNetworkRequest {
   readonly options: Readonly<Record<string, string>>;
 }
 
-/** Commands in running containers. */
+/** Runs commands in running containers. */
 export interface EngineExecs {
-  /**
-   * Creates a command without starting it; resolves with its id. 'already-exists' when the container does not
-   * run.
-   */
+  /** Creates a command without starting it, and resolves with its id. Throws 'already-exists' when the container is not running. */
   create(containerId: string, request: ExecCommand): Promise<string>;
   /**
-   * Starts it. The stream carries its input, and its output in Docker's frames unless it has a terminal;
-   * ending our side ends its input. It ends with the command, or when the user types the detach keys.
+   * Starts the command. The stream carries its input and output. The output uses Docker's frames unless the command has a
+   * terminal. Ending our side closes the command's input. The stream ends when the command exits or the user types the detach
+   * keys.
    */
   start(execId: string, tty: boolean): Promise<Duplex>;
-  /** Starts it without a connection to its input and output. */
+  /** Starts the command without attaching to its input and output. */
   startDetached(execId: string): Promise<void>;
   resize(execId: string, height: number, width: number): Promise<void>;
   inspect(execId: string): Promise<{ readonly isRunning: boolean; readonly exitCode: number }>;
 }
 
-/** Resource usage of containers. 'not-found' for one that does not exist. */
+/** Reads the resource usage of containers. Methods throw 'not-found' when the container does not exist. */
 export interface EngineStats {
-  /** cpuNanos: CPU time since the container was started; memoryBytes: without cached files. */
+  /** `cpuNanos` is the CPU time since the container started. `memoryBytes` excludes cached files. */
   measure(containerId: string): Promise<{ readonly cpuNanos: number; readonly memoryBytes: number }>;
-  /** The container's address as this host reaches it; undefined without one. */
+  /** Returns the address at which this host reaches the container, or undefined if there is none. */
   address(containerId: string): Promise<string | undefined>;
 }
 
 export interface StoredImage {
   readonly id: string;
-  /** The image that it was built from on this engine; else empty. */
+  /** The id of the parent image if this image was built on this engine, otherwise empty. */
   readonly parentId: string;
-  /** NAME:TAG and NAME@DIGEST. */
+  /** The image's names, in the forms NAME:TAG and NAME@DIGEST. */
   readonly tags: readonly string[];
   readonly digests: readonly string[];
   readonly labels: Readonly<Record<string, string>>;
@@ -200,30 +198,30 @@ export interface StoredContainer extends Pick<ContainerState, 'id' | 'name' | 'l
 }
 
 export interface StoredContainerDetails {
-  /** When it ended last, or was created if it never ran; ms since the epoch. */
+  /** When the container last exited, or when it was created if it never ran, in ms since the epoch. */
   readonly stoppedAtMs: number;
   readonly hasRestartPolicy: boolean;
-  /** Named or anonymous volumes, or paths of the host. */
+  /** Whether the container mounts named volumes, anonymous volumes or host paths. */
   readonly hasVolumes: boolean;
 }
 
-/** All images and containers on the engine's disk. Removing one that is in use fails. */
+/** All images and containers on the engine's disk. Removing an image or container fails while it is in use. */
 export interface EngineStorage {
   images(): Promise<StoredImage[]>;
   containers(): Promise<StoredContainer[]>;
   detailsOf(containerId: string): Promise<StoredContainerDetails>;
-  /** `withVolumes`: its anonymous volumes too. */
+  /** With `withVolumes`, the container's anonymous volumes are removed too. */
   removeContainer(containerId: string, withVolumes: boolean): Promise<void>;
   removeImage(image: StoredImage): Promise<void>;
 }
 
-/** A container as the DNS server has to know it. */
+/** The data that the DNS server needs about a container. */
 export interface AddressedContainer {
   readonly id: string;
   readonly name: string;
   readonly hostname: string;
   readonly nameservers: readonly string[];
-  /** One for each of its networks. Addresses are without prefix. */
+  /** One entry for each of the container's networks. Addresses have no prefix length. */
   readonly endpoints: readonly {
     readonly addresses: readonly string[];
     readonly aliases: readonly string[];
@@ -233,20 +231,20 @@ export interface AddressedContainer {
 export interface Pause {
   /** Resumes the containers. */
   end(): void;
-  /** Resolves when they run again. `isInTime`: they were paused until `end` was called. */
+  /** Resolves when the containers run again. `isInTime` means that they stayed paused until `end` was called. */
   readonly ended: Promise<{ readonly isInTime: boolean; readonly pausedMs: number }>;
 }
 
 /** Stops all processes of running containers for a limited time. */
 export interface EnginePauses {
-  /** Resolves when all are paused. They are resumed after `limitMs` at the latest, and when this process ends. */
+  /** Resolves when all containers are paused. They are resumed after `limitMs` at the latest, or when this process exits. */
   pause(containerIds: readonly string[], limitMs: number): Promise<Pause>;
   /** Ignores containers that are not paused. */
   resume(containerIds: readonly string[]): Promise<void>;
   isPaused(containerId: string): Promise<boolean>;
 }
 
-/** What an image is pulled for. */
+/** The task context of an image pull. */
 export interface PullOccasion {
   /** The version of the task's spec. A tag is pulled again for each version. */
   readonly revision?: string | undefined;
@@ -255,14 +253,14 @@ export interface PullOccasion {
 }
 
 export interface PullResult {
-  /** For users, when the pull failed and the image that is present may be outdated. */
+  /** A warning for users, set when the pull failed and the local image may be outdated. */
   readonly warning?: string;
 }
 
-/** Images that the engine gets from this node under one name, and keeps under another. */
+/** Pulls an image from this node's loopback registry, and stores it in the engine under a different name. */
 export interface EngineCopies {
   has(name: string): Promise<boolean>;
-  /** `source` has a digest, and `name` a tag. */
+  /** Pulls `source`, a reference with a digest, and stores the image as `name`, a reference with a tag. */
   pullAs(
     name: string,
     from: { readonly source: string; readonly registryAuth: string },
@@ -271,21 +269,21 @@ export interface EngineCopies {
 }
 
 export interface Engine {
-  /** Absent where the engine has no images. */
+  /** Absent when the engine has no images. */
   readonly copies?: EngineCopies;
-  /** Absent where containers can't be paused. */
+  /** Absent when containers can't be paused. */
   readonly pauses?: EnginePauses | undefined;
   readonly execs: EngineExecs;
   readonly meter: EngineStats;
   readonly volumes: EngineVolumes;
-  /** Absent where the engine has no disk. */
+  /** Absent when the engine has no disk. */
   readonly storage?: EngineStorage;
-  /** Absent where the engine is part of this process. */
+  /** Absent when the engine is simulated in this process. */
   readonly host?: EngineHost;
   describe(): Promise<EngineDescription>;
   /**
-   * Pulls the image with `registryAuth` (Docker's X-Registry-Auth value, base64url) when necessary; when that
-   * fails, an image that is present is used.
+   * Pulls the image if necessary, using `registryAuth` (Docker's X-Registry-Auth value, base64url). If the pull fails, a local
+   * copy of the image is used.
    */
   pull(
     image: string,
@@ -294,54 +292,51 @@ export interface Engine {
     occasion?: PullOccasion,
   ): Promise<PullResult>;
   /**
-   * The digests (`sha256:…`) by which registries know a container's image; for a multi-platform image, that of its
-   * index. Absent where the engine has no images.
+   * Returns the registry digests (`sha256:…`) of a container's image. For a multi-platform image, this is the digest of its
+   * index. Absent on engines without images.
    */
   imageDigests?(imageId: string): Promise<readonly string[]>;
-  /**
-   * Whether a container that exited while nobody could watch it ended because the engine stopped; undefined when the
-   * engine can't tell.
-   */
+  /** Whether an engine shutdown stopped a container whose exit the agent missed. Undefined when the engine can't tell. */
   endedWithEngine(containerId: string): Promise<boolean | undefined>;
   /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */
   imageVolumes(image: string): Promise<readonly string[] | undefined>;
   create(request: ContainerRequest): Promise<{ readonly id: string }>;
   start(containerId: string): Promise<void>;
-  /** Sends the stop signal, waits `graceMs`, then kills. Resolves when it has exited. */
+  /** Sends the stop signal, and kills the container after `graceMs`. Resolves when the container has exited. */
   stop(containerId: string, graceMs: number): Promise<void>;
-  /** Sends a running container's first process a signal (SIGHUP); 'already-exists' when it does not run. */
+  /** Sends a signal such as SIGHUP to a container's first process. Throws 'already-exists' when the container is not running. */
   signal(containerId: string, signal: string): Promise<void>;
-  /** Removes a container with its anonymous volumes, running or not. */
+  /** Removes a running or stopped container and its anonymous volumes. Resolves once it is gone, even if another client removed it. */
   remove(containerId: string): Promise<void>;
   inspect(containerId: string): Promise<ContainerState>;
-  /** Containers that have all of `labels`, running or not. */
+  /** Lists the running and stopped containers that have all of `labels`. */
   list(labels: Readonly<Record<string, string>>): Promise<readonly ContainerState[]>;
   logs(containerId: string, options: LogOptions, signal: AbortSignal): AsyncIterable<EngineLogLine>;
   /**
-   * Creates a network unless one with this name and these labels exists, also when several daemons do so at
-   * once. Resolves with its id; 'already-exists' when the name belongs to a network without these labels.
+   * Creates a network unless one with this name and these labels exists, and resolves with its id. Several daemons may call this
+   * at once. Throws 'already-exists' when a network without these labels has the name.
    */
   ensureNetwork(request: EngineNetworkRequest): Promise<string>;
   /**
-   * Does nothing when it does not exist; resolves with false while containers, running or not, still use it.
-   * `endedLabel`: those with this label that have ended don't count, because they are never started again.
+   * Removes the network if it exists. Resolves with false while running or stopped containers still use it. Exited containers
+   * with the label `endedLabel` don't count, because they are never started again.
    */
   removeNetwork(name: string, endedLabel?: string): Promise<boolean>;
   /**
-   * Addresses, without prefix, that containers have or get again when they start; absent where the engine has
-   * none.
+   * Returns the addresses that containers have, or get back when they start, without prefix length. Absent on engines without
+   * addresses.
    */
   addressesInUse?(): Promise<ReadonlySet<string>>;
-  /** The containers that have one of these addresses; absent where the engine has none. */
+  /** Returns the containers that have one of these addresses. Absent on engines without addresses. */
   containersAt?(addresses: ReadonlySet<string>): Promise<readonly AddressedContainer[]>;
   listNetworks(
     labels: Readonly<Record<string, string>>,
   ): Promise<readonly { readonly name: string; readonly labels: Readonly<Record<string, string>> }[]>;
-  /** Calls `listener` with all events from now on until `signal`; reconnects when the connection breaks. */
+  /** Calls `listener` with every event until `signal` aborts. Reconnects when the connection breaks. */
   watch(listener: (event: EngineEvent) => void, signal: AbortSignal): void;
   /**
-   * Opens a connection to the engine's HTTP API, for requests that are forwarded unchanged; each side can end
-   * on its own. 'not-supported' where the engine has no such API.
+   * Opens a connection to the engine's HTTP API, for requests that are forwarded unchanged. The connection can be half-closed.
+   * Throws 'not-supported' when the engine has no such API.
    */
   connect(): Promise<Duplex>;
   /** The engine's responses to GET /info and GET /version. */

@@ -8,10 +8,7 @@ import { frames } from '../../proto/engine/stream-frames.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import type { ContainerHealthCheck, EngineExecs } from './engine.ts';
 
-/**
- * The part of a container's Config that defines its health check; `Test` is the image's where the request has
- * none.
- */
+/** The part of a container's Config that defines its health check. `Test` comes from the image unless the request sets it. */
 export interface HealthConfig {
   readonly Healthcheck?: {
     readonly Test?: readonly string[] | null;
@@ -23,14 +20,14 @@ export interface HealthConfig {
 }
 
 const engineShell = ['/bin/sh', '-c'];
-/** The engine's default. */
+/** The engine's default timeout for a health check. */
 const defaultTimeoutMs = 30_000;
 const outputLength = 300;
 /** After a command's output has ended, the engine needs a moment to report the exit code. */
 const exitCodeRetryMs = 20;
 const exitCodeRetries = 50;
 
-/** The health check of a container; undefined without one. */
+/** Returns a container's health check, or undefined if it has none. */
 export function healthCheckOf({ Healthcheck, Shell }: HealthConfig): ContainerHealthCheck | undefined {
   const [kind, ...words] = Healthcheck?.Test ?? [];
   if (kind !== 'CMD' && kind !== 'CMD-SHELL') return undefined;
@@ -41,9 +38,7 @@ export function healthCheckOf({ Healthcheck, Shell }: HealthConfig): ContainerHe
   };
 }
 
-/**
- * Runs the check once. Throws the engine's error when it can't run; a check that takes too long has failed.
- */
+/** Runs the health check once. A timeout counts as a failed check. Throws the engine's error when the check can't be run. */
 export async function runHealthCheck(
   execs: EngineExecs,
   containerId: string,
@@ -74,7 +69,7 @@ export async function runHealthCheck(
   }
 }
 
-/** The end of a command's output. */
+/** Returns the last part of a command's output. */
 async function outputOf(stream: Duplex): Promise<string> {
   let output = '';
   const decoder = new TextDecoder();

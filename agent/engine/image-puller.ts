@@ -1,15 +1,16 @@
 /**
- * Decides when an image is pulled. Docker always tries to pull and uses the present image when that fails. So
- * does this file, with these limits, so that thirty replicas do not pull thirty times and an unresponsive
- * registry does not delay a task whose image is present:
+ * Decides when an image is pulled. Like Docker, it tries to pull and falls back to the local image when that fails. The following
+ * limits keep thirty replicas from pulling thirty times, and an unresponsive registry from delaying a task whose image is
+ * present:
  *
- * - a reference with a digest (or an image id) that is present is not pulled, because it can't have changed;
- * - tasks with the same reference, credentials and revision share a pull, and its result is used for a minute;
- * - with the image present, the registry has a limited time for the start of its response;
- * - a registry that has responded with HTTP 429 gets no requests with these credentials for a while.
+ * - A digest or image id that is present is not pulled, because it can't have changed.
+ * - Tasks with the same reference, credentials and revision share a pull, and its result is reused for a minute.
+ * - When the image is present, the registry has a limited time to begin its response.
+ * - After HTTP 429, a registry gets no requests with the same credentials for a while.
  */
 
 import { isImageId, registryOf } from '../../proto/images/references.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, type Log, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { PullOccasion, PullResult } from './engine.ts';
@@ -25,16 +26,16 @@ import {
 
 const cachePullMs = 60_000;
 const firstAnswerMs = 3_000;
-/** An update can wait longer, because the old task serves meanwhile. */
+/** A rolling update can wait longer for the registry, because the old task keeps serving in the meantime. */
 const firstAnswerInUpdateMs = 15_000;
 const firstBackOffMs = 30_000;
 const lastBackOffMs = 300_000;
 
 /** The part of an engine that ImagePuller needs. */
 export interface ImageStore {
-  /** Undefined when the engine does not have the image. */
+  /** Resolves with undefined when the engine does not have the image. */
   find(image: string): Promise<PresentImage | undefined>;
-  /** Pulls it; calls `onProgress` when the registry answers. */
+  /** Pulls the image, and calls `onProgress` when the registry answers. */
   fetch(
     image: string,
     registryAuth: string | undefined,
@@ -43,7 +44,7 @@ export interface ImageStore {
   ): Promise<void>;
 }
 
-/** `image` with `:latest` when it names neither a tag nor a digest; an image id stays as it is. */
+/** Appends `:latest` when `image` has neither a tag nor a digest. An image id is returned unchanged. */
 export function withTag(image: string): string {
   if (isImageId(image) || image.includes('@')) return image;
   const lastPart = image.slice(image.lastIndexOf('/') + 1);
@@ -53,14 +54,14 @@ export function withTag(image: string): string {
 interface Pull {
   readonly reference: string;
   readonly registryAuth: string | undefined;
-  /** The time for the start of the registry's response; undefined: no limit. */
+  /** How long the registry may take to begin its response. Undefined means no limit. */
   readonly patienceMs: number | undefined;
 }
 
-/** A registry's last response HTTP 429. */
+/** The back-off state after a registry has responded with HTTP 429. */
 interface BackOff {
   readonly reason: string;
-  readonly lengthMs: number;
+  readonly waits: number;
   readonly untilMs: number;
 }
 
@@ -70,7 +71,7 @@ export class ImagePuller {
   readonly #log: Log;
   readonly #pulls = new Map<string, Promise<PullResult>>();
   readonly #results = new Map<string, { readonly result: PullResult; readonly untilMs: number }>();
-  /** By registry and credentials, because registries count pulls by account or else by address. */
+  /** Keyed by registry and credentials, because registries count pulls per account, or per address for anonymous pulls. */
   readonly #backOffs = new Map<string, BackOff>();
 
   constructor(store: ImageStore, clock: Clock, log: Log) {
@@ -80,8 +81,8 @@ export class ImagePuller {
   }
 
   /**
-   * Resolves when the engine has `image`. Throws `not-found`, with the registry's reason, when it is not there and
-   * can't be pulled, `unavailable` when the engine does not answer.
+   * Resolves when the engine has `image`. Throws `not-found` with the registry's reason when the image is missing and can't be
+   * pulled. Throws `unavailable` when the engine does not answer.
    */
   async ensure(
     image: string,
@@ -118,7 +119,7 @@ export class ImagePuller {
       if (untilMs + lastBackOffMs <= now) this.#backOffs.delete(key);
   }
 
-  /** Not cancelled when one task is: others may wait for the same image. */
+  /** Cancelling one task does not cancel the pull, because other tasks may be waiting for the same image. */
   async #pull(pull: Pull): Promise<PullResult> {
     const { reference, registryAuth } = pull;
     const account = JSON.stringify([registryOf(reference), registryAuth]);
@@ -158,11 +159,11 @@ export class ImagePuller {
   }
 
   #backOff(account: string, reason: string): void {
-    // Pulls that ran at the same time count once.
+    // Concurrent pulls increase the back-off only once.
     if (this.#waitMs(account) > 0) return;
-    const before = this.#backOffs.get(account);
-    const lengthMs = before ? Math.min(before.lengthMs * 2, lastBackOffMs) : firstBackOffMs;
-    this.#backOffs.set(account, { reason, lengthMs, untilMs: this.#clock.monotonicMs() + lengthMs });
+    const waits = this.#backOffs.get(account)?.waits ?? 0;
+    const untilMs = this.#clock.monotonicMs() + backoffMs(waits, firstBackOffMs, lastBackOffMs);
+    this.#backOffs.set(account, { reason, waits: waits + 1, untilMs });
   }
 
   #fallBack(present: PresentImage, failure: PullFailure): PullResult {

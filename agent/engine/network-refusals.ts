@@ -1,12 +1,12 @@
-/** Reads the messages with which the engine rejects networks and containers on them. It has no codes for these. */
+/** Parses the engine's error messages about networks and the containers on them, because the engine has no codes for these errors. */
 import { isShoalError } from '../../proto/runtime/errors.ts';
 
-/** The bridge of ours that the engine still has for another network. */
+/** Returns the Shoal bridge that, according to `message`, the engine still uses for another network. */
 export function conflictingBridgeIn(message: string): string | undefined {
   return /conflicts with network [0-9a-f]{64} \((shoal\d+)\): networks have /.exec(message)?.[1];
 }
 
-/** The interface of ours that has the name of the bridge that the engine wants to create. */
+/** Returns the Shoal interface that, according to `message`, occupies the name of a bridge that the engine wants to create. */
 export function placeholderIn(message: string): string | undefined {
   return /existing interface (shoal\d+) is not a bridge/.exec(message)?.[1];
 }

@@ -1,12 +1,12 @@
-/** Interprets the engine's reason for a failed pull, and words it for users. Pure. */
+/** Interprets the engine's reason for a failed pull, and turns it into a message for users. Pure. */
 import { dockerHub, fullImageName, registryOf } from '../../proto/images/references.ts';
 
-/** What an engine knows of an image that it has. */
+/** The engine's information about a local image. */
 export interface PresentImage {
   readonly id: string;
-  /** REPOSITORY@DIGEST. The containerd image store also lists them for an image that no registry has. */
+  /** Names of the form REPOSITORY@DIGEST. The containerd image store lists them even for an image that no registry has. */
   readonly digests: readonly string[];
-  /** Whether it is known to come from `docker load`. */
+  /** Whether the image is known to come from `docker load`. */
   readonly isLoaded: boolean;
 }
 
@@ -17,12 +17,12 @@ export interface PullFailure {
   readonly reason: string;
 }
 
-/** Whether the registry has responded with HTTP 429. The engine passes that on only as text, which differs by image store. */
+/** Whether the registry responded with HTTP 429. The engine reports that only as text, which differs between image stores. */
 export function isRateLimit(reason: string): boolean {
   return /toomanyrequests|too many requests|HTTP 429|status(?: code)?:? 429/i.test(reason);
 }
 
-/** Whether an image was built or loaded on this node and names no registry, so that its pull is expected to fail. */
+/** Whether the image was built or loaded on this node and its name has no registry, so a pull is expected to fail. */
 export function isOnlyLocal(
   image: PresentImage,
   { reference, hasCredentials, reason }: PullFailure,
@@ -30,7 +30,7 @@ export function isOnlyLocal(
   if (registryOf(reference) !== dockerHub) return false;
   const own = image.digests.filter((name) => repositoryOf(name) === repositoryOf(reference));
   if (image.isLoaded || own.length === 0) return true;
-  // The containerd store, where an image's id is its digest, does not tell a built image from a pulled one.
+  // In the containerd store an image's id is its digest, and built images can't be distinguished from pulled images.
   const mayBeBuilt = own.some((name) => name.endsWith(`@${image.id}`));
   return mayBeBuilt && !hasCredentials && /pull access denied|not found/.test(reason);
 }
@@ -41,13 +41,13 @@ function repositoryOf(image: string): string {
     .replace(/:[^/]*$/, '');
 }
 
-/** For a task that uses the image that its node has. */
+/** Returns the warning for a task that uses the node's local image because the pull failed. */
 export function fallbackWarning({ reference, reason }: PullFailure): string {
   const why = isRateLimit(reason) ? `${rateLimitOf(reference)}: ${reason}` : reason;
   return `using the node's copy of ${reference}, which may be outdated, because the pull failed: ${why}`;
 }
 
-/** For a task without an image. A name without a registry's host and a digest may be that of a local build. */
+/** Returns the error for a task whose image can't be pulled. A name without a registry host or digest may refer to a local build. */
 export function missingImageError({ reference, reason }: PullFailure): string {
   const mayBeLocal = registryOf(reference) === dockerHub && !reference.includes('@');
   const remedy = mayBeLocal
@@ -56,7 +56,7 @@ export function missingImageError({ reference, reason }: PullFailure): string {
   return `No such image: ${reference} (${reason})${remedy}`;
 }
 
-/** For a task without an image. `waitMs`: the time until the node sends the registry its next request. */
+/** Returns the error for a task whose pull was rate-limited. `waitMs` is the time until the node's next request to the registry. */
 export function rateLimitError({ reference, hasCredentials, reason }: PullFailure, waitMs: number): string {
   const remedy = hasCredentials
     ? 'Use an account with a higher limit'

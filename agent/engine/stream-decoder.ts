@@ -7,7 +7,7 @@ const space = 0x20;
 const partBytes = 16 * 1024;
 const longestLineBytes = 1024 * 1024;
 
-/** The parsed lines of a stream of JSON lines. A last line without a line break counts; blank ones do not. */
+/** Parses a stream of JSON lines. It accepts a last line without a line break, and skips blank lines. */
 export async function* jsonLines(source: AsyncIterable<Uint8Array>): AsyncGenerator<unknown> {
   let rest = '';
   const decoder = new TextDecoder();
@@ -20,9 +20,9 @@ export async function* jsonLines(source: AsyncIterable<Uint8Array>): AsyncGenera
 }
 
 /**
- * The messages of a log stream that was requested with timestamps. `hasDetails`: it was requested with details, too.
- * A message is a line with its line break, or a part of a long line: the engine stores 16 KiB at a time, and puts the
- * time and the details before each part.
+ * Yields the messages of a log stream that was requested with timestamps, and with details if `hasDetails` is set. A message is a
+ * line with its line break, or a part of a long line. The engine splits lines into parts of 16 KiB, and prefixes each part with
+ * the time and the details.
  */
 export async function* logLines(
   source: AsyncIterable<Uint8Array>,
@@ -37,7 +37,7 @@ export async function* logLines(
   }
 }
 
-/** The output of a terminal has no frames, so the ends of its messages have to be found. */
+/** Splits a terminal's output into messages. That output has no frames, so the boundaries must be found in the text. */
 async function* terminalMessages(
   source: AsyncIterable<Uint8Array>,
   hasDetails: boolean,
@@ -54,8 +54,8 @@ async function* terminalMessages(
 }
 
 /**
- * Where the first message in `bytes` ends; undefined when it is not complete. All parts of a line have the same time
- * and details, so the next part begins where these are repeated.
+ * Returns where the first message in `bytes` ends, or undefined when it is incomplete. All parts of a line have the same time and
+ * details, so the next part begins where that prefix is repeated.
  */
 function endOfMessage(bytes: Buffer, hasDetails: boolean): number | undefined {
   const lineEnd = bytes.indexOf(newline) + 1;
@@ -80,7 +80,7 @@ function lineOf(stream: EngineLogLine['stream'], bytes: Buffer, hasDetails: bool
   return { stream, timestamp, attributes, data: Uint8Array.from(data.subarray(end + 1)) };
 }
 
-/** `key=value,key=value`, each escaped as in a URL's query. */
+/** Parses `key=value,key=value`, where keys and values are escaped as in a URL's query. */
 function attributesOf(text: string): Record<string, string> {
   const pairs = text.split(',').filter((pair) => pair !== '');
   return Object.fromEntries(

@@ -28,7 +28,7 @@ const names = {
 /** An identity as stored on disk. */
 export interface StoredIdentity {
   readonly identity: IdentityPem;
-  /** The unlock key that its key is sealed under; undefined when it is not encrypted. */
+  /** The unlock key with which the node's key is encrypted. Undefined when the node's key is not encrypted. */
   readonly sealedUnder: string | undefined;
 }
 
@@ -45,9 +45,9 @@ export class CertificateFiles {
   }
 
   /**
-   * The stored identity; undefined when the node has no certificate yet. Throws `corrupted` when a file is
-   * damaged or missing, and 'locked' (details.nodeId) when the key is sealed under
-   * another unlock key than `unlockKey`; details.reason is 'wrong-key' when one was given.
+   * Returns the stored identity, or undefined when the node has no certificate yet. Throws `corrupted` when a file is damaged or
+   * missing. Throws 'locked' (with details.nodeId) when `unlockKey` can't decrypt the key; details.reason is 'wrong-key' if an
+   * unlock key was given.
    */
   async read(unlockKey?: string): Promise<StoredIdentity | undefined> {
     const certificatePem = await this.#certificates(names.certificate);
@@ -61,7 +61,7 @@ export class CertificateFiles {
     return { identity: { certificatePem, keyPem: key.keyPem, rootsPem }, sealedUnder: key.sealedUnder };
   }
 
-  /** Replaces all files. Only the owner can read the key's file; it is sealed under `unlockKey` if given. */
+  /** Replaces all files. The key file is readable only by its owner, and is encrypted with `unlockKey` if one is given. */
   async write(identity: IdentityPem, unlockKey?: string): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: directoryMode });
     await this.writeNextKey(identity.keyPem, unlockKey);
@@ -75,7 +75,7 @@ export class CertificateFiles {
     await replaceFile(this.#path(names.roots), rootsPem, { mode: publicMode });
   }
 
-  /** Removes all files; the certificate first, because the others are ignored without it. */
+  /** Removes all files. The certificate is removed first, because the other files are ignored without it. */
   async clear(): Promise<void> {
     for (const name of [names.certificate, names.nextKey, names.key, names.roots]) {
       await rm(this.#path(name), { force: true });
@@ -83,9 +83,8 @@ export class CertificateFiles {
   }
 
   /**
-   * Writes the present key to a second file, sealed under another unlock key or (without one) unencrypted.
-   * Until `finishKey` is called both files exist, and a read uses the one that it can open with the unlock
-   * key it is given.
+   * Writes the current key to a second file, encrypted with `unlockKey` if it is given. Both files exist until `finishKey` is
+   * called, and `read` uses whichever file its unlock key opens.
    */
   async writeNextKey(keyPem: string, unlockKey?: string): Promise<void> {
     const text = unlockKey === undefined ? keyPem : sealed(keyPem, unlockKey);
@@ -96,7 +95,7 @@ export class CertificateFiles {
     let isLocked = false;
     for (const name of [names.key, names.nextKey]) {
       const text = await this.#text(name);
-      // A sealed key that is cut off must not look like a wrong unlock key.
+      // A truncated key file must not be mistaken for a wrong unlock key.
       if (text === undefined || !isComplete(text)) continue;
       const keyPem = isSealed(text) ? opened(text, unlockKey) : text;
       if (keyPem === undefined) isLocked = true;
@@ -137,7 +136,7 @@ export class CertificateFiles {
 }
 
 function damaged(problem: string): ShoalError {
-  const message = `${problem}: restore it from a copy and restart shoald, or run \`shoal swarm leave --force\` and join again (on the only manager: \`shoal backup restore\`)`;
+  const message = `${problem}: restore the file from a copy and restart shoald, or run \`shoal swarm leave --force\` and join again (on the only manager: \`shoal backup restore\`)`;
   return new ShoalError('corrupted', message, { details: { reason: 'certificates' } });
 }
 
@@ -149,14 +148,14 @@ function isSealed(keyPem: string): boolean {
   return keyPem.includes('-----BEGIN ENCRYPTED PRIVATE KEY-----');
 }
 
-/** The key encrypted under the unlock key, which is random with 256 bits, so it needs no key stretching. */
+/** Encrypts the key with the unlock key. The unlock key has 256 random bits, so it needs no key stretching. */
 function sealed(keyPem: string, unlockKey: string): string {
   return createPrivateKey(keyPem)
     .export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: passphraseOf(unlockKey) })
     .toString();
 }
 
-/** The decrypted key; undefined when `unlockKey` can't decrypt it. */
+/** Returns the decrypted key, or undefined when `unlockKey` can't decrypt it. */
 function opened(sealedPem: string, unlockKey: string | undefined): string | undefined {
   if (unlockKey === undefined) return undefined;
   try {
@@ -167,7 +166,7 @@ function opened(sealedPem: string, unlockKey: string | undefined): string | unde
   }
 }
 
-/** The unlock key as `swarm unlock-key` prints it. Throws 'invalid-argument' for an invalid one. */
+/** Returns the unlock key in the form that `swarm unlock-key` prints. Throws 'invalid-argument' when the key is invalid. */
 function passphraseOf(unlockKey: string): string {
   return formatUnlockKey(parseUnlockKey(unlockKey));
 }

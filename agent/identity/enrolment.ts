@@ -22,7 +22,7 @@ const statusPollMs = 500;
 
 export interface EnrolContext {
   readonly clock: Clock;
-  /** The version of this program; managers recognize by it that this is no Docker Engine. */
+  /** The version of this program. Managers use it to distinguish Shoal from Docker Engine. */
   readonly version: string;
   readonly signal?: AbortSignal | undefined;
 }
@@ -38,8 +38,8 @@ export interface Enrolment {
 }
 
 /**
- * The cluster's root certificates from the manager at `address`, verified by the token's digest. Throws
- * `permission-denied` when the manager belongs to another cluster than the token.
+ * Fetches the cluster's root certificates from the manager at `address`, and verifies them against the token's digest. Throws
+ * `permission-denied` when the manager and the token belong to different clusters.
  */
 export async function fetchRoots(address: string, token: JoinToken, context: EnrolContext): Promise<string> {
   const deadline = context.clock.now() + callTimeoutMs;
@@ -47,7 +47,7 @@ export async function fetchRoots(address: string, token: JoinToken, context: Enr
   if (rootDigestOf(bytes) !== token.rootDigest) {
     throw new ShoalError(
       'permission-denied',
-      'the root certificate of this manager does not match the join token: the token belongs to another cluster or to this one before its root was rotated, or the connection was intercepted. Check the address, and run `shoal swarm join-token worker` (or manager) on a manager of the cluster for the current token',
+      'the root certificate of this manager does not match the join token: the token belongs to another cluster, or was issued before the root certificate was rotated, or the connection was intercepted. Check the address. To get the current token, run `shoal swarm join-token worker` (or manager) on a manager of the cluster',
     );
   }
   return bytes.toString('utf8');
@@ -72,9 +72,9 @@ export async function requestCertificate(
 }
 
 /**
- * Re-enrols this node with the manager at `address`, by means of a certificate that TLS rejects because it
- * has expired or its root was replaced. Throws `unauthenticated` or `permission-denied` when the managers
- * reject it too, and `not-supported` when they are Docker's.
+ * Re-enrols this node with the manager at `address`, using a certificate that TLS rejects because it has expired or its root was
+ * replaced. Throws `unauthenticated` or `permission-denied` when the managers also reject the certificate, and `not-supported`
+ * when the managers run Docker Swarm.
  */
 export async function requestReEnrolment(
   address: string,
@@ -149,16 +149,12 @@ function verified(certificatePem: string, { keyPem, rootsPem }: Enrolment): Node
 
 const wireAvailability = { active: 'ACTIVE', pause: 'PAUSE', drain: 'DRAIN' } as const;
 
-/**
- * Errors that concern only the manager that was asked, not the request: it was removed from the group, is
- * locked, or has failed.
- */
+/** Errors that concern the manager rather than the request: the manager was removed from the group, is locked, or has failed. */
 const managerErrors: ReadonlySet<ErrorCode> = new Set(['not-a-manager', 'locked', 'internal', 'corrupted']);
 
 /**
- * The first response that `ask` gets from one of the addresses, tried in their order. A manager that can't be
- * reached, or has an error of its own, is skipped; a rejection is final. The error names each address and its
- * reason.
+ * Calls `ask` with each address in order, and returns the first response. A manager is skipped when it is unreachable or has an
+ * error of its own, but a rejection is final. The error names each address and its reason.
  */
 export async function fromFirst<T>(
   addresses: readonly string[],

@@ -1,34 +1,31 @@
-/**
- * The options of a node's identity: its directory, the managers to ask, and the calls that request
- * certificates.
- */
+/** Options for a node's identity: its directory, the managers to contact, and the calls that request certificates. */
 import { type NodeCertificate, verifyIdentity } from '../../proto/pki/certificate.ts';
 import { makeRequest } from '../../proto/pki/x509.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import type { ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { CertificateFiles } from './certificate-files.ts';
 import { requestCertificate, requestReEnrolment } from './enrolment.ts';
 
-/** An identity and the contents of its certificate. */
+/** A node's identity together with its parsed certificate. */
 export interface HeldIdentity {
   readonly identity: NodeIdentity;
   readonly certificate: NodeCertificate;
 }
 
-export interface AgentIdentityOptions {
+export interface AgentIdentityOptions extends Runtime {
   /** The directory of the certificate files, e.g. <data-dir>/certificates. */
   readonly directory: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
   /** The version of this program. */
   readonly version: string;
-  /** Addresses (host:port) of the managers known now, the best first. */
+  /** Returns the addresses (host:port) of the currently known managers, best first. */
   readonly managers: () => readonly string[];
-  /** Issues a certificate with the cluster's key, on a manager; undefined where that is not possible. */
+  /**
+   * Issues a certificate locally with the cluster's key, which only a manager can do. Resolves with undefined when that is not
+   * possible.
+   */
   readonly issueToSelf?: () => Promise<NodeIdentity | undefined>;
-  /** Replacements for the files on disk and for gRPC. */
+  /** Optional substitutes for the certificate files and the gRPC calls. */
   readonly files?: Pick<CertificateFiles, keyof CertificateFiles>;
   readonly calls?: IdentityCalls;
   /**
@@ -36,11 +33,11 @@ export interface AgentIdentityOptions {
    * why.
    */
   readonly onRejected?: (error: ShoalError) => void;
-  /** Called after onRejected when the clock was changed and the certificate is valid again. */
+  /** Called when a clock correction has made the certificate valid again after `onRejected`. */
   readonly onValidAgain?: () => void;
 }
 
-/** Requests and verification of certificates. */
+/** The functions that request and verify certificates. */
 export interface IdentityCalls {
   readonly makeRequest: typeof makeRequest;
   readonly requestCertificate: typeof requestCertificate;
@@ -48,7 +45,7 @@ export interface IdentityCalls {
   readonly verifyIdentity: typeof verifyIdentity;
 }
 
-/** The implementation by gRPC and X.509. */
+/** The real implementation, which uses gRPC and X.509. */
 export const realCalls: IdentityCalls = {
   makeRequest,
   requestCertificate,

@@ -40,20 +40,20 @@ export class AgentIdentity {
   readonly #calls: IdentityCalls;
   readonly #listeners = new Set<(current: HeldIdentity) => void>();
   #current: HeldIdentity | undefined;
-  /** The unlock key that the key on disk is sealed under; undefined while it is not encrypted. */
+  /** The unlock key with which the key on disk is encrypted. Undefined while that key is not encrypted. */
   #sealedUnder: string | undefined;
-  /** The identity on disk while a self-issued certificate is in use, which other managers don't have yet. */
+  /** The identity on disk. Set only while this manager uses a self-issued certificate that the other managers don't know yet. */
   #stored: NodeIdentity | undefined;
-  /** Whether `#stored` was not valid yet when it arrived. Renewing it again would not help. */
+  /** Whether the certificate in `#stored` was not yet valid when it arrived. Another renewal would not help in that case. */
   #isStoredEarly = false;
-  /** False after a manager has rejected the certificate, until there is a new one. */
+  /** False from the time a manager rejects the certificate until the node has a new certificate. */
   #isAccepted = true;
   /** The managers' last error in response to a re-enrolment. */
   #reEnrolmentError: unknown;
   #renewing: Promise<HeldIdentity> | undefined;
-  /** Changes of the identity run one after the other. */
+  /** Serializes changes of the identity. */
   readonly #enqueue = pLimit(1);
-  /** Checks the clock of a node whose certificate has expired and is rejected. */
+  /** The timer that watches for a clock correction while the node's certificate is rejected as expired. */
   #clockTimer: Timer | undefined;
   #schedule: RenewalSchedule | undefined;
 
@@ -63,7 +63,7 @@ export class AgentIdentity {
     this.#calls = options.calls ?? realCalls;
   }
 
-  /** The present identity; undefined before `load` or `obtain` has found one. */
+  /** Returns the current identity, or undefined until `load` or `obtain` has provided one. */
   current(): HeldIdentity | undefined {
     return this.#current;
   }
@@ -73,16 +73,16 @@ export class AgentIdentity {
     return this.#current && tlsInfoOf(this.#current.identity);
   }
 
-  /** Calls `listener` with each new identity. The function returned removes it. */
+  /** Calls `listener` with each new identity. Returns a function that removes the listener. */
   onChange(listener: (current: HeldIdentity) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
   /**
-   * Loads the identity from disk, even if its certificate has expired; undefined when there is none. Throws
-   * `invalid-argument` or `corrupted` when the files don't match, and 'locked' (details.nodeId) when the key
-   * is sealed and `unlockKey` is absent or (details.reason 'wrong-key') another one.
+   * Loads the identity from disk, even if its certificate has expired. Returns undefined when there is none. Throws
+   * `invalid-argument` or `corrupted` when the files don't match. Throws 'locked' (with details.nodeId) when the key is encrypted
+   * and `unlockKey` is missing or wrong; in the second case details.reason is 'wrong-key'.
    */
   async load(unlockKey?: string): Promise<HeldIdentity | undefined> {
     const stored = await this.#files.read(unlockKey);
@@ -95,9 +95,9 @@ export class AgentIdentity {
   }
 
   /**
-   * Seals the key on disk under `unlockKey`, which only managers do, or decrypts it without one. `alongside`
-   * changes the seal of the manager's other files in the same step: after a power failure at any point, one
-   * of the two unlock keys opens everything.
+   * Encrypts the key on disk with `unlockKey` (managers only), or decrypts it when `unlockKey` is undefined. `alongside`
+   * re-encrypts the manager's other files in the same step, so after a power failure at any point, either the old or the new
+   * unlock key opens everything.
    */
   sealUnder(unlockKey: string | undefined, alongside: () => Promise<void> = async () => {}): Promise<void> {
     return this.#enqueue(async () => {
@@ -113,16 +113,17 @@ export class AgentIdentity {
   }
 
   /**
-   * Joins a cluster: verifies the manager by the token, gets a certificate and stores it. Throws
-   * `invalid-argument` for a malformed token, `permission-denied` for one of another cluster or one that is
-   * no longer valid, `unavailable` naming each address that could not be reached, `timeout` when `signal`
-   * fired.
+   * Joins a cluster: verifies the manager with the token, gets a certificate and stores it. Throws:
+   *
+   * - `invalid-argument` when the token is malformed
+   * - `permission-denied` when the token belongs to another cluster or is no longer valid
+   * - `unavailable` with each address that could not be reached
+   * - `timeout` when `signal` aborts
    */
   async obtain({ token, addresses, availability = 'active', signal }: JoinOptions): Promise<HeldIdentity> {
     const parsed = parseJoinToken(token);
     const context = { clock: this.#options.clock, version: this.#options.version, signal };
-    // The same request for all addresses: managers recognize it when it was committed but the response got
-    // lost.
+    // All addresses get the same request, so that managers recognize a request that was committed but whose response was lost.
     const request = await this.#calls.makeRequest();
     const identity = await fromFirst(
       addresses,
@@ -137,14 +138,14 @@ export class AgentIdentity {
   }
 
   /**
-   * Stores an identity that was created elsewhere (swarm init; a manager that issued its own) and notifies
-   * the listeners. Its key is sealed under `unlockKey` if given, else as the previous one.
+   * Stores an identity that was created elsewhere (by swarm init, or self-issued by a manager) and notifies the listeners. The
+   * key is encrypted with `unlockKey` if it is given, and otherwise in the same way as the previous key.
    */
   adopt(identity: NodeIdentity, unlockKey?: string): Promise<HeldIdentity> {
     return this.#enqueue(() => this.#store(identity, unlockKey));
   }
 
-  /** `own`: a self-issued certificate that is used until `identity` is needed. */
+  /** Stores `identity`. `own` is a self-issued certificate that the node uses until `identity` is needed. */
   async #store(
     identity: NodeIdentity,
     unlockKey = this.#sealedUnder,
@@ -152,7 +153,7 @@ export class AgentIdentity {
   ): Promise<HeldIdentity> {
     const certificate = this.#calls.verifyIdentity(identity);
     refuseExpired(certificate, this.#options.clock.now());
-    // A worker must start without an unlock key.
+    // Only a manager's key is encrypted, because a worker must be able to start without an unlock key.
     const sealedUnder = certificate.role === 'manager' ? unlockKey : undefined;
     await this.#files.write(identity, sealedUnder);
     this.#sealedUnder = sealedUnder;
@@ -172,8 +173,8 @@ export class AgentIdentity {
   }
 
   /**
-   * Gets a new certificate for a new key now, from any manager, even when TLS rejects the present one.
-   * Overlapping calls share one request.
+   * Immediately gets a new certificate for a new key from any manager, even when TLS rejects the current certificate. Overlapping
+   * calls share one request.
    */
   renew(): Promise<HeldIdentity> {
     this.#renewing ??= this.#renewOnce().finally(() => {
@@ -194,25 +195,22 @@ export class AgentIdentity {
         });
     const own = await this.#ownIfEarly(received);
     return this.#enqueue(() => {
-      // Keeps roots that were replaced during the call.
+      // The roots are read again here, because they may have been replaced during the call.
       const { rootsPem } = this.#requireCurrent().identity;
       return this.#store({ ...received, rootsPem }, this.#sealedUnder, own && { ...own, rootsPem });
     });
   }
 
-  /**
-   * Whether this manager's certificate is not valid at this time: it has expired, or was issued while a clock
-   * was ahead.
-   */
+  /** Whether this manager's certificate is currently invalid, because it expired or was issued while a clock was ahead. */
   #mustIssueToSelf(): boolean {
     const { issueToSelf, clock } = this.#options;
     return issueToSelf !== undefined && !!this.#current && !isInTime(this.#current.certificate, clock.now());
   }
 
   /**
-   * When a manager's clock is behind the issuer's, `renewed` is not valid yet by this clock, and no connection to or
-   * from this manager would work. So it issues one to itself, which never goes to the disk: the cluster's record
-   * lacks it, and the node could not re-enrol with it.
+   * When this manager's clock is behind the issuer's, `renewed` is not valid yet here, and no connection to or from this manager
+   * would work. The manager then issues itself a certificate. That certificate is never stored, because the cluster has no record
+   * of it and the node could not re-enrol with it.
    */
   async #ownIfEarly(renewed: NodeIdentity): Promise<NodeIdentity | undefined> {
     const { role, notBeforeMs } = this.#calls.verifyIdentity(renewed);
@@ -226,10 +224,9 @@ export class AgentIdentity {
   }
 
   /**
-   * Replaces a manager's certificate that is not valid at this time by a self-issued one, because other
-   * managers, perhaps in the same state, would refuse to connect. The disk keeps the certificate that the
-   * others have until they get a newer one; if the clock was wrong and is corrected, the stored one is used
-   * again. Resolves with whether a certificate may still be issued later although it was not possible now.
+   * Replaces a manager's currently invalid certificate with a self-issued certificate, because other managers, which may be in
+   * the same state, would refuse to connect. The certificate that the other managers know stays on disk until they get a newer
+   * one, and is used again if a wrong clock is corrected. Resolves with true when issuing failed but may succeed later.
    */
   async #issueToSelf(): Promise<boolean> {
     const { log, issueToSelf } = this.#options;
@@ -251,12 +248,12 @@ export class AgentIdentity {
     return false;
   }
 
-  /** Whether a self-issued certificate is in use only until the managers issue one. */
+  /** Whether a self-issued certificate is in temporary use until the managers issue a regular certificate. */
   #awaitsRenewal(): boolean {
     return this.#stored !== undefined && !this.#isStoredEarly;
   }
 
-  /** Uses the certificate on disk again if it is valid at this time. Returns whether it is. */
+  /** Switches back to the certificate on disk if that certificate is currently valid. Returns whether it is valid. */
   #useStored(): boolean {
     const identity = this.#stored;
     const certificate = identity && this.#calls.verifyIdentity(identity);
@@ -266,7 +263,7 @@ export class AgentIdentity {
     return true;
   }
 
-  /** Re-enrols with the certificate that the managers have, and a signature by its key. */
+  /** Re-enrols by presenting the certificate that the managers know, and a signature made with its key. */
   #reEnrol(request: CertificateRequest): Promise<NodeIdentity> {
     const { clock, version, managers } = this.#options;
     const known = this.#stored ?? this.#requireCurrent().identity;
@@ -278,10 +275,7 @@ export class AgentIdentity {
     });
   }
 
-  /**
-   * The error for an expired certificate where the managers don't support re-enrolment: those of a Docker
-   * Swarm.
-   */
+  /** Returns the error for an expired certificate when the managers don't support re-enrolment, as in a Docker Swarm. */
   #expiry(): unknown {
     try {
       refuseExpired(this.#requireCurrent().certificate, this.#options.clock.now());
@@ -305,7 +299,7 @@ export class AgentIdentity {
     );
   }
 
-  /** Renews each certificate at a random time between 50 % and 80 % of its lifetime, until stop. */
+  /** Renews each certificate at a random time between 50 % and 80 % of its lifetime, until `stop` is called. */
   startRenewing(): void {
     this.#schedule ??= new RenewalSchedule(this.#options, {
       certificate: () => this.#current?.certificate,
@@ -324,26 +318,25 @@ export class AgentIdentity {
     this.#schedule = undefined;
   }
 
-  /** Sets the role that the managers want for this node: renews until the certificate has it. */
+  /** Sets the role that the managers want for this node, and renews the certificate until it has that role. */
   expectRole(role: NodeRole): void {
     this.#schedule?.expectRole(role);
   }
 
-  /** Renews at once and retries until it succeeds: the managers requested it because a root is rotated. */
+  /** Renews immediately and retries until it succeeds. The managers request this during a root rotation. */
   renewSoon(): void {
     void this.#schedule?.attempt();
   }
 
-  /** To be called when a manager rejected the certificate: it may have expired, or its root was replaced. */
+  /** To be called when a manager rejects the certificate, which may have expired or been issued by a replaced root. */
   onCertificateRejected(): void {
     this.#isAccepted = false;
     this.#schedule?.onCertificateRejected();
   }
 
   /**
-   * Trusts these roots from now on; an authenticated manager sent them. Roots that did not issue this node's
-   * own certificate are rejected, because the node could no longer connect; it renews its certificate
-   * instead.
+   * Replaces the trusted roots with roots from an authenticated manager. If they did not issue this node's certificate, the node
+   * could no longer connect, so it rejects them and renews its certificate instead.
    */
   setRoots(rootsPem: string): Promise<void> {
     return this.#enqueue(() => this.#replaceRoots(rootsPem));
@@ -359,7 +352,7 @@ export class AgentIdentity {
     ) {
       this.#options.log.warn(
         {},
-        'the managers sent a root that did not issue this certificate: renewing it first',
+        'the managers sent a root CA that did not issue this node’s certificate: renewing the certificate first',
       );
       this.renewSoon();
       return;
@@ -370,7 +363,7 @@ export class AgentIdentity {
     for (const listener of [...this.#listeners]) listener(this.#current);
   }
 
-  /** Deletes the identity, on disk too: the node has left its cluster. */
+  /** Deletes the identity from memory and disk, after the node has left its cluster. */
   async clear(): Promise<void> {
     this.stop();
     await this.#enqueue(async () => {
@@ -405,10 +398,7 @@ export class AgentIdentity {
     });
   }
 
-  /**
-   * Whether the managers' rejection is final: the certificate is not valid at this time and re-enrolment
-   * failed with an error that a retry can't solve.
-   */
+  /** Whether the managers' rejection is final: the certificate is currently invalid, and re-enrolment failed with a permanent error. */
   #isRejectedForGood(error: unknown): error is ShoalError {
     const current = this.#current;
     const isValid = current === undefined || isInTime(current.certificate, this.#options.clock.now());

@@ -1,11 +1,12 @@
-/** Decides when the node's certificate is renewed: in time, for a new role or root, and again after a failure. */
+/** Decides when the node's certificate is renewed: before it expires, for a new role or root, and again after a failure. */
 import type { NodeRole } from '../../proto/objects/objects.ts';
 import { isExpired, type NodeCertificate } from '../../proto/pki/certificate.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Timer } from '../../proto/runtime/runtime.ts';
 import type { AgentIdentityOptions } from './identity-options.ts';
 
-/** The authorities set the start of a certificate this much earlier, for clocks that are behind. */
+/** Certificate authorities backdate certificates by this much, to allow for clocks that are behind. */
 const backdateMs = 3_600_000;
 const renewFrom = 0.5;
 const renewUntil = 0.8;
@@ -13,18 +14,18 @@ const retryFirstMs = 500;
 const retryMaxMs = 300_000;
 /** The longest time between attempts while the managers reject the certificate. */
 const shutOutRetryMaxMs = 10_000;
-/** How often a manager compares its certificate with its clock, which may be changed. */
+/** How often a manager checks that its certificate is still valid, because the system clock may be changed. */
 export const clockCheckMs = 10_000;
-/** How often a node checks its clock while its certificate needs no renewal yet. */
+/** How often a node checks whether its certificate is due for renewal. */
 const renewalCheckMs = 60_000;
 
 export interface Renewable {
   certificate(): NodeCertificate | undefined;
   renew(): Promise<unknown>;
-  /** May stop the schedule; otherwise the renewal is retried. */
+  /** Called after a failed renewal. The renewal is retried unless this callback stops the schedule. */
   onFailure(error: unknown): Promise<void>;
   mustIssueToSelf(): boolean;
-  /** Whether other managers don't know the certificate, because this manager issued it to itself. */
+  /** Whether this manager issued the certificate to itself, so that other managers don't know it. */
   isSelfIssued(): boolean;
   isRejected(): boolean;
 }
@@ -93,7 +94,7 @@ export class RenewalSchedule {
     return this.#wantedRole === undefined || this.#identity.certificate()?.role === this.#wantedRole;
   }
 
-  /** Schedules the next attempt after a failure, or after a certificate without the expected role. */
+  /** Schedules another renewal after a failure, or after receiving a certificate without the expected role. */
   #retry(): void {
     const { clock, random } = this.#options;
     const certificate = this.#identity.certificate();
@@ -101,8 +102,7 @@ export class RenewalSchedule {
       this.#identity.isSelfIssued() ||
       this.#identity.isRejected() ||
       (certificate && isExpired(certificate, clock.now()));
-    const baseMs = Math.min(isUrgent ? shutOutRetryMaxMs : retryMaxMs, retryFirstMs * 2 ** this.#tries);
-    this.#tries += 1;
+    const baseMs = backoffMs(this.#tries++, retryFirstMs, isUrgent ? shutOutRetryMaxMs : retryMaxMs);
     this.#arm(baseMs * (0.75 + random.float() / 2));
   }
 
@@ -138,7 +138,7 @@ export class RenewalSchedule {
   }
 }
 
-/** How long to wait before renewing: `chance` in [0, 1) places it between 50 % and 80 % of the lifetime. */
+/** Returns how long to wait before renewing. `chance` in [0, 1) selects a time between 50 % and 80 % of the lifetime. */
 export function renewalDelayMs(certificate: NodeCertificate, now: number, chance: number): number {
   const { notBeforeMs, notAfterMs } = certificate;
   const startMs = notBeforeMs + backdateMs < notAfterMs ? notBeforeMs + backdateMs : notBeforeMs;

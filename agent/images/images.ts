@@ -1,6 +1,6 @@
 /**
- * Brings the images that the cluster keeps into this node's engine. In: a task's image, and the managers' addresses. Out:
- * the image in the engine, under a name that does not depend on the port from which it was pulled.
+ * Pulls images that are stored in the cluster into this node's engine. In: a task's image, and the managers' addresses. Out: the
+ * image in the engine, under a name that does not depend on the port from which it was pulled.
  */
 import type { ConnectionOptions } from '../../proto/bulk/connection.ts';
 import { askManager, readBlob } from '../../proto/images/blob-requests.ts';
@@ -8,26 +8,25 @@ import { clusterDigestOf, engineImageName } from '../../proto/images/cluster-ima
 import type { ImageContent } from '../../proto/images/manifest.ts';
 import type { ImageBlob } from '../../proto/objects/image.ts';
 import type { NodeIdentity } from '../../proto/rpc/tls-context.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Random, untilAborted } from '../../proto/runtime/runtime.ts';
+import { delay, type Runtime, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { EngineCopies } from '../engine/engine.ts';
 import { openRegistry } from './loopback-registry.ts';
 
 const firstRetryMs = 100;
 const lastRetryMs = 5_000;
 
-export interface ClusterImagesOptions {
+export interface ClusterImagesOptions extends Omit<Runtime, 'log'> {
   readonly copies: EngineCopies;
   readonly managers: () => readonly { readonly nodeId: string; readonly address: string }[];
   readonly nodeId: () => string;
   readonly identity: () => NodeIdentity;
-  readonly clock: Clock;
-  readonly random: Random;
 }
 
 export class ClusterImages {
   readonly #options: ClusterImagesOptions;
-  /** Each resolves with the reason to try again, if there is one. */
+  /** Pulls in progress, by image. A pull that should be retried resolves with the reason. */
   readonly #pulls = new Map<string, Promise<string | undefined>>();
   readonly #stopped = new AbortController();
 
@@ -36,19 +35,19 @@ export class ClusterImages {
   }
 
   /**
-   * Resolves when the engine has the image. While no manager can send it, this calls `onWait` with the reason and tries
-   * again. Throws 'not-found' when the image is lost or the engine refuses it, and 'unavailable' for a silent engine.
+   * Resolves when the engine has the image. While no manager can send it, this calls `onWait` with the reason and tries again.
+   * Throws 'not-found' when the image is lost or the engine refuses it, and 'unavailable' when the engine does not answer.
    */
   async ensure(image: string, signal: AbortSignal, onWait: (reason: string) => void): Promise<void> {
-    for (let waitMs = firstRetryMs; ; waitMs = Math.min(2 * waitMs, lastRetryMs)) {
-      // A pull is not cancelled when one task is: others may wait for the same image.
+    for (let waits = 0; ; waits++) {
+      // Cancelling one task does not cancel the pull, because other tasks may be waiting for the same image.
       const pull = this.#pulls.get(image) ?? this.#pull(image).finally(() => this.#pulls.delete(image));
       this.#pulls.set(image, pull);
       const reason = await untilAborted(pull, signal);
       if (reason === undefined) return;
-      // Followers learn of a new task a moment after its node.
-      if (waitMs > firstRetryMs) onWait(reason);
-      await untilAborted(delay(this.#options.clock, waitMs), signal);
+      // The first wait is not reported, because followers learn of a new task slightly later than its node does.
+      if (waits > 0) onWait(reason);
+      await untilAborted(delay(this.#options.clock, backoffMs(waits, firstRetryMs, lastRetryMs)), signal);
     }
   }
 
@@ -62,12 +61,12 @@ export class ClusterImages {
     if (await copies.has(name)) return undefined;
     const ended = new AbortController();
     const signal = AbortSignal.any([ended.signal, this.#stopped.signal]);
-    // Each connection has a signal of its own, because Node warns of more than ten listeners.
+    // Each connection gets its own abort signal, because Node warns when a signal has more than ten listeners.
     const connection = () => ({ identity: identity(), clock, signal: AbortSignal.any([signal]) });
     try {
       const found = await this.#find(image, connection);
       if (typeof found === 'string') return found;
-      // The engine would retry for a minute, and then report only that its connection was closed.
+      // Abort the pull when a transfer breaks. The engine would retry for a minute, and then report only a closed connection.
       const broken = new AbortController();
       const read = async function* (blob: ImageBlob) {
         try {
@@ -96,7 +95,10 @@ export class ClusterImages {
     }
   }
 
-  /** The first manager that has all blobs comes first. A manager asks itself, so that no layer crosses the network twice. */
+  /**
+   * Finds the managers to pull from, starting with the first that has all blobs. A manager tries itself first, so that no layer
+   * crosses the network twice.
+   */
   async #find(
     image: string,
     connection: () => ConnectionOptions,
@@ -118,7 +120,7 @@ export class ClusterImages {
       });
       if (found) return found;
     }
-    // A manager says so only after it has asked all others.
+    // A manager reports an image as lost only after it has asked all other managers.
     const lost = failures.find((error) => isShoalError(error, 'not-found'));
     if (lost) throw lost;
     return failures.length > 0 ? messageOf(failures[0]) : 'this node knows no manager';
@@ -127,7 +129,7 @@ export class ClusterImages {
 
 function pullFailure(name: string, reason: string): string {
   const remedy = /connection refused/.test(reason)
-    ? ". The engine must share shoald's address 127.0.0.1, which a rootless engine does not: use a registry for this node"
+    ? ". The engine must be able to reach shoald at 127.0.0.1, which a rootless engine can't do: use a registry for this node"
     : '';
   return `the engine could not pull image ${name} from shoald: ${reason}${remedy}`;
 }

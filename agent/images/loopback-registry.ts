@@ -1,13 +1,14 @@
 /**
- * A read-only registry on 127.0.0.1 with one image, for one pull of this node's engine. Engines need no TLS and no
- * setting for that address. Local users and tasks on the host's network reach it too, so it asks for a password.
+ * A read-only registry on 127.0.0.1 that serves one image for one pull by this node's engine. Engines need neither TLS nor
+ * configuration for that address. The registry requires a password, because local users and tasks on the host network can reach
+ * it too.
  */
 import { timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { pipeline } from 'node:stream/promises';
-import { blobsOf, type ImageContent, manifestOf, manifestType } from '../../proto/images/manifest.ts';
+import { blobsOf, formatManifest, type ImageContent, manifestType } from '../../proto/images/manifest.ts';
 import type { ImageBlob } from '../../proto/objects/image.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
 
@@ -21,7 +22,7 @@ export interface ServedImage {
 }
 
 export interface LoopbackRegistry {
-  /** What the engine pulls, and its value of X-Registry-Auth. */
+  /** The reference that the engine pulls, and the X-Registry-Auth value for that pull. */
   readonly source: string;
   readonly registryAuth: string;
   close(): void;
@@ -58,12 +59,12 @@ function respond(
   if (method !== 'GET' && method !== 'HEAD') response.writeHead(405).end();
   else if (path === '/v2/') response.end();
   else if (path === `/v2/${repository}/manifests/${digest}`) {
-    const manifest = manifestOf(content);
+    const manifest = formatManifest(content);
     begin(manifestType, manifest.length, digest).end(manifest);
   } else if (blob) {
     begin('application/octet-stream', blob.Size, blob.Digest);
     if (method === 'HEAD') response.end();
-    // After a failure the response is cut off, which the engine notices.
+    // A failure truncates the response, which the engine detects.
     else pipeline(read(blob), response).catch(() => {});
   } else response.writeHead(404).end();
 }

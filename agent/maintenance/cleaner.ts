@@ -1,6 +1,6 @@
 /**
- * Applies the cleanup policy to the node's engine. The leader confirms each removal right before it, so a node that is cut
- * off removes nothing. Engines don't record when an image was last used: a file has the time since which each was seen unused.
+ * Applies the cleanup policy to the node's engine. The leader confirms each removal just before it happens, so an isolated node
+ * removes nothing. Engines don't record when an image was last used, so a file stores when each image was first seen unused.
  */
 import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -10,7 +10,7 @@ import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generat
 import type { CleanupPlan } from '../../proto/objects/host-checks.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import { taskIdLabel } from '../engine/container-spec.ts';
 import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
 import type { EngineStorage, StoredImage } from '../engine/engine.ts';
@@ -26,27 +26,25 @@ import {
   unusedImages,
 } from './cleanup-rules.ts';
 
-export interface CleanerOptions {
+export interface CleanerOptions extends ClockAndLog {
   readonly storage: EngineStorage;
-  /** Where the engine keeps its images; undefined until the engine has answered. */
+  /** Returns the engine's image directory, or undefined until the engine has answered. */
   readonly directory: () => string | undefined;
-  readonly diskUseOf: (directory: string | undefined) => Promise<DiskUse | undefined>;
-  /** Those of the items that the cluster needs. Rejects without a connection to the leader. */
+  readonly readDiskUse: (directory: string | undefined) => Promise<DiskUse | undefined>;
+  /** Returns the subset of `items` that the cluster still needs. Rejects when the node is not connected to the leader. */
   readonly needed: (items: CleanupItems) => Promise<CleanupItems>;
   readonly nodeId: () => string;
   readonly file: string;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
-/** By image id, in ms since the epoch. */
+/** Image id → the time since which the image has been unused, in ms since the epoch. */
 type UnusedSince = Readonly<Record<string, number>>;
 
 interface Candidate {
-  /** For the log. */
+  /** The name to show in the log. */
   readonly name: string;
   readonly sinceMs: number;
-  /** It stays if the cluster needs any of these. */
+  /** The object is kept if the cluster needs any of these items. */
   readonly items: CleanupItems;
   readonly remove: () => Promise<void>;
 }
@@ -63,14 +61,17 @@ export class Cleaner {
     this.#options = options;
   }
 
-  /** Applies `policy` now and periodically, until the next one or `pause`. Resolves after the first time; never rejects. */
+  /**
+   * Applies `policy` immediately and then periodically, until it is replaced or `pause` is called. Resolves after the first run,
+   * and never rejects.
+   */
   async follow(policy: CleanupPolicy): Promise<void> {
     const { clock, log } = this.#options;
     this.pause();
     this.#policy = policy;
     const periodMs = periodMsOf(policy);
     await this.#oneAtATime(() => (periodMs === undefined ? this.#forget() : this.#clean())).catch((error) =>
-      log.warn({ reason: messageOf(error) }, 'the cleanup was interrupted; it is retried'),
+      log.warn({ reason: messageOf(error) }, 'the cleanup was interrupted and will be retried'),
     );
     if (periodMs === undefined || this.#policy !== policy) return;
     this.#timer = clock.after(periodMs, () => void this.follow(policy));
@@ -81,11 +82,11 @@ export class Cleaner {
     this.#policy = {};
   }
 
-  /** Removes unused images without a tag, whatever the policy. Resolves with their number. */
+  /** Removes unused untagged images, regardless of the policy. Resolves with the number of removed images. */
   pruneImages(): Promise<number> {
     return this.#oneAtATime(async () => {
       let removed = 0;
-      // Removing an image may leave its parent without children.
+      // Repeat until nothing is removed, because removing an image may make its parent removable.
       for (let before = -1; before < removed; ) {
         before = removed;
         for (const image of this.#unused(await this.#contents()).childless) {
@@ -96,7 +97,7 @@ export class Cleaner {
     });
   }
 
-  /** What `policy` would do. It changes nothing. */
+  /** Returns what `policy` would remove, without changing anything. */
   async plan(policy: CleanupPolicy): Promise<CleanupPlan> {
     const { clock, nodeId, directory } = this.#options;
     const [contents, disk, Path] = [await this.#contents(), await this.#disk(), directory()];
@@ -107,13 +108,13 @@ export class Cleaner {
     };
   }
 
-  /** The directory whose free space the policy needs, if that can't be measured. */
+  /** Returns the engine's image directory if the policy depends on its free space and that space can't be measured. */
   async unmeasuredDirectory(): Promise<string | undefined> {
     return this.#policy.min_free_percent && !(await this.#disk()) ? this.#options.directory() : undefined;
   }
 
   #disk(): Promise<DiskUse | undefined> {
-    return this.#options.diskUseOf(this.#options.directory());
+    return this.#options.readDiskUse(this.#options.directory());
   }
 
   async #clean(): Promise<void> {
@@ -147,7 +148,7 @@ export class Cleaner {
     const containers = await storage.containers();
     const stopped: StoppedContainer[] = [];
     for (const container of containers.filter(({ isStopped }) => isStopped)) {
-      // It may have been removed since it was listed.
+      // The container may have been removed since it was listed.
       const details = await storage.detailsOf(container.id).catch(() => undefined);
       if (details) stopped.push({ ...container, ...details });
     }
@@ -183,7 +184,7 @@ export class Cleaner {
       name: `container ${name}`,
       sinceMs: stoppedAtMs,
       items: { task_ids: taskId ? [taskId] : [] },
-      // The anonymous volumes of a task always go with its container.
+      // A task's anonymous volumes are always removed with its container.
       remove: () => storage.removeContainer(id, taskId !== undefined),
     };
   }
@@ -203,13 +204,13 @@ export class Cleaner {
     }
   }
 
-  /** Without the file images only stay longer, so the cleanup goes on when it is damaged or the disk is full. */
+  /** The cleanup continues when the file is damaged or the disk is full, because without the file images are merely kept longer. */
   async #record(unused: readonly StoredImage[]): Promise<void> {
     const { file, clock, log } = this.#options;
     const warn = (error: unknown) =>
-      void log.warn({ file, reason: messageOf(error) }, 'the ages of unused images could not be saved');
+      void log.warn({ file, reason: messageOf(error) }, 'could not save how long images have been unused');
     if (!this.#unusedSince) {
-      const consequence = 'the ages of unused images are counted from now';
+      const consequence = 'unused images are treated as if they had just become unused';
       const saved = await readRebuildableJsonFile<{ format: number; since: UnusedSince }>(
         file,
         log,
@@ -224,7 +225,7 @@ export class Cleaner {
     if (!isDeepStrictEqual(since, before)) await writeJsonFile(file, { format: 1, since }).catch(warn);
   }
 
-  /** While the policy is off, images are used without being seen. */
+  /** Discards the recorded times. They would become wrong, because image use is not observed while the policy is off. */
   async #forget(): Promise<void> {
     this.#unusedSince = {};
     await rm(this.#options.file, { force: true });

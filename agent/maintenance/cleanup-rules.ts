@@ -1,4 +1,4 @@
-/** Which images and containers of an engine may be removed, and when. Pure. */
+/** Decides which images and containers of an engine may be removed, and when. Pure. */
 
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { CleanupFate, CleanupPlanItem } from '../../proto/objects/host-checks.ts';
@@ -7,13 +7,13 @@ import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
 import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
 import type { StoredContainer, StoredContainerDetails, StoredImage } from '../engine/engine.ts';
 
-/** Images and containers with `shoal.cleanup=keep` stay. */
+/** Images and containers with the label `shoal.cleanup=keep` are never removed. */
 const cleanupLabel = 'shoal.cleanup';
 const composeProjectLabel = 'com.docker.compose.project';
-/** Even on a full disk: an image may just have been loaded for a service that is about to be created. */
+/** This minimum applies even on a full disk, because an image may just have been loaded for a service that is about to be created. */
 const shortestUnusedMs = 10 * 60_000;
 
-/** All that a service may call the image. */
+/** Returns all names by which a service may refer to the image. */
 export function namesOf({ id, tags, digests }: StoredImage): string[] {
   return [id, ...tags, ...digests];
 }
@@ -24,7 +24,7 @@ export function shownNameOf({ id, tags, digests }: StoredImage): string {
 
 export type StoppedContainer = StoredContainer & StoredContainerDetails;
 
-/** Why a stopped container stays whatever the policy; undefined when it may be removed. */
+/** Returns why a stopped container is kept regardless of the policy, or undefined when it may be removed. */
 export function reasonToKeep(container: StoppedContainer, nodeId: string): string | undefined {
   const { labels, hasRestartPolicy, hasVolumes } = container;
   if (labels[cleanupLabel] === 'keep') return `has the label ${cleanupLabel}=keep`;
@@ -35,7 +35,7 @@ export function reasonToKeep(container: StoppedContainer, nodeId: string): strin
   return hasVolumes ? 'has volumes' : undefined;
 }
 
-/** The images that no container has and that have none of the `needed` names. */
+/** Returns the images that no container uses and that have none of the `needed` names. */
 export function unusedImages(
   images: readonly StoredImage[],
   containers: readonly StoredContainer[],
@@ -50,12 +50,15 @@ export function unusedImages(
   );
 }
 
-/** Whether the policy removes what has been unused for `unusedMs`. */
+/** Whether the policy removes an object that has been unused for `unusedMs`. */
 export function isDue(policy: CleanupPolicy, unusedMs: number, disk: DiskUse | undefined): boolean {
   return unusedMs >= limitMsOf(policy, disk);
 }
 
-/** How long unused things stay; infinite when no rule applies. Nothing is removed for a disk that can't be measured. */
+/**
+ * Returns how long unused objects are kept, or Infinity when no rule applies. The free-space rule doesn't apply to a disk that
+ * can't be measured.
+ */
 function limitMsOf({ after_ms, min_free_percent = 0 }: CleanupPolicy, disk: DiskUse | undefined): number {
   const lacksRoom = disk !== undefined && freePercentOf(disk) < min_free_percent;
   return Math.min(after_ms || Infinity, lacksRoom ? shortestUnusedMs : Infinity);
@@ -72,12 +75,15 @@ export interface EngineContents {
 interface PlanInput extends EngineContents {
   readonly nodeId: string;
   readonly nowMs: number;
-  /** By image id. Other images count as unused from now. */
+  /** Image id → the time since which the image has been unused. Images without an entry count as unused from now on. */
   readonly unusedSince: Readonly<Record<string, number>>;
   readonly disk: DiskUse | undefined;
 }
 
-/** What the policy does with stopped containers, and with the images that are or thereby become unused. */
+/**
+ * Plans what the policy does with stopped containers, and with images that are unused or become unused once those containers are
+ * removed.
+ */
 export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPlanItem[] {
   const { images, containers, stopped, needed, nodeId, nowMs, unusedSince, disk } = input;
   const limitMs = limitMsOf(policy, disk);
@@ -108,7 +114,7 @@ export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPla
     ),
   );
   const children = groupBy(images, ({ parentId }) => parentId);
-  // An image stays as long as one that was built from it. NaN: for ever.
+  // An image is kept as long as any image that was built from it. NaN means that it is never removed.
   const dueMsOf = (image: StoredImage): number =>
     unused.has(image)
       ? Math.max((since[image.id] ?? nowMs) + limitMs, ...(children.get(image.id) ?? []).map(dueMsOf))
@@ -120,7 +126,7 @@ export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPla
   return items;
 }
 
-/** The time between two looks at the engine; undefined while the policy is off. */
+/** Returns the interval between cleanups, or undefined while the policy is off. */
 export function periodMsOf({ after_ms = 0, min_free_percent = 0 }: CleanupPolicy): number | undefined {
   if (after_ms === 0 && min_free_percent === 0) return undefined;
   return Math.max(1_000, Math.min(after_ms || 60_000, 60_000));

@@ -1,11 +1,11 @@
 /**
- * Whether a host's firewall refuses every new IPv4 connection from other networks to a TCP port. A node can't probe that
- * itself. A rule that is not understood counts as one that may accept. Pure.
+ * Decides whether a host's firewall refuses every new IPv4 connection from other networks to a TCP port, which a node can't probe
+ * by itself. Any unrecognized rule is treated as one that might accept the connection. Pure.
  */
 
 export interface Chain {
   readonly rules: readonly string[];
-  /** Whether it sees all incoming packets, and drops those that no rule accepts. */
+  /** Whether the chain sees all incoming packets and drops them unless a rule accepts them. */
   readonly dropsInput: boolean;
 }
 
@@ -37,14 +37,14 @@ function mayMatch(rule: string, port: number): boolean {
   if (rule.includes('!')) return true;
   if ([otherProtocol, otherState, ownInterface].some((pattern) => pattern.test(rule))) return false;
   const listed = portList.exec(rule)?.[1];
-  // A rule for some sources that names the port is meant for a load balancer.
+  // A rule for specific sources counts only if it names the port, because such a rule is meant for a load balancer.
   if (listed === undefined) return rule.includes('dport') || !someSources.test(rule);
   return [...listed.matchAll(/(\d+)(?:[:-](\d+))?/g)].some(
     ([, first, last = first]) => Number(first) <= port && port <= Number(last),
   );
 }
 
-/** From the output of `iptables -S -v`. */
+/** Parses the output of `iptables -S -v`. */
 export function iptablesTable(listing: string): Table {
   const chains = new Map<string, string[]>([['INPUT', []]]);
   for (const [, name = '', rule = ''] of listing.matchAll(/^-A (\S+) (.*)$/gm)) {

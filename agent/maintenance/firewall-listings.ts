@@ -1,14 +1,14 @@
-/** Finds what can stop the traffic of tasks in the listings of iptables and nftables. Pure. */
+/** Searches the listings of iptables and nftables for rules that can block the traffic of tasks. Pure. */
 import type { DroppingChain, HostFirewall } from '../../proto/objects/host-checks.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { iptablesTable, isClosed, type Table } from './closed-ports.ts';
 
 export interface FirewallListings {
-  /** `iptables -S -v`. */
+  /** The output of `iptables -S -v`. */
   readonly filter: string;
-  /** `iptables -t nat -S`; undefined when it can't be read. */
+  /** The output of `iptables -t nat -S`, or undefined when it can't be read. */
   readonly nat: string | undefined;
-  /** `nft list table` by family and name. */
+  /** The output of `nft list table` for each table, keyed by family and name. */
   readonly tables: ReadonlyMap<string, string>;
 }
 
@@ -17,11 +17,11 @@ const maxUserRules = 200;
 const firewalldTable = 'inet firewalld';
 /** The engine's own tables, when it uses nftables. */
 const engineTable = / docker-bridges$/;
-/** The tables of iptables have chains with these names. */
+/** Chains with these names identify a table that iptables manages. */
 const iptablesChain = /^(INPUT|FORWARD|POSTROUTING)$/;
 const dropsAll = /^(counter packets \d+ bytes \d+ |log( prefix "[^"]*")?( level \w+)? )*(drop|reject)\b/;
 
-/** The tables in the output of `nft list tables` that are not Shoal's and see IP packets. */
+/** Returns the tables in the output of `nft list tables` that handle IP packets and don't belong to Shoal. */
 export function foreignTables(listing: string): string[] {
   return [...listing.matchAll(/^table ((?:inet|ip6?) [\w.-]+)$/gm)]
     .map(([, table = '']) => table)
@@ -29,7 +29,7 @@ export function foreignTables(listing: string): string[] {
     .slice(0, maxTables);
 }
 
-export function firewallOf(listings: FirewallListings): HostFirewall {
+export function parseFirewall(listings: FirewallListings): HostFirewall {
   const { filter, tables } = listings;
   const firewalld = tables.get(firewalldTable);
   const inputTables = [
@@ -42,7 +42,7 @@ export function firewallOf(listings: FirewallListings): HostFirewall {
     PortsWithoutRule: [httpPort, httpsPort].filter((port) =>
       inputTables.some((table) => isClosed(table, port)),
     ),
-    // The chains of ufw stay after `ufw disable`, but they are empty.
+    // Look for rules instead of chains, because `ufw disable` leaves its empty chains behind.
     HasUfw: /^-A ufw-before-input /m.test(filter),
     Firewalld: firewalld?.includes('hook input')
       ? {
@@ -96,7 +96,7 @@ function droppingChains(table: string, listing: string): DroppingChain[] {
       {
         Name: `${table} ${name}`,
         Hook,
-        // A rule for port 53 does not help: the query has another port when it reaches the chain.
+        // Ignore rules for port 53, because a DNS query has been redirected to another port before it reaches this chain.
         AcceptsBridges: accepts(/^(?!.*dport 53 ).*iifname .*"shoal\*"/),
         AcceptsTunnels: accepts(/iifname .*"shwg\*"/),
       },
@@ -104,7 +104,7 @@ function droppingChains(table: string, listing: string): DroppingChain[] {
   });
 }
 
-/** A jump to a chain of the administrator may drop packets too. */
+/** Finds the administrator's rules that may drop packets, including jumps to custom chains. */
 function userRules(filter: string): HostFirewall['UserRules'] {
   const counters = / -c (\d+) \d+/;
   return filter
@@ -119,12 +119,12 @@ function masqueradedSubnets({ nat, tables }: FirewallListings): string[] | undef
   const hasNativeNat = [...tables].some(
     ([table, listing]) =>
       engineTable.test(table) ||
-      // The tables of iptables are judged by its own listing.
+      // Tables that belong to iptables are skipped here, and checked in the iptables listing instead.
       (!table.startsWith('ip6 ') &&
         !(table === 'ip nat' && chainsOf(listing).some(({ name }) => iptablesChain.test(name))) &&
         /\b(masquerade|snat)\b/.test(listing)),
   );
-  // Rules for one address, or for an address type, are the engine's for published ports.
+  // Rules for a single address or an address type are skipped, because the engine creates them for published ports.
   const rules = nat
     .split('\n')
     .filter((line) => / -j (MASQUERADE|SNAT)\b/.test(line) && !/ -s \S+\/32 | --src-type LOCAL /.test(line));

@@ -1,6 +1,6 @@
 /**
- * The agent's part in checking and cleaning its host. In: the leader's requests and cleanup policy. Out: measurements, and
- * the removal of unused images and containers. It has no timer while the policy is off and nothing is asked.
+ * Checks and cleans up the agent's host. In: the leader's requests and cleanup policy. Out: measurements, and the removal of
+ * unused images and containers. No timer runs while the policy is off and no request is in progress.
  */
 
 import { stat } from 'node:fs/promises';
@@ -8,29 +8,28 @@ import { join } from 'node:path';
 import type { HostDisk } from '../../proto/generated/shoal/v1/HostDisk.ts';
 import type { HostRequest__Output as HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
+import type { HostFirewall } from '../../proto/objects/host-checks.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
-import { diskUseOf } from '../engine/disk-use.ts';
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
+import { readDiskUse } from '../engine/disk-use.ts';
 import type { Engine, EngineDirectories } from '../engine/engine.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
 import { runProbe } from '../network/probe/probe.ts';
 import { ReconnectingStream } from '../reconnecting-stream.ts';
 import { Cleaner } from './cleaner.ts';
-import { readFirewall } from './host-firewall.ts';
+import { foreignTables, parseFirewall } from './firewall-listings.ts';
 import { ProbeCounter, sendProbes } from './port-probes.ts';
 
 const callTimeoutMs = 10_000;
 
-export interface HostMaintenanceOptions {
+export interface HostMaintenanceOptions extends ClockAndLog {
   readonly engine: Pick<Engine, 'storage'>;
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
   readonly dataDir: string;
   readonly engineDirectories: () => EngineDirectories | undefined;
   readonly nodeId: () => string;
   readonly identity: () => NodeIdentity;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export class HostMaintenance {
@@ -50,7 +49,7 @@ export class HostMaintenance {
         storage: engine.storage,
         file: join(dataDir, 'agent', 'unused-images.json'),
         directory: () => engineDirectories()?.images,
-        diskUseOf,
+        readDiskUse,
         needed: (items) =>
           this.stream.connection?.client.call('Maintenance', 'Needed', items, {
             deadline: clock.now() + callTimeoutMs,
@@ -103,7 +102,7 @@ export class HostMaintenance {
     throw new ShoalError('not-supported', 'shoald on the node does not support the request: upgrade it');
   }
 
-  /** The disks of the data directory and of the engine, each once. */
+  /** Returns the disks of the data directory and of the engine, without duplicates. */
   async #disks(): Promise<HostDisk[]> {
     const { root, images } = this.#options.engineDirectories() ?? {};
     const byDevice = new Map<number, HostDisk>();
@@ -112,11 +111,32 @@ export class HostMaintenance {
       [root, false],
       [images, true],
     ] as const) {
-      const use = await diskUseOf(directory);
+      const use = await readDiskUse(directory);
       if (!use) continue;
       const { path, usedShare: used_share, usedInodeShare: used_inode_share = 0 } = use;
       byDevice.set((await stat(path)).dev, { path, has_images, used_share, used_inode_share });
     }
     return [...byDevice.values()];
   }
+}
+
+/** The engine may use the legacy iptables backend while shoald, in a container, uses the nftables backend. */
+const listNat = `iptables -w -t nat -S || exit
+if grep -qsx nat /proc/net/ip_tables_names; then iptables-legacy -w -t nat -S; fi`;
+
+/** Reads the parts of the host's firewall that can stop the traffic of tasks. It changes nothing. */
+async function readFirewall(kernel: Kernel): Promise<HostFirewall> {
+  // Failed reads are left out of the report, because a tool may be missing and a table may be removed during the check.
+  const read = (...command: Parameters<Kernel['run']>) => kernel.run(...command).catch(() => undefined);
+  const [filter = '', nat, names = ''] = await Promise.all([
+    read('iptables', ['-w', '-S', '-v']),
+    read('sh', ['-c', listNat]),
+    read('nft', ['list', 'tables']),
+  ]);
+  const tables = new Map<string, string>();
+  for (const table of foreignTables(names)) {
+    // `--terse` omits the elements of sets, which may be very large block lists.
+    tables.set(table, (await read('nft', ['--terse', 'list', 'table', ...table.split(' ')])) ?? '');
+  }
+  return parseFirewall({ filter, nat, tables });
 }

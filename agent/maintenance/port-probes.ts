@@ -1,6 +1,6 @@
 /**
- * Tests ports between hosts. A TCP probe is a connection. The UDP ports belong to the kernel, which answers no probe, so
- * the receiver counts them in a temporary nftables chain that runs after those of the host's firewall.
+ * Tests ports between hosts. A TCP probe opens a connection. The UDP ports belong to the kernel, which doesn't answer probes, so
+ * the receiver counts UDP probes in a temporary nftables chain that runs after the host firewall's chains.
  */
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -11,19 +11,19 @@ import type { Kernel } from '../network/kernel/kernel.ts';
 import { isPortProbe, portProbeBytes } from '../network/nftables/ruleset.ts';
 
 const connectTimeoutMs = 4_000;
-/** A lost datagram must not look like a firewall. */
+/** Each probe sends several datagrams, so that packet loss is not mistaken for a firewall. */
 const datagramsPerProbe = 4;
 const datagramGapMs = 150;
-/** For a leader that never asks for the result. */
+/** Counting stops after this time, in case the leader never asks for the result. */
 const countForMs = 300_000;
 const table = 'inet shoal_probes';
-/** Works whether or not the table exists. */
+/** These commands succeed whether or not the table exists. */
 const removeTable = [`add table ${table}`, `delete table ${table}`];
-/** The token ends the datagram. The zeros before it are a valid header neither of vxlan nor of WireGuard. */
+/** The token is at the end of the datagram. The zeros before it are not a valid vxlan or WireGuard header. */
 const tokenOffset = portProbeBytes - 4;
 const tokenField = `@th,${8 * (8 + tokenOffset)},32`;
 
-/** Sends probes; UDP ones from the address `local` unless it is empty. Resolves with the tokens of those that connected. */
+/** Sends the probes, and resolves with the tokens of the probes that connected. UDP probes are sent from `local` unless it is empty. */
 export async function sendProbes(
   probes: readonly PortProbe[],
   local: string,
@@ -59,7 +59,8 @@ async function sendDatagrams(
     socket.bind(0, local || undefined);
     await isBound;
     for (let sent = 0; sent < datagramsPerProbe; sent += 1) {
-      // Fails when this host's firewall drops it, which the receiver's count shows too.
+      // A send fails when this host's firewall drops the datagram. The error is ignored, because the receiver's count shows it
+      // too.
       socket.send(datagram, port, address, () => {});
       await delay(clock, datagramGapMs);
     }
@@ -71,7 +72,7 @@ async function sendDatagrams(
 export class ProbeCounter {
   readonly #kernel: Kernel;
   readonly #clock: Clock;
-  /** Set while the table exists. */
+  /** This timer is set while the nftables table for probes exists. */
   #timer: Timer | undefined;
 
   constructor(kernel: Kernel, clock: Clock) {
@@ -105,7 +106,7 @@ export class ProbeCounter {
     if (!this.#timer) return;
     this.#timer.cancel();
     this.#timer = undefined;
-    // A table that stays affects nothing but probes, and the next check replaces it.
+    // A leftover table affects only probes, and the next check replaces it.
     await this.#kernel.nft(removeTable).catch(() => {});
   }
 }

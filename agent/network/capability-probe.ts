@@ -1,7 +1,7 @@
 /**
- * Tests whether this host can have a data plane. In: the kernel. Out: yes, or why not, in words. Only one
- * process of a network namespace may have it: it listens on an abstract socket, which the kernel releases
- * however the process ends.
+ * Tests whether this host can run a data plane. In: the kernel. Out: success, or the reason why not. Only one process per network
+ * namespace may run a data plane. That process holds an abstract socket as a lock, which the kernel releases however the process
+ * exits.
  */
 
 import { createServer, type Server } from 'node:net';
@@ -14,14 +14,14 @@ import type { RulesetOptions } from './nftables/ruleset.ts';
 /** An abstract socket: its name belongs to the network namespace, not to a file system. */
 const lockName = '\0shoal-data-plane';
 const testInterface = 'shoal-trial';
-/** What releases before nftables 1.0 don't accept: a port that two tasks serve, and a chain with this name. */
+/** Test rules that nftables before 1.0 rejects because of the chain's name and the port that is balanced over two tasks. */
 const publishedPort = [
   'add chain inet shoal_trial out',
   'add rule inet shoal_trial out meta nfproto 2 meta l4proto 6 dnat ip to numgen inc mod 2 map { 0 : 192.0.2.1 . 80, 1 : 192.0.2.2 . 80 }',
 ];
 
 export type DataPlaneProbe =
-  /** `limits`: which features are missing or work differently on this host, and why; undefined: none. */
+  /** `limits` lists the features that are missing or work differently on this host, with reasons. It is undefined when there are none. */
   | {
       readonly kind: 'possible';
       readonly lock: Server;
@@ -30,25 +30,25 @@ export type DataPlaneProbe =
     }
   | ({ readonly kind: 'impossible' } & NetworkLack);
 
-/** What a host lacks, for programs and for users. */
+/** The network feature that a host lacks, as a code for programs and a message for users. */
 export interface NetworkLack {
   readonly cause: NetworkCause;
   readonly reason: string;
 }
 
-/** Which optional kernel features rules may use. */
+/** The optional kernel features that the nftables rules may use. */
 export type KernelRules = Pick<RulesetOptions, 'lacksBridgeFilter' | 'tcpTimeouts'>;
 
 /** Tests each feature that a data plane needs; removes everything that the tests create. */
 export async function probeDataPlane(kernel: Kernel): Promise<DataPlaneProbe> {
   const lock = await acquireLock();
   if (lock === undefined) {
-    const reason = 'another shoald of this host provides the networks between hosts';
+    const reason = 'another shoald on this host already provides the overlay networks';
     return { kind: 'impossible', cause: 'other-daemon', reason };
   }
   const lack = await missingFeature(kernel);
   if (lack === undefined) {
-    const rules = await kernelRulesOf(kernel);
+    const rules = await probeKernelRules(kernel);
     return { kind: 'possible', lock, limits: limitsOf(rules), rules };
   }
   lock.close();
@@ -74,8 +74,7 @@ async function missingFeature(kernel: Kernel): Promise<NetworkLack | undefined> 
       reason: `nftables can't be used (install nftables 1.0.2 or newer): ${messageOf(error)}`,
     };
   }
-  // A process that was killed during its test left this interface; the lock ensures that no other one is
-  // testing now.
+  // A process that was killed during its test may have left this interface. The lock ensures that no other process is testing.
   await kernel.ip([`link delete ${testInterface}`]).catch(() => {});
   try {
     await kernel.ip([
@@ -90,22 +89,22 @@ async function missingFeature(kernel: Kernel): Promise<NetworkLack | undefined> 
 }
 
 /** Tests the optional features; removes everything that the tests create. */
-export async function kernelRulesOf(kernel: Kernel): Promise<KernelRules> {
+export async function probeKernelRules(kernel: Kernel): Promise<KernelRules> {
   const tcpTimeouts = await tcpTimeoutsOf(kernel);
   const lacksBridgeFilter = !(await hasBridgeFilter(kernel));
   return { lacksBridgeFilter, ...(tcpTimeouts === undefined ? {} : { tcpTimeouts }) };
 }
 
-/** Whether the kernel has br_netfilter, which is loaded if need be: engines do so only before 27.3. */
+/** Whether the kernel has br_netfilter. Loads the module if necessary, because engines from 27.3 on don't load it. */
 async function hasBridgeFilter(kernel: Kernel): Promise<boolean> {
   const isLoaded = async () => (await kernel.settings(['net/bridge/bridge-nf-call-iptables'])).size > 0;
   if (await isLoaded()) return true;
-  // The host may lack the module, or the right to load it. Then the node reports what works differently.
+  // Loading fails if the host lacks the module or the permission. The node then reports the resulting limits.
   await kernel.loadModule('br_netfilter').catch(() => {});
   return isLoaded();
 }
 
-/** States that keep the host's timeouts: nft's name → the name in the host's settings. */
+/** The TCP states that keep the host's timeouts, as a map from nft's state name to the sysctl name. */
 const states = {
   syn_recv: 'syn_recv',
   established: 'established',
@@ -116,7 +115,7 @@ const states = {
   unack: 'unacknowledged',
 } as const;
 
-/** How long this host tracks a connection in each state; undefined where nftables can't set timeouts. */
+/** Returns this host's conntrack timeout for each TCP state, or undefined when nftables can't set timeouts. */
 async function tcpTimeoutsOf(kernel: Kernel): Promise<TcpTimeouts | undefined> {
   const timeouts = 'ct timeout inet shoal_trial trial { protocol tcp; policy = { syn_sent : 1 }; }';
   try {
@@ -136,7 +135,8 @@ async function tcpTimeoutsOf(kernel: Kernel): Promise<TcpTimeouts | undefined> {
 
 function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules): string | undefined {
   const limits = [
-    // Answers between two ports of a bridge would pass no rules, so connections must go through the host.
+    // Without br_netfilter, replies between two ports of a bridge would bypass the rules, so connections must go through the
+    // host.
     ...(lacksBridgeFilter
       ? [
           'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks behind a virtual address see the source node\'s address, not the client\'s',

@@ -12,8 +12,9 @@ import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/Endpoints
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
+import { delay, type Timer } from '../../proto/runtime/runtime.ts';
 import type { AttachmentRequests } from './bridge/container-attachments.ts';
 import type { KernelRules } from './capability-probe.ts';
 import {
@@ -25,7 +26,6 @@ import {
 } from './desired-state.ts';
 import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
 import { HostGuard } from './host/host-guard.ts';
-import type { Kernel } from './kernel/kernel.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
 import { NetworkReadiness, type Problem, whyNotReady } from './network-readiness.ts';
@@ -36,7 +36,7 @@ import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import type { PlanOptions } from './reconcile-plan.ts';
-import { DataPlaneReconciler, type EngineNetworks, periodMs } from './reconciler.ts';
+import { DataPlaneReconciler, periodMs, type ReconcilerOptions } from './reconciler.ts';
 import { RuleUpdates } from './rule-updates.ts';
 import { StateFile } from './state-file.ts';
 import { answerQuery } from './trace/diagnostics.ts';
@@ -44,46 +44,35 @@ import type { TraceContext } from './trace/task-trace.ts';
 
 /** Changes within this time are reconciled together. */
 const gatherMs = 30;
-/**
- * After a reconciliation that failed; doubled after each further failure, because one starts ten processes.
- */
+/** The retry delay after a failed reconciliation. It doubles with each failure, because a reconciliation starts ten processes. */
 const retryMs = 1_000;
-/** The time for all nodes to report a port that they can't publish, and for the managers to tell the result. */
+/** The time allowed for all nodes to report a port that they can't publish, and for the managers to send back the result. */
 const portReportsMs = 3_000;
 
 /** Sends a report to the managers. */
 export type SendReport = (report: EndpointsReport) => void;
 
-export interface DataPlaneOptions {
-  readonly kernel: Kernel;
-  readonly networks: EngineNetworks;
-  readonly clock: Clock;
-  readonly log: Log;
+export interface DataPlaneOptions extends ReconcilerOptions {
   /** The directory of the state file (network.json): <data-dir>/agent. */
   readonly folder: string;
   readonly nodeId: () => string;
-  /** The source address of this node's vxlan packets; empty: the host chooses one for each peer. */
+  /** The source address of this node's vxlan packets. When it is empty, the host chooses an address for each peer. */
   readonly local: string;
-  /** The managers' addresses as host:port, which no network may cover. */
+  /** Returns the managers' addresses as host:port. No network's subnet may contain them. */
   readonly managers?: () => readonly string[];
   /** Called with the time from an update's arrival until its rules were programmed. */
   readonly onProgrammed?: ((tookMs: number) => void) | undefined;
-  /**
-   * How encrypted networks are encrypted, and how often keys are rotated; absent: they don't reach other
-   * hosts.
-   */
+  /** The kind of encryption and the key rotation interval. When absent, encrypted networks don't reach other hosts. */
   readonly encryption?: { readonly kind: EncryptionKind; readonly rotateEveryMs: number } | undefined;
-  /** Which optional kernel features rules may use; absent: only what every kernel has. */
+  /** The optional kernel features that the rules may use. When absent, the rules use only features that every kernel has. */
   readonly rules?: KernelRules;
-  /** What answers DNS queries; absent: this process. */
+  /** The server that answers DNS queries. Defaults to a server in this process. */
   readonly dns?: DnsResponder;
-  /**
-   * Whether a container of this node, which keeps running when the agent stops, is on one of the networks.
-   */
+  /** Whether any container on this node is attached to one of the networks. Such containers keep running when the agent stops. */
   readonly hasContainers?: (desired: DesiredDataPlane) => Promise<boolean>;
-  /** The requests for containers that are no tasks, and the managers' responses. */
+  /** The address requests for standalone containers, and the handler for the managers' responses. */
   readonly attachments?: Pick<AttachmentRequests, 'requests' | 'answered'>;
-  /** What serves routes from the same state. */
+  /** The route server, which receives the same desired state as the data plane. */
   readonly routes?:
     | {
         restore(desired: DesiredDataPlane): Promise<void>;
@@ -105,21 +94,21 @@ export class DataPlane {
   readonly #reconciler: DataPlaneReconciler;
   readonly #stateFile: StateFile;
   readonly #guard: HostGuard;
-  /** Resolves once DNS queries are answered from the newest state, or waiting for that timed out. */
+  /** Resolves when the DNS server uses the newest state, or on a timeout. */
   #dnsUpdated: Promise<void> = Promise.resolve();
-  /** What the managers want. */
+  /** The desired state as received from the managers. */
   #received: DesiredDataPlane = emptyDataPlane;
-  /** The same without the networks that would harm the host. */
+  /** The received state without the networks that would harm the host. */
   #desired: DesiredDataPlane = emptyDataPlane;
   #timer: Timer | undefined;
   #running: Promise<void> | undefined;
   #isRequested = false;
   #isStopped = false;
-  /** Reconciliations that failed in a row since the last change. */
+  /** The number of consecutive failed reconciliations since the last change. */
   #failures = 0;
   #send: SendReport | undefined;
   #problems: readonly Problem[] = [];
-  /** Whether this process has reconciled once. */
+  /** Whether this process has completed at least one reconciliation. */
   #hasReconciled = false;
 
   constructor(options: DataPlaneOptions) {
@@ -169,17 +158,14 @@ export class DataPlane {
     await this.#keyring?.start();
     this.#monitor.start();
     this.#dnsUpdated = this.#dns.setState(this.#desired);
-    // Bridges of the previous process still exist, so DNS queries are answered before anything else. The
-    // first reconciliation reports addresses that can't be opened yet.
+    // The previous process's bridges still exist, so DNS can start before anything else. The first reconciliation reports any
+    // address that can't be opened yet.
     await Promise.all([this.#dns.listen(this.#desired), openFirewall(this.#options.kernel, this.#desired)]);
     this.#schedule(0);
     await this.#options.routes?.restore(this.#desired);
   }
 
-  /**
-   * Leaves the kernel's configuration in place for running containers; DNS queries are answered as long as
-   * there are any.
-   */
+  /** Stops the data plane, but keeps the kernel's configuration. DNS keeps running if any container is still attached. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -196,8 +182,8 @@ export class DataPlane {
   }
 
   /**
-   * Removes everything of ours from the kernel and deletes the saved state. Resolves with what can't be
-   * removed from the host, in words.
+   * Removes all of Shoal's configuration from the kernel and deletes the saved state. Resolves with messages about anything that
+   * can't be removed from the host.
    */
   async leave(): Promise<string[]> {
     // The removals below must not trigger a reconciliation.
@@ -216,7 +202,7 @@ export class DataPlane {
     return this.#reconciler.leave();
   }
 
-  /** Sends reports to `send` from now on, the first one at once. Undefined: no manager is connected. */
+  /** Sets the function that sends reports, and sends a report immediately. Pass undefined when no manager is connected. */
   connect(send: SendReport | undefined): void {
     this.#send = send;
     this.#report();
@@ -232,7 +218,7 @@ export class DataPlane {
     const haveNetworksChanged =
       before.networks !== this.#received.networks || accepted.networks !== this.#desired.networks;
     if (haveNetworksChanged) this.#invalidate();
-    // An update of networks may contain refused ones, so the DNS server gets the whole state then.
+    // An update may contain refused networks, in which case the DNS server gets the whole state instead of the update.
     const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
     this.#dnsUpdated = this.#dns.setState(
       this.#desired,
@@ -243,19 +229,19 @@ export class DataPlane {
     this.#schedule(gatherMs);
   }
 
-  /** The engine or the host's routes have changed: checks the bridges and the containers' interfaces. */
+  /** To be called when the engine or the host's routes have changed. Checks the bridges and the containers' interfaces. */
   onEngine(): void {
     this.#invalidate();
     this.#schedule(gatherMs);
   }
 
-  /** The engine lacks a network that was ready, for example after `docker network prune`. */
+  /** To be called when the engine lacks a network that was ready, for example after `docker network prune`. */
   onMissingNetwork(): void {
     this.#readiness.suspend();
     this.onEngine();
   }
 
-  /** Another program may have changed the kernel's configuration. */
+  /** Called when another program may have changed the kernel's configuration. */
   #onKernel(): void {
     this.#reconciler.invalidateRules();
     this.#invalidate();
@@ -263,9 +249,9 @@ export class DataPlane {
   }
 
   /**
-   * The engine's network for a network of the cluster, once packets pass on it. Errors: 'unavailable' when
-   * that takes too long, 'failed-precondition' when it is refused or keeps failing, or when no node can publish a new
-   * port of the service `serviceId`; both name the network in their details.
+   * Resolves with the engine network that backs a cluster network, once that network is working. Throws 'unavailable' on a
+   * timeout. Throws 'failed-precondition' when the network is refused or keeps failing, or when no node can publish a new port of
+   * the service `serviceId`. Both errors name the network in their details.
    */
   async network(id: string, serviceId?: string): Promise<ReadyNetwork> {
     await this.#updates.synced;
@@ -287,7 +273,7 @@ export class DataPlane {
     return waitForEmptyBacklog(this.#options.kernel, this.#options.clock, pid);
   }
 
-  /** The DNS process has ended. */
+  /** To be called when the DNS process has exited. */
   onNamesLost(): void {
     this.#failures = 0;
     this.#schedule(gatherMs);
@@ -297,7 +283,7 @@ export class DataPlane {
     return this.#desired.networks.find(({ isIngress }) => isIngress)?.id;
   }
 
-  /** Metrics, without reading the kernel. */
+  /** Returns the metrics that are available without reading the kernel. */
   figures(): DataPlaneMetrics {
     const { networks = [], services = [] } = this.#rules.programmed ?? {};
     const serving = services.flatMap(({ endpoints }) => endpoints.filter(({ isDraining }) => !isDraining));
@@ -316,7 +302,7 @@ export class DataPlane {
     return this.#rules.figures();
   }
 
-  /** The desired and the actual state now. */
+  /** Returns the desired state and the current actual state. */
   async look(): Promise<TraceContext> {
     const actual = await this.#reconciler.look(this.#desired);
     const desired = this.#rules.allowed(this.#desired);
@@ -347,13 +333,13 @@ export class DataPlane {
         const isRequested = this.#isRequested;
         this.#isRequested = false;
         this.#failures = isDone || isRequested ? 0 : this.#failures + 1;
-        const retry = Math.min(retryMs * 2 ** (this.#failures - 1), periodMs);
+        const retry = backoffMs(this.#failures - 1, retryMs, periodMs);
         this.#schedule(isRequested ? gatherMs : isDone ? periodMs : retry);
       });
     });
   }
 
-  /** Reconciles once. False when something failed: it is retried soon. */
+  /** Reconciles once. Returns false when something failed, in which case a retry follows soon. */
   async #reconcile(): Promise<boolean> {
     const ofBridges = this.#reconciler.isStale ? await this.#checkHost() : [];
     const [received, desired] = [this.#received, this.#desired];
@@ -371,7 +357,7 @@ export class DataPlane {
     return problems.length === 0;
   }
 
-  /** Judges the networks by the host's present addresses and routes, before any bridge is created. */
+  /** Checks the networks against the host's current addresses and routes, before any bridge is created. */
   async #checkHost(): Promise<Problem[]> {
     await this.#guard.read();
     const before = this.#desired;
@@ -381,8 +367,8 @@ export class DataPlane {
   }
 
   /**
-   * Restores the iptables chains that `message`, an error of the engine, names as missing. Whether it
-   * restored any: then the engine's request can be retried.
+   * Restores the iptables chains that the engine's error `message` reports as missing. Returns true if it restored any, in which
+   * case the engine's request can be retried.
    */
   restoreEngineChains(message: string): Promise<boolean> {
     return this.#reconciler.restoreEngineChains(message);
@@ -397,15 +383,14 @@ export class DataPlane {
     const { clock, log } = this.#options;
     const reasons = problems.map(({ message }) => message);
     if (reasons.length > 0 && reasons.join() !== this.#problems.map(({ message }) => message).join()) {
-      log.warn({ reasons }, 'the data plane could not be brought to the desired state; trying again');
+      log.warn({ reasons }, 'the data plane could not be updated to the desired state; trying again');
     }
     this.#problems = withDurations(problems, this.#problems, clock.monotonicMs());
     this.#hasReconciled = true;
-    // A change of rules may have failed after this reconciliation's own.
+    // Another rule update may have failed after this reconciliation programmed its rules.
     if (!this.#updates.hasFailed)
       this.#readiness.settle(desired, this.#reconciler.engineNames, this.#reconciler.present, problems);
-    // After a failure everything is checked again, the engine's networks included: no step may be assumed to
-    // be done.
+    // After a failure no step can be assumed to be done, so everything is checked again, including the engine's networks.
     if (problems.length > 0) {
       this.#reconciler.invalidateRules();
       this.#reconciler.invalidate();
@@ -413,12 +398,12 @@ export class DataPlane {
     this.#report();
   }
 
-  /** Sends the managers the changed requests of containers that are no tasks. */
+  /** Sends the changed address requests of standalone containers to the managers. */
   onAttachments(): void {
     this.#report();
   }
 
-  /** Sends a report; each one is complete. */
+  /** Sends a report. Every report contains the complete state. */
   #report(answer?: EndpointsAnswer): void {
     const attachments = this.#options.attachments?.requests();
     this.#send?.({
@@ -436,7 +421,7 @@ export class DataPlane {
     return [...this.#guard.refusals, ...this.#problems];
   }
 
-  /** WireGuard keys have changed: announces them to the peers and programs them here. */
+  /** Announces changed WireGuard keys to the peers, and programs the keys on this node. */
   #onKeys(): void {
     this.#invalidate();
     this.#report();

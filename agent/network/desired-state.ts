@@ -1,9 +1,8 @@
 /**
  * The desired state of this node's data plane. Pure.
  *
- * In: updates of shoal.v1.Endpoints/Watch. Out: one value that is plain JSON, so that it can be kept on disk
- * and read back when no manager can be reached. An update's items replace those with the same id; a complete
- * one replaces everything.
+ * In: updates of shoal.v1.Endpoints/Watch. Out: a plain JSON value, which can be saved to disk and read back when no manager is
+ * reachable. Each item in an update replaces the item with the same id. A complete update replaces everything.
  */
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { OverlayEndpoint } from '../../proto/generated/shoal/v1/OverlayEndpoint.ts';
@@ -14,11 +13,11 @@ import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
 export interface Peer {
   readonly nodeId: string;
   readonly hostname: string;
-  /** The source address of its vxlan packets. */
+  /** The source address of the peer's vxlan packets. */
   readonly underlay: string;
-  /** Its own addresses on the network, without prefix. */
+  /** The peer's own addresses on the network, without prefix length. */
   readonly gateways: readonly string[];
-  /** Its keys as encodePublicKeys writes them; empty when it can't encrypt. */
+  /** The peer's keys in the format of encodePublicKeys. Empty when the peer can't encrypt. */
   readonly wireguardPublicKey: string;
 }
 
@@ -26,9 +25,9 @@ export interface DesiredNetwork {
   readonly id: string;
   readonly name: string;
   readonly vxlanId: number;
-  /** CIDR form, both families. */
+  /** The network's IPv4 and IPv6 subnets, in CIDR form. */
   readonly subnets: readonly string[];
-  /** This node's own addresses on it, in CIDR form. */
+  /** This node's own addresses on the network, in CIDR form. */
   readonly gateways: readonly string[];
   readonly mtu: number;
   readonly isInternal: boolean;
@@ -36,7 +35,7 @@ export interface DesiredNetwork {
   readonly isIngress: boolean;
   readonly labels: Readonly<Record<string, string>>;
   readonly peers: readonly Peer[];
-  /** Containers on it that are no tasks, on any node; absent in files that older versions saved. */
+  /** The network's standalone containers on all nodes. Absent in files that older versions saved. */
   readonly containers?: readonly {
     readonly names: readonly string[];
     readonly addresses: readonly string[];
@@ -48,19 +47,19 @@ export interface PublishedPort {
   readonly protocol: 'tcp' | 'udp';
   readonly targetPort: number;
   readonly publishedPort: number;
-  /** The host's address on which it answers; absent: all. A port with several addresses is listed once for each. */
+  /** The host address on which the port is published. Absent means all addresses. A port with several addresses has one entry for each. */
   readonly address?: string;
 }
 
-/** What a port needs of the host. */
+/** The protocol, port and address that a published port occupies on the host. */
 export type HostPort = Pick<PublishedPort, 'protocol' | 'publishedPort' | 'address'>;
 
-/** `tcp/8080`, or `tcp/8080 on 127.0.0.1`. */
+/** Returns a port's key for maps, such as `tcp/8080` or `tcp/8080 on 127.0.0.1`. */
 export function portKey({ protocol, publishedPort, address }: HostPort): string {
   return `${protocol}/${publishedPort}${onAddress(address)}`;
 }
 
-/** `port 8080/tcp`, or `port 8080/tcp on 127.0.0.1`. */
+/** Returns a port's name for messages, such as `port 8080/tcp` or `port 8080/tcp on 127.0.0.1`. */
 export function portName({ protocol, publishedPort, address }: HostPort): string {
   return `port ${publishedPort}/${protocol}${onAddress(address)}`;
 }
@@ -71,24 +70,24 @@ function onAddress(address: string | undefined): string {
 
 export interface Endpoint {
   readonly taskId: string;
-  /** web.1 */
+  /** The task's name, such as web.1. */
   readonly name: string;
   readonly nodeId: string;
   readonly hostname: string;
   readonly slot: number;
-  /** The short id and the host name of its container; absent from managers of 0.2.0. */
+  /** The short id and the host name of the task's container. Managers running 0.2.0 don't send these names. */
   readonly names?: readonly string[];
-  /** Network id → its addresses there, without prefix, both families. */
+  /** Network id → the task's IPv4 and IPv6 addresses on that network, without prefix length. */
   readonly addresses: Readonly<Record<string, readonly string[]>>;
-  /** It gets no new connections. */
+  /** Whether the endpoint is excluded from new connections. */
   readonly isDraining: boolean;
-  /** Its share of new connections relative to the service's other endpoints; absent: 1. */
+  /** The endpoint's share of new connections, relative to the service's other endpoints. Defaults to 1. */
   readonly weight?: number;
-  /** By HOST[/PATH], the port of a route where it differs from the service's label. */
+  /** HOST[/PATH] → the task's port for that route, if it differs from the port in the service's label. */
   readonly routePorts?: Readonly<Record<string, number>>;
   /**
-   * Where its published TCP ports are reached without a network of the cluster, by target port; absent:
-   * nowhere.
+   * The host address and ports (by target port) at which the task's published TCP ports are reachable without a cluster network,
+   * if any.
    */
   readonly host?: { readonly address: string; readonly ports: Readonly<Record<string, number>> };
 }
@@ -96,11 +95,11 @@ export interface Endpoint {
 export interface DesiredService {
   readonly id: string;
   readonly name: string;
-  /** The stack's name; empty when it is in none. */
+  /** The stack's name. Empty when the service is not part of a stack. */
   readonly stack: string;
   readonly networks: readonly {
     readonly networkId: string;
-    /** Without prefix; none in dnsrr mode. */
+    /** The service's virtual addresses, without prefix length. Empty in dnsrr mode. */
     readonly virtualAddresses: readonly string[];
     readonly aliases: readonly string[];
   }[];
@@ -108,22 +107,22 @@ export interface DesiredService {
   readonly endpoints: readonly Endpoint[];
   /** The service's `shoal.*` labels that concern the data plane. */
   readonly options: Readonly<Record<string, string>>;
-  /** Why its tasks must not start: no node can publish one of its new ports. */
+  /** Why the service's tasks must not start. Set when no node can publish one of the service's new ports. */
   readonly portFailure?: string;
 }
 
-/** A network as a task's container is attached to it. */
+/** A network that is ready for a task's container to attach to. */
 export interface ReadyNetwork {
-  /** The engine's name for it. */
+  /** The engine's name for the network. */
   readonly name: string;
-  /** Addresses of this node's DNS server on it. */
+  /** The addresses of this node's DNS server on the network. */
   readonly nameservers: readonly string[];
-  /** This node's own addresses on it, in CIDR form. */
+  /** This node's own addresses on the network, in CIDR form. */
   readonly gateways: readonly string[];
 }
 
 export interface DesiredDataPlane {
-  /** The revision of the last update; empty before the first. */
+  /** The revision of the last update. Empty until the first update arrives. */
   readonly revision: string;
   /** UDP port of vxlan packets. */
   readonly dataPathPort: number;
@@ -140,7 +139,7 @@ export const emptyDataPlane: DesiredDataPlane = {
   services: [],
 };
 
-/** `before` with `update` applied. */
+/** Returns the state that results from applying `update` to `before`. */
 export function withUpdate(before: DesiredDataPlane, update: EndpointsUpdate): DesiredDataPlane {
   const base = update.complete === true ? emptyDataPlane : before;
   return {
@@ -151,9 +150,7 @@ export function withUpdate(before: DesiredDataPlane, update: EndpointsUpdate): D
   };
 }
 
-/**
- * A new leader has a peer's keys only once that peer has reported them: until then the previous ones stay.
- */
+/** A new leader knows a peer's keys only after that peer has reported them. Until then, the previous keys are kept. */
 function withKeys(before: DesiredDataPlane, networks: readonly OverlayNetwork[]): DesiredNetwork[] {
   const known = new Map<string, string>();
   for (const { peers } of before.networks) {
@@ -248,17 +245,17 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
   };
 }
 
-/** The address of the node's DNS server on a network: the node's own IPv4 address there. */
+/** Returns the address of this node's DNS server on a network, which is the node's own IPv4 address on that network. */
 export function nameserversOf(network: Pick<DesiredNetwork, 'gateways'>): string[] {
   return network.gateways.filter((one) => !isIpv6(one)).map(hostOf);
 }
 
-/** A network's bridge on this host. An interface's name has at most 15 characters. */
+/** Returns the name of a network's bridge on this host. Interface names are limited to 15 characters. */
 export function bridgeName(network: Pick<DesiredNetwork, 'vxlanId'>): string {
   return `shoal${network.vxlanId}`;
 }
 
-/** A network's vxlan interface, which is a port of its bridge. */
+/** Returns the name of a network's vxlan interface, which is attached to the network's bridge. */
 export function vxlanName(network: Pick<DesiredNetwork, 'vxlanId'>): string {
   return `vx${network.vxlanId}`;
 }

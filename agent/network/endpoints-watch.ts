@@ -2,16 +2,13 @@
  * The data plane's stream to the managers. In: updates of endpoints and diagnostic queries. Out: the data plane's
  * reports and answers.
  */
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
 import type { DataPlane } from './data-plane.ts';
 
 export type EndpointsListener = Pick<DataPlane, 'connect' | 'follow' | 'answer'>;
 
-export function endpointsStream(
-  dataPlane: EndpointsListener,
-  runtime: { clock: Clock; log: Log },
-): AgentStream {
+export function endpointsStream(dataPlane: EndpointsListener, runtime: ClockAndLog): AgentStream {
   return new ReconnectingStream('Endpoints/Watch', runtime, {
     onOpen: ({ send }) => dataPlane.connect(send),
     onMessage: (update) => (update.question ? dataPlane.answer(update.question) : dataPlane.follow(update)),

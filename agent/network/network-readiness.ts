@@ -1,7 +1,6 @@
 /**
- * Tracks which networks are ready and resolves those that wait for one. In: the results of reconciliations.
- * Out: each network as a task's container is attached to it, as soon as it is ready; after a timeout, why it
- * is not.
+ * Tracks which networks are ready, and wakes the callers that wait for them. In: the results of reconciliations. Out: the details
+ * for attaching a container to a network as soon as it is ready, or after a timeout the reason why it is not.
  */
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
@@ -16,17 +15,17 @@ import {
 /** How long a task waits for its network, which the managers may not have sent yet. */
 const networkTimeoutMs = 15_000;
 
-/** What failed, and for which network; without a network it concerns the node. */
+/** A failure and the network that it affects. A problem without a network affects the whole node. */
 export interface Problem {
   readonly message: string;
   readonly networkId?: string;
-  /** The engine rejected the request, as opposed to not answering. */
+  /** Whether the engine rejected the request, as opposed to not answering. */
   readonly isRefused?: boolean;
-  /** The network does not work, or without `networkId` none does: no container is attached to it. */
+  /** Whether the network is unusable, so that no container is attached to it. Without `networkId`, this applies to all networks. */
   readonly preventsUse?: boolean;
-  /** Since when it does not work; monotonic. */
+  /** The monotonic time at which the network stopped working. */
   readonly sinceMs?: number;
-  /** Waiting is not expected to help: the managers place tasks elsewhere. */
+  /** Whether the managers should place tasks on other nodes, because waiting is not expected to help. */
   readonly blocksTasks?: boolean;
 }
 
@@ -43,10 +42,7 @@ export class NetworkReadiness {
   readonly #ready = new Map<string, ReadyNetwork>();
   readonly #desired: (id: string) => DesiredNetwork | undefined;
 
-  /**
-   * `desired`: the network of an id in the newest state; `reasonOf`: the reason why a network is not ready
-   * yet.
-   */
+  /** `desired` looks up a network by id in the newest state. `reasonOf` explains why a network is not ready yet. */
   constructor(
     clock: Clock,
     desired: (id: string) => DesiredNetwork | undefined,
@@ -57,7 +53,7 @@ export class NetworkReadiness {
     this.#reasonOf = reasonOf;
   }
 
-  /** The network, once it is ready. Errors: those of `reasonOf`. */
+  /** Resolves with the network once it is ready. Rejects with the error from `reasonOf`. */
   wait(id: string): Promise<ReadyNetwork> {
     const ready = this.#currentNetwork(id);
     if (ready !== undefined) return Promise.resolve(ready);
@@ -74,8 +70,8 @@ export class NetworkReadiness {
   }
 
   /**
-   * To be called after each reconciliation. `names`: network id → the engine's name for it; `bridges`: those
-   * that exist; `problems`: what failed.
+   * To be called after each reconciliation. `names` maps network ids to the engine's names, `bridges` are the existing bridges,
+   * and `problems` are the failures.
    */
   settle(
     desired: DesiredDataPlane,
@@ -93,8 +89,7 @@ export class NetworkReadiness {
       this.#ready.set(network.id, { name, nameservers: nameserversOf(network), gateways: network.gateways });
     }
     for (const id of this.#ready.keys()) {
-      if (desired.networks.some((network) => network.id === id)) continue;
-      this.#ready.delete(id);
+      if (!desired.networks.some((network) => network.id === id)) this.#ready.delete(id);
     }
     for (const [id, set] of this.#waiting) {
       const ready = this.#currentNetwork(id);
@@ -108,9 +103,8 @@ export class NetworkReadiness {
   }
 
   /**
-   * The network, if it is ready with this node's present addresses. One that was removed and created again
-   * has others, and a container with the former ones would send DNS queries to an address that no longer
-   * answers, for its whole lifetime.
+   * Returns the network if it is ready with this node's current addresses. A recreated network has different addresses. A
+   * container that got the old addresses would send its DNS queries to a dead address for its whole lifetime.
    */
   #currentNetwork(id: string): ReadyNetwork | undefined {
     const ready = this.#ready.get(id);
@@ -119,12 +113,12 @@ export class NetworkReadiness {
     return ready.gateways.join() === desired.gateways.join() ? ready : undefined;
   }
 
-  /** No network is ready until a reconciliation has found it working again. */
+  /** Marks all networks as not ready until a reconciliation finds them working again. */
   suspend(): void {
     this.#ready.clear();
   }
 
-  /** Rejects everyone who waits. */
+  /** Rejects all pending waits with `error`. */
   refuse(error: ShoalError): void {
     for (const set of this.#waiting.values()) {
       for (const { reject, timer } of set) {
@@ -141,8 +135,8 @@ function concerns({ networkId }: Problem, id: string): boolean {
 }
 
 /**
- * Why a network is not ready: 'failed-precondition' when it is refused or keeps failing, so that waiting on this node
- * does not help, else 'unavailable'. The error's details name the network.
+ * Returns the error that explains why a network is not ready. The code is 'failed-precondition' when the network is refused or
+ * keeps failing, so that waiting on this node won't help, and otherwise 'unavailable'. The error's details name the network.
  */
 export function whyNotReady(id: string, desired: DesiredDataPlane, problems: readonly Problem[]): ShoalError {
   const details = { network: id };

@@ -1,7 +1,4 @@
-/**
- * Reads the kernel's network for the plan, and executes the plan. Errors: 'unavailable' with the tool's
- * message.
- */
+/** Reads the kernel's network state for the plan, and executes the plan. Failures throw 'unavailable' with the tool's message. */
 import { assertNever, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { DesiredDataPlane } from './desired-state.ts';
 import type { Kernel, Tool } from './kernel/kernel.ts';
@@ -12,7 +9,7 @@ import { parseTunnels } from './overlay/wireguard.ts';
 import type { WireguardKeyring } from './overlay/wireguard-keys.ts';
 import { type ActualDataPlane, type Operation, planFirewalls, settingPaths } from './reconcile-plan.ts';
 
-/** The actual state. `prior`: the host's settings before the data plane changed them. */
+/** Reads the actual state. `prior` holds the host's settings from before the data plane changed them. */
 export async function readActual(
   kernel: Kernel,
   desired: DesiredDataPlane,
@@ -25,7 +22,7 @@ export async function readActual(
   return { ...rest, ruleset: parseRuleset(rules), closedByEngine: bridgesClosedByEngine(rules) };
 }
 
-/** The actual state without the rules of nftables. */
+/** Reads the actual state, except for the nftables rules. */
 export async function readActualWithoutRules(
   kernel: Kernel,
   desired: DesiredDataPlane,
@@ -37,7 +34,7 @@ export async function readActualWithoutRules(
     kernel.run('ip', ['-json', '-4', 'route', 'show', 'table', 'local']),
     kernel.run('ip', ['-json', '-6', 'address']).catch(() => ''),
     kernel.run('bridge', ['-json', '-details', 'link']),
-    // Without the program the host has no tunnels of ours.
+    // If `wg` is not installed, the host has none of our tunnels.
     kernel.run('wg', ['show', 'all', 'dump']).catch(() => ''),
     listFirewall(kernel, 'iptables'),
     listFirewall(kernel, 'ip6tables'),
@@ -59,15 +56,15 @@ export async function readActualWithoutRules(
 }
 
 /**
- * Lets DNS queries pass the host's firewall. After an upgrade this must come before the rules that send them to another
- * port. A failure is left to the next reconciliation.
+ * Lets DNS queries pass the host's firewall. After an upgrade, this must run before rules redirect the queries to another port.
+ * If it fails, the next reconciliation tries again.
  */
 export async function openFirewall(kernel: Kernel, desired: DesiredDataPlane): Promise<void> {
   const ipv4 = desired.networks.length === 0 ? undefined : await listFirewall(kernel, 'iptables');
   if (ipv4 !== undefined) await executePlan(kernel, planFirewalls(desired, { ipv4 })).catch(() => {});
 }
 
-/** Undefined without the program: then the host has no iptables rules that could block packets. */
+/** Returns undefined when the tool is not installed. The host then has no iptables rules that could block packets. */
 async function listFirewall(kernel: Kernel, tool: Tool): Promise<string | undefined> {
   return kernel.run(tool, ['-w', '-S']).catch(() => undefined);
 }
@@ -135,7 +132,7 @@ async function executeOperation(
   }
 }
 
-/** A container may end between the listing of its interface and the command for it, which is no problem of the node. */
+/** A container may exit between the listing of its interface and the command for that interface. That is not treated as a failure. */
 async function executeBridgeCommands(kernel: Kernel, commands: readonly string[]): Promise<void> {
   const portOf = (command: string) => /^link set dev (\S+) hairpin on$/.exec(command)?.[1];
   const hairpins = commands.filter((command) => portOf(command) !== undefined);

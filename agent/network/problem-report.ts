@@ -1,15 +1,15 @@
-/** Turns what failed on a node into the problems that it reports to the managers. Pure. */
+/** Converts a node's failures to the problems that it reports to the managers. Pure. */
 import type { EndpointsProblem } from '../../proto/generated/shoal/v1/EndpointsProblem.ts';
 import { type DesiredDataPlane, portKey } from './desired-state.ts';
 import type { Problem } from './network-readiness.ts';
 import { meshProblems } from './proxy/proxied-ports.ts';
 
-/** A failure that the first retry repairs must not change where tasks are placed. */
+/** How long a failure must last before it affects scheduling. This hides failures that the first retry repairs. */
 const lastingMs = 2_000;
 
 /**
- * `problems` with the time since which each network has been unusable, carried over from `before`. Those that have
- * lasted keep new tasks away. `nowMs`: monotonic.
+ * Adds to each problem the time since which its network has been unusable, carried over from `before`. Lasting problems block new
+ * tasks. `nowMs` is monotonic.
  */
 export function withDurations(
   problems: readonly Problem[],
@@ -24,7 +24,10 @@ export function withDurations(
   });
 }
 
-/** `refusedPorts`: portKey → why the node can't publish it. Problems that block tasks come first: managers keep only 100. */
+/**
+ * `refusedPorts` maps a portKey to why the node can't publish the port. Problems that block tasks come first, because managers
+ * keep only 100.
+ */
 export function reportedProblems(
   desired: DesiredDataPlane,
   problems: readonly Problem[],

@@ -1,10 +1,10 @@
 /**
- * Measures how far a node's kernel is behind the managers. In: updates as they arrive, and those that are
- * programmed. Out: how long each took, and the age of the oldest one that is not programmed yet.
+ * Measures how far a node's kernel lags behind the managers. In: the times at which each update arrives and is programmed. Out:
+ * how long each update took, and the age of the oldest update that is not programmed yet.
  */
 import type { Clock } from '../../proto/runtime/runtime.ts';
 
-/** Limit of waiting updates: further ones are treated as if they had arrived with the last of these. */
+/** The most pending updates that are tracked. Further updates count as if they had arrived with the last tracked update. */
 const maxWaiting = 1_000;
 
 export class ProgrammingLatency {
@@ -18,7 +18,7 @@ export class ProgrammingLatency {
     this.#onProgrammed = onProgrammed;
   }
 
-  /** An update arrived; a complete one replaces those before it. */
+  /** Records the arrival of an update. A complete update replaces all earlier updates. */
   received(revision: string, isComplete: boolean): void {
     if (isComplete) this.#waiting = [];
     if (this.#waiting.length < maxWaiting) {
@@ -26,7 +26,7 @@ export class ProgrammingLatency {
     }
   }
 
-  /** Everything up to `revision` is programmed. */
+  /** Records that everything up to `revision` is programmed. */
   programmed(revision: string): void {
     const now = this.#clock.monotonicMs();
     while (this.#waiting.length > 0 && this.#waiting[0]!.revision <= Number(revision)) {
@@ -34,7 +34,7 @@ export class ProgrammingLatency {
     }
   }
 
-  /** The age of the oldest update that is not programmed; 0: there is none. */
+  /** Returns the age of the oldest update that is not programmed yet, or 0 if there is none. */
   lagMs(): number {
     const [oldest] = this.#waiting;
     return oldest === undefined ? 0 : this.#clock.monotonicMs() - oldest.atMs;

@@ -1,14 +1,15 @@
 /**
- * The data plane of a node that can't have networks between hosts: a TCP proxy in the agent answers published
- * ports. In: updates of shoal.v1.Endpoints/Watch. Out: the proxy's targets, their revision and what failed,
- * reported to the managers. The last state received is kept on disk. It changes nothing in the kernel.
+ * The data plane of a node that can't have overlay networks: a TCP proxy in the agent serves published ports. In: updates of
+ * shoal.v1.Endpoints/Watch. Out: the proxy's targets, and reports of their revision and of failures to the managers. The last
+ * state received is kept on disk. It changes nothing in the kernel.
  */
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
+import { SharedRequest } from '../../proto/runtime/shared-request.ts';
 import type { SendReport } from './data-plane.ts';
 import { type DesiredDataPlane, emptyDataPlane, portKey, withUpdate } from './desired-state.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
@@ -17,12 +18,10 @@ import { proxiedPorts, proxyProblems, type ServiceProblem } from './proxy/proxie
 import { TcpProxy } from './proxy/tcp-proxy.ts';
 import { StateFile } from './state-file.ts';
 
-/** How often it retries ports that another program has, or whose address the host lacks. */
+/** How often to retry ports that another program uses, or whose address the host lacks. */
 const periodMs = 30_000;
 
-export interface ProxyDataPlaneOptions {
-  readonly clock: Clock;
-  readonly log: Log;
+export interface ProxyDataPlaneOptions extends ClockAndLog {
   /** The directory of the state file; see StateFile. */
   readonly folder: string;
   readonly nodeId: () => string;
@@ -39,8 +38,8 @@ export class ProxyDataPlane {
   #problems: readonly ServiceProblem[] = [];
   #revision = '';
   #send: SendReport | undefined;
-  #change: Promise<void> = Promise.resolve();
-  #isChangeQueued = false;
+  /** Gives the proxy the newest state, one change at a time. */
+  readonly #update = new SharedRequest(() => this.#updateProxy());
   #hasApplied = false;
   #hasClosedPorts = false;
   #timer: Timer | undefined;
@@ -56,15 +55,15 @@ export class ProxyDataPlane {
   /** Restores the state that the previous process saved. */
   async start(): Promise<void> {
     this.#desired = (await this.#stateFile.read()) ?? emptyDataPlane;
-    await this.#update();
+    await this.#update.get();
     this.#scheduleRetry();
   }
 
-  /** Ends the proxy's connections, too. */
+  /** Also closes the proxy's connections. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
-    await this.#change;
+    await this.#update.idle();
     this.#proxy.stop();
     await this.#stateFile.flush();
   }
@@ -74,7 +73,7 @@ export class ProxyDataPlane {
     await this.#stateFile.forget();
   }
 
-  /** Sends reports to `send` from now on, the first one at once. Undefined: no manager is connected. */
+  /** Sets the function that sends reports, and sends a report immediately. Pass undefined when no manager is connected. */
   connect(send: SendReport | undefined): void {
     this.#send = send;
     this.#report();
@@ -84,7 +83,7 @@ export class ProxyDataPlane {
   follow(update: EndpointsUpdate): void {
     this.#desired = withUpdate(this.#desired, update);
     this.#latency.received(this.#desired.revision, update.complete === true);
-    void this.#update();
+    void this.#update.get();
   }
 
   /** Nothing to do: the engine's changes don't affect the proxy's targets. */
@@ -94,7 +93,7 @@ export class ProxyDataPlane {
     this.#report({
       question_id: id,
       error:
-        'it has no networks between hosts: a TCP proxy of shoald answers published ports, without rules in its kernel',
+        'the node has no overlay networks: its published ports are served by a TCP proxy in shoald, not by kernel rules',
       revision: this.#revision,
     });
     return Promise.resolve();
@@ -118,7 +117,7 @@ export class ProxyDataPlane {
     };
   }
 
-  /** The proxy's counters; the kernel has none here. */
+  /** Returns only the proxy's counters, because this data plane has no kernel rules. */
   kernelFigures(): Promise<KernelCounters> {
     const { passedOn, refused } = this.#proxy.figures;
     return Promise.resolve({
@@ -129,20 +128,13 @@ export class ProxyDataPlane {
     });
   }
 
-  /** Gives the proxy the newest state once the previous change is done; one change at a time. */
-  #update(): Promise<void> {
-    if (this.#isChangeQueued) return this.#change;
-    this.#isChangeQueued = true;
-    this.#change = this.#change.then(async () => {
-      this.#isChangeQueued = false;
-      if (this.#isStopped) return;
-      try {
-        await this.#configureProxy(this.#desired);
-      } catch (error) {
-        this.#options.log.error({ reason: messageOf(error) }, 'published ports could not be updated');
-      }
-    });
-    return this.#change;
+  async #updateProxy(): Promise<void> {
+    if (this.#isStopped) return;
+    try {
+      await this.#configureProxy(this.#desired);
+    } catch (error) {
+      this.#options.log.error({ reason: messageOf(error) }, 'published ports could not be updated');
+    }
   }
 
   async #configureProxy(desired: DesiredDataPlane): Promise<void> {
@@ -165,7 +157,7 @@ export class ProxyDataPlane {
 
   #scheduleRetry(): void {
     this.#timer = this.#options.clock.after(periodMs, () => {
-      if (this.#hasClosedPorts) void this.#update();
+      if (this.#hasClosedPorts) void this.#update.get();
       this.#scheduleRetry();
     });
   }

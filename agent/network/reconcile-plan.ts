@@ -8,43 +8,37 @@ import { bridgeName, type DesiredDataPlane } from './desired-state.ts';
 import { firewallCommands } from './nftables/iptables-rules.ts';
 import type { Ruleset } from './nftables/nft-objects.ts';
 import { rulesetCommands } from './nftables/nft-syntax.ts';
-import { type RulesetOptions, rulesetOf } from './nftables/ruleset.ts';
-import { type LinkOptions, type Links, linkCommands, linksOf } from './overlay/vxlan-links.ts';
+import { buildRuleset, type RulesetOptions } from './nftables/ruleset.ts';
+import { type LinkOptions, type Links, linkCommands, planLinks } from './overlay/vxlan-links.ts';
 import {
   describeTunnelOperation,
+  planTunnels,
   type TunnelOperation,
   type Tunnels,
   tunnelOperations,
   tunnelRemovals,
-  tunnelsOf,
 } from './overlay/wireguard.ts';
 
-/** The kernel's state, as far as it may belong to the data plane. */
+/** The parts of the kernel's state that may belong to the data plane. */
 export interface ActualDataPlane {
   readonly ruleset: Ruleset;
-  /** See bridgesClosedByEngine; absent: none. */
+  /** The result of bridgesClosedByEngine. Defaults to none. */
   readonly closedByEngine?: ReadonlySet<string>;
   readonly links: Links;
   readonly tunnels: Tunnels;
-  /** Bridges of the engine that have the name of one of ours. */
+  /** The engine's bridges whose names follow our naming scheme. */
   readonly bridges: ReadonlySet<string>;
-  /**
-   * Those of them that belong to no network any more, neither of the cluster nor of the engine; absent: not
-   * known.
-   */
+  /** The bridges that belong to no network of the cluster or the engine any more. Absent when that is not known. */
   readonly orphans?: ReadonlySet<string>;
-  /**
-   * Interfaces of ours that take the names of bridges which the engine must forget (stale-networks.ts);
-   * absent: none.
-   */
+  /** Our placeholder interfaces, which hold the names of the engine's stale bridges (stale-networks.ts). Defaults to none. */
   readonly holders?: ReadonlySet<string>;
-  /** Ports of those bridges (the containers' veth interfaces) → whether hairpin mode is on. */
+  /** Bridge port (a container's veth interface) → whether hairpin mode is on. */
   readonly hairpins: ReadonlyMap<string, boolean>;
   /** Path under /proc/sys → value. */
   readonly settings: ReadonlyMap<string, string>;
   /** Settings of the host that the data plane changed: path → the former value. */
   readonly priorSettings?: ReadonlyMap<string, string>;
-  /** `iptables -S` and `ip6tables -S` of the filter table; undefined where there is no such program. */
+  /** The output of `iptables -S` and `ip6tables -S` for the filter table. Undefined when the program is not installed. */
   readonly firewalls: { readonly ipv4?: string; readonly ipv6?: string };
 }
 
@@ -78,13 +72,13 @@ export function settingsOf(desired: DesiredDataPlane, bridges: ReadonlySet<strin
     const bridge = bridgeName(network);
     if (!bridges.has(bridge)) continue;
     settings.set(`net/ipv4/conf/${bridge}/send_redirects`, '0');
-    // Published ports also answer on 127.0.0.1.
+    // This setting makes published ports reachable on 127.0.0.1 too.
     if (network.isIngress) settings.set(`net/ipv4/conf/${bridge}/route_localnet`, '1');
   }
   return settings;
 }
 
-/** Paths of the settings that a plan for `desired` compares. `prior`: see ActualDataPlane.priorSettings. */
+/** Returns the paths of the settings that a plan for `desired` compares. `prior` is ActualDataPlane.priorSettings. */
 export function settingPaths(
   desired: DesiredDataPlane,
   bridges: ReadonlySet<string>,
@@ -93,24 +87,21 @@ export function settingPaths(
   return [...new Set([...settingsOf(desired, bridges).keys(), ...prior.keys()])];
 }
 
-/**
- * The operations that lead from `actual` to `desired`, in the order of execution; none when they are equal.
- */
+/** Returns the operations that turn `actual` into `desired`, in the order of execution. */
 export function planDataPlane(
   desired: DesiredDataPlane,
   actual: ActualDataPlane,
   options: PlanOptions,
 ): Operation[] {
-  // The rules are programmed before the first frame can pass.
-  const nft = rulesetCommands(actual.ruleset, rulesetOf(desired, options));
+  // The rules come first, so that they are in place before any frame can pass.
+  const nft = rulesetCommands(actual.ruleset, buildRuleset(desired, options));
   const rest = planWithoutRules(desired, actual, options);
   return nft.length > 0 ? [{ kind: 'nft', commands: nft }, ...rest] : rest;
 }
 
 /**
- * The commands for `nft -f` that lead from the rules of `before`, which are programmed, to those of `after`.
- * While the networks are the same, only services that changed are compared: rules of one service don't depend
- * on others.
+ * Returns the `nft -f` commands that turn the programmed rules of `before` into the rules of `after`. If the networks are
+ * unchanged, only changed services are compared, because one service's rules don't depend on other services.
  */
 export function ruleChanges(
   before: DesiredDataPlane,
@@ -121,20 +112,17 @@ export function ruleChanges(
     before.networks === after.networks &&
     before.dataPathPort === after.dataPathPort &&
     before.networks.length > 0;
-  if (!areNetworksSame) return rulesetCommands(rulesetOf(before, options), rulesetOf(after, options));
+  if (!areNetworksSame) return rulesetCommands(buildRuleset(before, options), buildRuleset(after, options));
   const had = new Set(before.services);
   const has = new Set(after.services);
   const only = (state: DesiredDataPlane, others: ReadonlySet<unknown>): DesiredDataPlane => ({
     ...state,
     services: state.services.filter((service) => !others.has(service)),
   });
-  return rulesetCommands(rulesetOf(only(before, has), options), rulesetOf(only(after, had), options));
+  return rulesetCommands(buildRuleset(only(before, has), options), buildRuleset(only(after, had), options));
 }
 
-/**
- * Addresses that took new connections in `before` and don't in `after`; only services that changed are
- * compared.
- */
+/** Returns the addresses that accept new connections in `before` but not in `after`. Only changed services are compared. */
 export function drainedAddresses(before: DesiredDataPlane, after: DesiredDataPlane): string[] {
   const had = new Set(before.services);
   const has = new Set(after.services);
@@ -151,9 +139,9 @@ export function drainedAddresses(before: DesiredDataPlane, after: DesiredDataPla
 }
 
 /**
- * `actual` with its orphan bridges: when the engine fails halfway through creating a network it leaves the
- * bridge, then treats it as someone else's and keeps it when the network is removed. `engineBridges`: those
- * of the engine's networks; undefined: not known.
+ * Adds the orphan bridges to `actual`. When the engine fails halfway through creating a network, it leaves the bridge behind,
+ * treats it as someone else's, and keeps it when the network is removed. `engineBridges` are the bridges of the engine's
+ * networks, or undefined when they are not known.
  */
 export function withOrphanBridges<T extends Pick<ActualDataPlane, 'bridges'>>(
   actual: T,
@@ -165,9 +153,8 @@ export function withOrphanBridges<T extends Pick<ActualDataPlane, 'bridges'>>(
 }
 
 /**
- * Whether all networks that the engine has for this cluster are desired; false when they are not known. Until
- * then the engine may still change the host's settings for one that is to be removed, as it does when it
- * starts.
+ * Whether all of the engine's networks for this cluster are still desired. Returns false when they are not known. While an
+ * unwanted network exists, the engine may still change the host's settings for it, as it does when it starts.
  */
 export function hasNoOther(
   engineBridges: ReadonlySet<string> | undefined,
@@ -177,16 +164,16 @@ export function hasNoOther(
   return engineBridges !== undefined && [...engineBridges].every((bridge) => wanted.has(bridge));
 }
 
-/** As planDataPlane, without the rules of nftables. */
+/** Like planDataPlane, but without the nftables rules. */
 export function planWithoutRules(
   desired: DesiredDataPlane,
   actual: Omit<ActualDataPlane, 'ruleset'>,
   options: PlanOptions,
 ): Operation[] {
   const operations: Operation[] = [];
-  const tunnels = tunnelsOf(desired, options.keys ?? []);
+  const tunnels = planTunnels(desired, options.keys ?? []);
   operations.push(...tunnelOperations(actual.tunnels, tunnels));
-  const links = linkCommands(actual.links, linksOf(desired, actual.bridges, options));
+  const links = linkCommands(actual.links, planLinks(desired, actual.bridges, options));
   // Placeholder interfaces stay as long as there are networks: without them the engine would create the stale
   // bridge again at each start.
   const holders = desired.networks.length === 0 ? [...(actual.holders ?? [])] : [];
@@ -222,7 +209,7 @@ export function planFirewalls(
   });
 }
 
-/** An operation as lines for users. */
+/** Formats an operation as lines of text for users. */
 export function describeOperation(operation: Operation): string[] {
   switch (operation.kind) {
     case 'nft':

@@ -6,18 +6,17 @@
  */
 
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
-import { createIngressBridge } from './bridge/ingress-bridge.ts';
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
+import { isIpv6, macAddressOf } from '../../proto/syntax/ip-address.ts';
 import { restoreEngineChains } from './bridge/iptables-chains.ts';
 import { refusalMessage, StaleNetworks } from './bridge/stale-networks.ts';
-import { bridgeName, type DesiredDataPlane, type DesiredNetwork } from './desired-state.ts';
+import { bridgeName, type DesiredDataPlane, type DesiredNetwork, vxlanName } from './desired-state.ts';
 import type { Kernel } from './kernel/kernel.ts';
 import { SysctlBackup } from './kernel/sysctl-backup.ts';
 import type { Problem } from './network-readiness.ts';
 import type { RuleSync } from './nftables/rule-sync.ts';
-import { vxlanFailures } from './overlay/vxlan-failures.ts';
-import { linksOf } from './overlay/vxlan-links.ts';
-import { tunnelsOf } from './overlay/wireguard.ts';
+import { type Links, planLinks } from './overlay/vxlan-links.ts';
+import { planTunnels } from './overlay/wireguard.ts';
 import type { WireguardKeyring } from './overlay/wireguard-keys.ts';
 import { executePlan, readActual, readActualWithoutRules } from './plan-executor.ts';
 import {
@@ -30,16 +29,16 @@ import {
   withOrphanBridges,
 } from './reconcile-plan.ts';
 
-/** The kernel's state is read again after this time, whatever happens. */
+/** The kernel's state is read again after this time, even if nothing has invalidated the cache. */
 export const periodMs = 30_000;
-/** The engine needs fewer chains than this for one network. */
+/** The maximum number of iptables chains to restore for one network. The engine needs fewer chains than this. */
 const maxRestoredChains = 8;
 
-/** The engine's networks, one for each of ours. */
+/** Manages the engine's networks, one for each cluster network. */
 export interface EngineNetworks {
   /**
-   * Creates the engine's network for `network` unless it exists; resolves with its name. Calls `onProblem` when
-   * the network works only in part, with what to do, and `beforeCreation` when the engine is about to create it.
+   * Creates the engine's network for `network` unless it exists, and resolves with its name. Calls `onProblem` with a remedy when
+   * the network works only partly. Calls `beforeCreation` just before the engine creates the network.
    */
   ensureOverlay(
     network: DesiredNetwork,
@@ -47,24 +46,22 @@ export interface EngineNetworks {
     beforeCreation?: () => Promise<void>,
   ): Promise<string>;
   /**
-   * Removes the engine's networks of this cluster that are not among `ids` and that no container uses.
-   * Resolves with the bridges of those that are left.
+   * Removes the engine's networks for this cluster that are not in `ids` and that no container uses. Resolves with the bridges of
+   * the remaining networks.
    */
   pruneOverlays(ids: ReadonlySet<string>): Promise<ReadonlySet<string>>;
 }
 
 type StateWithoutRules = Omit<ActualDataPlane, 'ruleset'>;
 
-export interface ReconcilerOptions {
+export interface ReconcilerOptions extends ClockAndLog {
   readonly kernel: Kernel;
   readonly networks: EngineNetworks;
-  readonly clock: Clock;
-  readonly log: Log;
   /** The directory where the host's former settings and the engine's stale networks are recorded. */
   readonly folder: string;
 }
 
-/** What a reconciliation needs besides the kernel. */
+/** The dependencies of a reconciliation, other than the kernel. */
 export interface ReconcilerParts {
   readonly rules: Pick<RuleSync, 'allowed'>;
   readonly keyring: WireguardKeyring | undefined;
@@ -73,14 +70,11 @@ export interface ReconcilerParts {
 
 export interface ReconcileRequest {
   readonly desired: DesiredDataPlane;
-  /**
-   * Programs the rules of the newest state. `readsKernel`: compare with the kernel's rules, not with the
-   * cached ones.
-   */
+  /** Programs the rules of the newest state. With `readsKernel`, it compares with the kernel's rules instead of the cached rules. */
   readonly syncRules: (readsKernel: boolean) => Promise<void>;
   /**
-   * The last reconciliation before the node leaves: restores the host's settings even if the engine still has
-   * networks.
+   * Whether this is the last reconciliation before the node leaves, which restores the host's settings even if the engine still
+   * has networks.
    */
   readonly isLast: boolean;
 }
@@ -90,13 +84,13 @@ export class DataPlaneReconciler {
   readonly #parts: ReconcilerParts;
   readonly #sysctlBackup: SysctlBackup;
   readonly #staleNetworks: StaleNetworks;
-  /** Network id → the engine's name for it. */
+  /** Network id → the engine's name for the network. */
   readonly #engineNames = new Map<string, string>();
-  /** The cached state of the kernel without its rules; undefined: it has to be read. */
+  /** The cached state of the kernel, without its rules. Undefined when the state must be read again. */
   #cached: StateWithoutRules | undefined;
-  /** Counts invalidations, because one may come during a reconciliation. */
+  /** Counts cache invalidations, to detect an invalidation that happens during a reconciliation. */
   #invalidations = 0;
-  /** Bridges of the engine's networks of this cluster; undefined: not read yet. */
+  /** The bridges of the engine's networks for this cluster. Undefined until they have been read. */
   #engineBridges: ReadonlySet<string> | undefined;
   /** Bridges that existed when the kernel was read last. */
   #presentBridges: ReadonlySet<string> = new Set();
@@ -118,12 +112,12 @@ export class DataPlaneReconciler {
     await this.#staleNetworks.load();
   }
 
-  /** To be called last: resolves with what can't be removed from the host, in words. */
+  /** To be called last when the node leaves. Resolves with messages about anything that can't be removed from the host. */
   leave(): Promise<string[]> {
     return this.#staleNetworks.leave();
   }
 
-  /** Network id → the engine's name for it, of networks that the engine has. */
+  /** Network id → the engine's name, for each network that exists in the engine. */
   get engineNames(): ReadonlyMap<string, string> {
     return this.#engineNames;
   }
@@ -138,13 +132,13 @@ export class DataPlaneReconciler {
     return this.#cached === undefined || this.#options.clock.monotonicMs() - this.#readAtMs >= periodMs;
   }
 
-  /** The next reconciliation reads interfaces and bridges again. */
+  /** Makes the next reconciliation read interfaces and bridges again. */
   invalidate(): void {
     this.#cached = undefined;
     this.#invalidations += 1;
   }
 
-  /** The next reconciliation reads the rules again. */
+  /** Makes the next reconciliation read the rules again. */
   invalidateRules(): void {
     this.#mustReadRules = true;
   }
@@ -182,22 +176,22 @@ export class DataPlaneReconciler {
       });
     });
     await this.#reconcileWithoutRules(desired, invalidations, isLast).catch(async (error: unknown) => {
-      const links = linksOf(desired, this.#presentBridges, this.#parts.planOptions());
+      const links = planLinks(desired, this.#presentBridges, this.#parts.planOptions());
       const explained = await vxlanFailures(kernel, desired, links, messageOf(error)).catch(() => []);
       problems.push(...(explained.length > 0 ? explained : [{ message: messageOf(error) }]));
     });
     return problems;
   }
 
-  /** The actual state now, rules included. */
+  /** Reads the current actual state, including the rules. */
   async look(desired: DesiredDataPlane): Promise<ActualDataPlane> {
     const found = await readActual(this.#options.kernel, desired, this.#sysctlBackup.values);
     return withOrphanBridges(found, desired, this.#engineBridges);
   }
 
   /**
-   * Restores the iptables chains that `message`, an error of the engine, names as missing. Whether it
-   * restored any: then the engine's request can be retried.
+   * Restores the iptables chains that the engine's error `message` reports as missing. Returns true if it restored any, in which
+   * case the engine's request can be retried.
    */
   restoreEngineChains(message: string): Promise<boolean> {
     return restoreEngineChains(this.#options.kernel, message, this.#options.log);
@@ -241,10 +235,7 @@ export class DataPlaneReconciler {
     this.#engineBridges = await networks.pruneOverlays(ids);
   }
 
-  /**
-   * The name of the engine's network for `network`. Each iptables chain that the engine reports as missing is
-   * restored and the request retried.
-   */
+  /** Ensures that the engine has `network`, and returns its name there. Restores missing iptables chains and retries if needed. */
   async #ensureNetwork(network: DesiredNetwork, onProblem: (message: string) => void): Promise<string> {
     const { kernel, networks } = this.#options;
     for (let attempt = 0; ; attempt += 1) {
@@ -263,19 +254,63 @@ export class DataPlaneReconciler {
     }
   }
 
-  /** The kernel's state after a plan for `desired` was executed on `actual` without an error. */
+  /** Returns the state that the kernel has after the plan for `allowed` was successfully executed on `actual`. */
   #resultOf(allowed: DesiredDataPlane, actual: StateWithoutRules): StateWithoutRules {
     const options = this.#parts.planOptions();
     return {
       ...actual,
       bridges: new Set([...actual.bridges].filter((bridge) => !actual.orphans?.has(bridge))),
       holders: new Set(allowed.networks.length === 0 ? [] : actual.holders),
-      links: linksOf(allowed, actual.bridges, options),
-      tunnels: tunnelsOf(allowed, options.keys ?? []),
+      links: planLinks(allowed, actual.bridges, options),
+      tunnels: planTunnels(allowed, options.keys ?? []),
       settings: settingsOf(allowed, actual.bridges),
       hairpins: new Map([...actual.hairpins].map(([port]) => [port, true])),
       priorSettings: this.#sysctlBackup.values,
       firewalls: {},
     };
   }
+}
+
+/**
+ * Creates the ingress network's bridge before the engine does. On a node without tasks no container uses that network, so `docker
+ * network prune` removes it from the engine. But the engine keeps a bridge that it did not create, with its addresses, and
+ * published ports need only the bridge. Resolves with whether it created the bridge. If it did not, the engine uses the existing
+ * bridge or creates its own.
+ */
+async function createIngressBridge(kernel: Kernel, network: DesiredNetwork): Promise<boolean> {
+  const name = bridgeName(network);
+  const gateway = network.gateways.find((one) => !isIpv6(one));
+  if (gateway === undefined) return false;
+  // Without a fixed MAC address, a bridge changes its address whenever a port with a lower address is added.
+  const options = ['address', macAddressOf(gateway), 'mtu', String(network.mtu)];
+  try {
+    await kernel.run('ip', ['link', 'add', name, ...options, 'type', 'bridge']);
+  } catch {
+    return false;
+  }
+  // Router advertisements are ignored, as on the engine's own bridges, so that containers can't add routes to the host.
+  const routerAdvertisements = await kernel.settings([`net/ipv6/conf/${name}/accept_ra`]);
+  await kernel.set(new Map([...routerAdvertisements.keys()].map((path) => [path, '0'])));
+  return true;
+}
+
+/** Returns a problem for each network that can't reach other hosts after the plan for `links` failed with `message`. */
+async function vxlanFailures(
+  kernel: Kernel,
+  desired: DesiredDataPlane,
+  links: Links,
+  message: string,
+): Promise<Problem[]> {
+  const listing = await kernel.run('ip', ['-o', 'link', 'show', 'up', 'type', 'vxlan']);
+  const up = new Set([...listing.matchAll(/^\d+: (vx\d+)[:@]/gm)].map(([, name]) => name));
+  const isIdTaken = /specified VNI already exists/.test(message);
+  return desired.networks
+    .filter((network) => links.vxlans.has(vxlanName(network)) && !up.has(vxlanName(network)))
+    .map(({ id, name, vxlanId }) => ({
+      networkId: id,
+      preventsUse: true,
+      message: isIdTaken
+        ? `network ${name}: another program on this host, usually a Docker Swarm, uses vxlan id ${vxlanId} on UDP port ${desired.dataPathPort}: recreate the network so that it gets another id, or remove the host from the Swarm and reboot the host`
+        : `network ${name} has no connection to other hosts: ${message}`,
+    }));
 }

@@ -1,16 +1,17 @@
-/** Programs changes of rules as they arrive, and confirms a revision once removed endpoints get no new connections. */
+/** Programs rule changes as they arrive, and confirms a revision once its removed endpoints get no new connections. */
+import pLimit from 'p-limit';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from './desired-state.ts';
 import type { Kernel } from './kernel/kernel.ts';
 import { deleteStaleUdpFlows } from './nftables/conntrack.ts';
 import type { RuleSync } from './nftables/rule-sync.ts';
 import { drainedAddresses } from './reconcile-plan.ts';
 
-/** While another program has a published port: no event says when it releases it. A try costs one bind. */
+/** How often to retry a published port that another program uses, because no event reports its release. Each try costs one bind. */
 const portRetryMs = 2_000;
 
-type Options = { readonly kernel: Kernel; readonly clock: Clock; readonly log: Log };
+type Options = ClockAndLog & { readonly kernel: Kernel };
 
 interface Owner {
   desired(): DesiredDataPlane;
@@ -25,19 +26,19 @@ export class RuleUpdates {
   readonly #options: Options;
   readonly #rules: RuleSync;
   readonly #owner: Owner;
-  /** Whether a change of rules is queued; it will use the newest state. */
+  /** Whether a rule update is queued. That update will use the newest state. */
   #isSyncQueued = false;
   /** Resolves when the last queued change of rules has succeeded or failed. */
   synced: Promise<unknown> = Promise.resolve();
-  /** Whether that change failed, and none has succeeded since. */
+  /** Whether the last queued change of rules failed, and no change has succeeded since. */
   hasFailed = false;
   /** The state whose rules were programmed last. */
   programmedState: DesiredDataPlane = emptyDataPlane;
-  /** Addresses that no rule leads to any more and whose conntrack entries are still to be deleted. */
+  /** Addresses that rules no longer forward to, and whose conntrack entries must still be deleted. */
   #drained: readonly string[] = [];
   /** The revision whose rules are programmed. */
   revision = '';
-  #confirmed: Promise<void> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
   readonly #turns = { last: 0, announced: 0 };
   #portTimer: Timer | undefined;
   #isStopped = false;
@@ -61,7 +62,7 @@ export class RuleUpdates {
       this.#isSyncQueued = false;
       return this.#owner.desired();
     }, false);
-    // The reconciliation that follows reads the kernel and reports the error.
+    // Errors are ignored here, because the reconciliation that follows reads the kernel and reports them.
     programmed.then((desired) => this.confirm(desired)).catch(() => {});
     this.synced = programmed.catch(() => {
       this.hasFailed = true;
@@ -70,15 +71,15 @@ export class RuleUpdates {
   }
 
   /**
-   * To be called when the rules of `desired` are programmed: what it leaves out gets no new connections.
-   * States that are programmed while an earlier one is being confirmed are confirmed together, because
-   * deleting conntrack entries takes long on a busy host and must not add up.
+   * To be called when the rules of `desired` are programmed, so that removed endpoints get no new connections. States that are
+   * programmed during an earlier confirmation are confirmed together, because deleting conntrack entries is slow on a busy host
+   * and the delays must not add up.
    */
   confirm(desired: DesiredDataPlane): Promise<void> {
     this.hasFailed = false;
     this.#drained = [...this.#drained, ...drainedAddresses(this.programmedState, desired)];
     this.programmedState = desired;
-    this.#confirmed = this.#confirmed.then(async () => {
+    return this.#inTurn(async () => {
       if (desired !== this.programmedState) return;
       const drained = this.#drained;
       this.#drained = [];
@@ -92,10 +93,9 @@ export class RuleUpdates {
       this.#announce(desired.revision);
       this.#watchPorts();
     });
-    return this.#confirmed;
   }
 
-  /** Only the confirmation waits for routes, so that HAProxy never delays a reconciliation. */
+  /** Only the confirmation to the managers waits for routes to drain, so that HAProxy never delays a reconciliation. */
   #announce(revision: string): void {
     const turn = ++this.#turns.last;
     const announce = (): void => {
@@ -109,7 +109,7 @@ export class RuleUpdates {
     else void drained.then(announce);
   }
 
-  /** Takes a port soon after another program releases it, or the host gets its address. */
+  /** Opens a closed port soon after another program releases it, or after the host gets the port's address. */
   #watchPorts(): void {
     if (!this.#rules.hasClosedPorts || this.#portTimer !== undefined || this.#isStopped) return;
     this.#portTimer = this.#options.clock.after(portRetryMs, async () => {

@@ -1,18 +1,23 @@
 /**
- * The last desired state of the data plane, kept on disk: a restarted agent uses it until a manager answers.
- * In: each state. Out: the file, written after a delay, because writing a large state would delay the change
- * that it contains. It is not flushed, which would delay the Raft log's flushes on a manager.
+ * Keeps the data plane's last desired state on disk, for a restarted agent to use until a manager answers. The file is written
+ * after a delay, because writing a large state would slow down programming that state. It is not flushed, because that would
+ * delay the Raft log's flushes on a manager.
  */
+
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import pLimit from 'p-limit';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import type { DesiredDataPlane, DesiredService, PublishedPort } from './desired-state.ts';
 
 const gatherMs = 500;
 
-/** After a downgrade, an agent of 0.2.0 would open everything in `ports` on all addresses. */
+/**
+ * Address-bound ports are stored separately, because after a downgrade an agent of 0.2.0 would open everything in `ports` on all
+ * addresses.
+ */
 interface StoredState extends DesiredDataPlane {
   readonly services: readonly (DesiredService & { readonly boundPorts?: readonly PublishedPort[] })[];
 }
@@ -33,11 +38,9 @@ function fromStored(state: StoredState): DesiredDataPlane {
   return { ...state, services };
 }
 
-export interface StateFileOptions {
+export interface StateFileOptions extends ClockAndLog {
   /** The directory of network.json: <data-dir>/agent. */
   readonly folder: string;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export class StateFile {
@@ -45,21 +48,21 @@ export class StateFile {
   #latest: DesiredDataPlane | undefined;
   #writtenRevision = '';
   #timer: Timer | undefined;
-  #writing: Promise<void> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
   #problem: string | undefined;
 
   constructor(options: StateFileOptions) {
     this.#options = options;
   }
 
-  /** Why the newest state could not be written, in words; the next state is a retry. */
+  /** Why the newest state could not be written. The write is retried with the next state. */
   get problem(): string | undefined {
     return this.#problem;
   }
 
-  /** The saved state; undefined when there is none or it can't be read, which is logged. */
+  /** Reads the saved state. Resolves with undefined when the file is missing or unreadable, and logs read errors. */
   async read(): Promise<DesiredDataPlane | undefined> {
-    const consequence = 'the networks are set up when a manager answers';
+    const consequence = 'the networks will be set up when a manager answers';
     const stored = await readRebuildableJsonFile<StoredState>(this.#file, this.#options.log, consequence);
     return stored && fromStored(stored);
   }
@@ -75,11 +78,10 @@ export class StateFile {
   flush(): Promise<void> {
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#writing = this.#writing.then(() => this.#write());
-    return this.#writing;
+    return this.#inTurn(() => this.#write());
   }
 
-  /** Deletes the file. */
+  /** Deletes the state file. */
   async forget(): Promise<void> {
     this.#latest = undefined;
     await this.flush();
@@ -98,7 +100,7 @@ export class StateFile {
       this.#writtenRevision = state.revision;
       this.#problem = undefined;
     } catch (error) {
-      this.#problem = `the state of the networks can't be saved: ${messageOf(error)}`;
+      this.#problem = `the network state can't be saved: ${messageOf(error)}`;
     }
   }
 }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 
-/** A short name for `text` that has no character with a meaning to HAProxy. */
+/** Returns a short name for `text`, without characters that are special to HAProxy. */
 export function digestOf(text: string): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 24);
 }

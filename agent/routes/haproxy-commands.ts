@@ -1,6 +1,6 @@
 /**
- * The commands that change a running HAProxy. Pure. In: its listings of what it has, and what it is to have. Out: the
- * commands for the difference, in an order in which no request fails.
+ * Builds the commands that change a running HAProxy. Pure. In: HAProxy's listings of its current state, and the desired state.
+ * Out: the commands for the difference, ordered so that no request fails.
  */
 import { certificateLine, files, keyFile, serverSettings } from './haproxy-config.ts';
 import type { Backend } from './route-table.ts';
@@ -8,7 +8,7 @@ import type { CertificateEntry } from './served-state.ts';
 
 export interface Command {
   readonly text: string;
-  /** Matches the response on success; absent: it is empty. */
+  /** The pattern of a successful response. When absent, a successful response is empty. */
   readonly success?: RegExp;
 }
 
@@ -17,7 +17,7 @@ export interface ActualServer {
   readonly isEnabled: boolean;
 }
 
-/** By BACKEND/SERVER. */
+/** Servers keyed by BACKEND/SERVER. */
 export type ActualServers = ReadonlyMap<string, ActualServer>;
 
 function rowsOf(listing: string): string[][] {
@@ -37,7 +37,7 @@ export function parseServers(listing: string): ActualServers {
   return servers;
 }
 
-/** Reads `show servers conn`: the BACKEND/SERVER of those with a request in progress. */
+/** Parses `show servers conn`, and returns the BACKEND/SERVER of each server with a request in progress. */
 export function parseBusyServers(listing: string): string[] {
   return rowsOf(listing).flatMap(([server = '', , , , , , used]) => (Number(used) > 0 ? server : []));
 }
@@ -55,8 +55,8 @@ export function parseProcesses(listing: string) {
 }
 
 /**
- * `disabled`: the servers that are no longer wanted. Those of a removed route stay enabled until the reload, because
- * its requests may belong to another route now.
+ * In the result, `disabled` lists the servers that are no longer wanted. The servers of a removed route stay enabled until the
+ * reload, because the route's requests may belong to another route afterwards.
  */
 export function serverCommands(actual: ActualServers, backends: readonly Backend[]) {
   const commands: Command[] = [];
@@ -82,10 +82,10 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
   return { commands, disabled };
 }
 
-/** Half of HAProxy's buffer. */
+/** Command lines are limited to half of HAProxy's buffer. */
 const longestLine = 8_000;
 
-/** Joins commands about servers into few lines: a new task of a service with 1,000 routes needs 2,000 commands. */
+/** Joins server commands into a few lines, because a new task of a service with 1,000 routes needs 2,000 commands. */
 export function inBatches(commands: readonly Command[]): Command[] {
   const lines: string[] = [];
   for (const { text } of commands) {
@@ -96,7 +96,7 @@ export function inBatches(commands: readonly Command[]): Command[] {
   return lines.map((text) => ({ text, success: /^(\s|New server registered\.)*$/ }));
 }
 
-/** `listing`: the response to `show map`. */
+/** Returns the commands that make a map equal to `wanted`. `listing` is the response to `show map`. */
 export function mapCommands(path: string, listing: string, wanted: ReadonlyMap<string, string>): Command[] {
   const actual = new Map(rowsOf(listing).map(([, key = '', value]) => [key, value]));
   const changed = [...wanted].filter(([key, value]) => actual.get(key) !== value);
@@ -106,7 +106,10 @@ export function mapCommands(path: string, listing: string, wanted: ReadonlyMap<s
   ].map((text) => ({ text }));
 }
 
-/** `listing`: the response to `show ssl crt-list`. A host has both certificates for a moment, never none. */
+/**
+ * `listing` is the response to `show ssl crt-list`. During a replacement a host briefly has both certificates, so it is never
+ * without one.
+ */
 export function certificateCommands(folder: string, listing: string, wanted: readonly CertificateEntry[]) {
   const list = `${folder}/${files.certificates}`;
   const unwanted = new Set(rowsOf(listing).map(([file = '']) => file));

@@ -4,7 +4,7 @@ import { digestOf } from './digest.ts';
 import type { Backend } from './route-table.ts';
 import type { CertificateEntry, ServedState } from './served-state.ts';
 
-/** The upper bounds of the histogram of response times. */
+/** The upper bounds of the buckets in the response time histogram. */
 export const latencyBucketsMs = [5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000];
 
 /** The files in HAProxy's directory. */
@@ -17,7 +17,7 @@ export const files = {
   keys: 'keys',
   chroot: 'empty',
   routes: 'routes.map',
-  /** Gets an entry when HAProxy ends for good, and so has no successor. */
+  /** This map gets an entry when HAProxy shuts down without a successor. */
   ending: 'ending.map',
 } as const;
 
@@ -25,11 +25,11 @@ export const files = {
 export const liveMaps = ['secure.map', 'challenges.map', 'trusted.map'] as const;
 export type LiveMaps = Readonly<Record<(typeof liveMaps)[number], ReadonlyMap<string, string>>>;
 
-/** Where HAProxy listens. */
+/** The addresses and ports on which HAProxy listens. */
 export interface Listeners {
   readonly httpPort: number;
   readonly httpsPort: number;
-  /** Those of a family that the host lacks are left out. */
+  /** The addresses to listen on. Addresses of a family that the host lacks are left out. */
   readonly addresses: readonly string[];
 }
 
@@ -37,19 +37,19 @@ export interface HostSettings extends Listeners {
   readonly folder: string;
   readonly user: { readonly uid: number; readonly gid: number };
   readonly threads: number;
-  /** Changes when the package is upgraded, which then leads to a reload. */
+  /** A value that changes when the HAProxy package is upgraded, which triggers a reload. */
   readonly programStamp: string;
 }
 
-/** What HAProxy is to serve. */
+/** The desired configuration of HAProxy. */
 export interface ProxyPlan {
   readonly backends: readonly Backend[];
   readonly certificates: readonly CertificateEntry[];
   readonly maps: LiveMaps;
 }
 
-/** `refused`: the names of the certificates that HAProxy can't load. */
-export function planOf(
+/** `refused` contains the names of the certificates that HAProxy can't load. */
+export function planProxy(
   backends: readonly Backend[],
   served: ServedState,
   refused: Pick<ReadonlySet<string>, 'has'>,
@@ -68,7 +68,7 @@ export function planOf(
 
 const challengePath = '/.well-known/acme-challenge/';
 
-/** Idle connections to tasks are closed early: a request that is sent while the task closes one would fail. */
+/** HAProxy closes idle connections to tasks early, because a request would fail if the task closed its connection just then. */
 export function serverSettings(server: string, weight: number): string {
   return `${server} ${server} weight ${weight} pool-max-conn -1 pool-purge-delay 500ms`;
 }
@@ -81,7 +81,7 @@ export function certificateLine(folder: string, { name, hosts }: CertificateEntr
   return `${keyFile(folder, name)} ${hosts.join(' ')}`;
 }
 
-/** Identifies all that only a reload can change. A running HAProxy shows it as its description. */
+/** Returns a fingerprint of all settings that need a reload. A running HAProxy reports the fingerprint as its description. */
 export function fingerprintOf(backends: readonly Backend[], host: HostSettings): string {
   return digestOf(
     [host.programStamp, ...fixedSections(host, ''), ...backends.map(({ name }) => name)].join(),
@@ -100,7 +100,7 @@ export function configFiles(
     `backend ${name} from tasks # ${route}`,
     ...[...servers].map(([server, weight]) => `  server ${serverSettings(server, weight)}`),
   ]);
-  // Both the key and what is looked up end with a slash, so that only whole segments match.
+  // Both the key and the looked-up value end with a slash, so that only whole path segments match.
   const routes = backends.map(({ name, route }) => `${route}/ ${name}`).sort((a, b) => b.length - a.length);
   return new Map([
     file(files.config, [...fixedSections(host, fingerprintOf(backends, host)), ...backendSections]),
@@ -145,8 +145,8 @@ global
 }
 
 /**
- * The servers of a process that a reload has replaced can't be changed any more. So it passes each new request on a
- * connection that it still has to its successor, with the client's address. The port tells whether that used HTTPS.
+ * After a reload, the old process's servers can't be changed any more. So the old process forwards new requests on its remaining
+ * connections to its successor, with the client's address. The port tells the successor whether the client used HTTPS.
  */
 function frontendSection(host: HostSettings): string {
   const { folder, user, httpPort, httpsPort, addresses } = host;
@@ -207,7 +207,7 @@ function forwardingRules({ folder, httpPort, httpsPort }: HostSettings): string 
   http-request add-header X-Forwarded-Port %[var(txn.https,0),iif(${httpsPort},${httpPort})] unless is_trusted ${has('x-forwarded-port')}`;
 }
 
-/** The redirect is a rule of the backends, so that it counts for its route. */
+/** The redirect is a backend rule, so that it is counted in its route's statistics. */
 function backendDefaults({ folder, httpsPort }: HostSettings): string {
   const timeouts = `  mode http
   timeout connect 2s

@@ -20,12 +20,12 @@ const reloadTimeoutMs = 60_000;
 const pollMs = 20;
 /** HAProxy reads a command into one buffer of 16 kB. */
 const maxCommandLength = 15_000;
-/** A replaced worker runs until its last connection ends. Above this number the oldest is stopped. */
+/** A replaced worker runs until its last connection closes. Above this number of old workers, the oldest is stopped. */
 const maxOldWorkers = 32;
 
 export interface Worker {
   readonly pid: number;
-  /** See fingerprintOf. */
+  /** The fingerprint of the worker's configuration. See fingerprintOf. */
   readonly fingerprint: string;
 }
 
@@ -33,7 +33,7 @@ export function haproxyFolder(runDir: string): string {
   return join(runDir, 'routes');
 }
 
-/** For a node whose agent does not look after HAProxy: it is locked, or has lost its networks between hosts. */
+/** Stops HAProxy on a node whose agent does not manage it, because the node is locked or has lost its overlay networks. */
 export async function endHaproxy(runDir: string, clock: Clock): Promise<void> {
   const folder = haproxyFolder(runDir);
   if (existsSync(folder)) await new HaproxyProcess(folder, clock).end(() => false);
@@ -48,25 +48,28 @@ export class HaproxyProcess {
     this.#clock = clock;
   }
 
-  /** The worker that accepts connections; undefined when HAProxy does not run. */
+  /** Returns the worker that accepts connections, or undefined when HAProxy is not running. */
   async worker(): Promise<Worker | undefined> {
     const info = await this.ask('show info');
     const [, pid] = /^Pid: (\d+)/m.exec(info) ?? [];
     return pid ? { pid: Number(pid), fingerprint: /^description: (\w+)/m.exec(info)?.[1] ?? '' } : undefined;
   }
 
-  /** The worker's response; empty when it does not run. Throws CannotServe when it does not respond. */
+  /**
+   * Sends a command to the worker and returns its response, or '' when no worker is running. Throws CannotServe when the worker
+   * does not respond.
+   */
   ask(command: string): Promise<string> {
     return this.#exchange(files.workerSocket, command);
   }
 
-  /** The response of the worker that the last reload replaced; empty when it has ended. */
+  /** Sends a command to the worker that the last reload replaced. Returns its response, or '' when it has exited. */
   async askPredecessor(command: string): Promise<string> {
     const pid = (await this.#processes())?.workers[1];
     return pid === undefined ? '' : this.#exchange(files.masterSocket, `@!${pid} ${command}`);
   }
 
-  /** Whether all commands succeeded. It stops at the first that fails. */
+  /** Runs the commands until one fails. Returns whether all of them succeeded. */
   async run(commands: readonly Command[]): Promise<boolean> {
     for (const { text, success = /^\s*$/ } of commands) {
       if (text.length > maxCommandLength || !success.test(await this.ask(text))) return false;
@@ -74,11 +77,11 @@ export class HaproxyProcess {
     return true;
   }
 
-  /** Writes the files, and resolves with HAProxy's errors about them; undefined when there are none. */
+  /** Writes the files and has HAProxy validate them. Resolves with the errors, or with undefined when the files are valid. */
   async check(program: string, contents: ReadonlyMap<string, string>): Promise<string | undefined> {
     await keepInMemory(this.#folder);
     for (const name of [files.keys, files.chroot]) await mkdir(this.#path(name), { recursive: true });
-    // Whatever the umask is, old workers must reach the socket of their successor.
+    // Set the mode explicitly, because old workers must be able to reach their successor's socket regardless of the umask.
     await chmod(this.#path(files.chroot), 0o711);
     for (const [path, text] of contents) await replaceFile(path, text, { flush: false });
     const command = [program, '-c', '-f', this.#path(files.config)];
@@ -87,16 +90,16 @@ export class HaproxyProcess {
     return stderr.replace(/^\[(NOTICE|WARNING)\].*\n?/gm, '') || `it exited with code ${status}`;
   }
 
-  /** HAProxy needs the files of the keys only while it loads its configuration. */
+  /** HAProxy needs the key files only while it loads its configuration. */
   removeKeyFiles(): Promise<void> {
     return rm(this.#path(files.keys), { recursive: true, force: true });
   }
 
   async start(program: string): Promise<void> {
-    // A master whose worker has just died may still be there, with its old workers.
+    // If the current worker has just died, its master and older workers may still be running.
     await this.#signalMaster('SIGTERM');
     const master = `${this.#path(files.masterSocket)},mode,600`;
-    // The daemon's environment may have secrets.
+    // HAProxy doesn't inherit the daemon's environment, which may contain secrets.
     const command = [
       ...['env', '-i', program, '-W'],
       '-f',
@@ -114,12 +117,14 @@ export class HaproxyProcess {
       (reason) => new Error(reason),
     ).catch(async (error) => {
       const reason = (await this.#whyNotStarted(program)) || `it ${messageOf(error)}`;
-      throw new CannotServe(`HAProxy does not start: ${reason}`, `remove the cause, ${otherNodes}`);
+      throw new CannotServe(`HAProxy does not start: ${reason}`, `remove the cause, ${otherNodes}`, {
+        cause: 'start-failed',
+      });
     });
     await moveToOwnScope('shoal-routes', "HAProxy for Shoal's routes", [pid!, worker.pid]);
   }
 
-  /** A detached process has no output, so this repeats the start in the foreground. */
+  /** Repeats a failed start in the foreground to get the error message, because a detached process has no output. */
   async #whyNotStarted(program: string): Promise<string | undefined> {
     const command = [program, '-db', '-f', this.#path(files.config)];
     const abort = new AbortController();
@@ -131,7 +136,7 @@ export class HaproxyProcess {
     return /^\[ALERT\].*? : (.*)/m.exec(result?.stderr ?? '')?.[1];
   }
 
-  /** Resolves once a new worker has the sockets and `old` passes its requests on. */
+  /** Reloads HAProxy. Resolves once a new worker has the sockets and the `old` worker forwards its requests to it. */
   async reload(old: Worker): Promise<void> {
     const before = await this.#processes();
     await this.#exchange(files.masterSocket, 'reload', reloadTimeoutMs);
@@ -150,7 +155,7 @@ export class HaproxyProcess {
     throw await this.#stuck('HAProxy did not load its new configuration');
   }
 
-  /** Closes the ports, lets requests finish while `mayWait`, and removes all files. */
+  /** Closes the ports, lets requests finish as long as `mayWait` returns true, and removes all files. */
   async end(mayWait: () => boolean): Promise<void> {
     await this.ask(`add map ${this.#path(files.ending)} ending 1`).catch(() => {});
     await this.#signalMaster('SIGUSR1', mayWait);
@@ -158,7 +163,7 @@ export class HaproxyProcess {
     await removeFromMemory(this.#folder);
   }
 
-  /** Waits for the master's end. Without `mayWait`, it kills all processes that take too long. */
+  /** Signals the master and waits for it to exit. Without `mayWait`, it kills all processes that take too long. */
   async #signalMaster(name: NodeJS.Signals, mayWait?: () => boolean): Promise<void> {
     const pid = await this.#masterPid();
     if (pid === undefined) return;
@@ -171,7 +176,7 @@ export class HaproxyProcess {
     if (mayWait === undefined) signal(-pid, 'SIGKILL');
   }
 
-  /** The file may be older than the process that has its number now. */
+  /** The pid file may be stale, and its pid may belong to another process. */
   async #masterPid(): Promise<number | undefined> {
     const pid = Number(await readFile(this.#path(files.pid), 'utf8').catch(() => ''));
     const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
@@ -198,7 +203,7 @@ export class HaproxyProcess {
     const group = (await this.#masterPid()) ?? 'PID';
     return new CannotServe(
       message,
-      `stop it on the node, and shoald starts it again: kill -KILL -- -${group}`,
+      `kill HAProxy on the node so that shoald restarts it: kill -KILL -- -${group}`,
     );
   }
 
@@ -215,6 +220,6 @@ function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
   } catch {
-    // It has ended already.
+    // The process has already exited.
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Brings HAProxy to the wanted state. In: backends, certificates and challenges. Out: HAProxy started, changed over its
- * socket, or reloaded. It reads each time what HAProxy has, so it continues where another shoald has stopped.
+ * Brings HAProxy to the desired state. In: backends, certificates and challenges. Out: HAProxy started, changed over its socket,
+ * or reloaded. It reads HAProxy's state each time, so it can continue where another shoald stopped.
  */
 import { join } from 'node:path';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
-import { type Clock, delay, type Log } from '../../proto/runtime/runtime.ts';
+import { type ClockAndLog, delay } from '../../proto/runtime/runtime.ts';
 import type { DesiredService } from '../network/desired-state.ts';
 import {
   certificateCommands,
@@ -21,7 +21,7 @@ import {
   type HostSettings,
   liveMaps,
   type ProxyPlan,
-  planOf,
+  planProxy,
 } from './haproxy-config.ts';
 import { HaproxyProcess, type Worker } from './haproxy-process.ts';
 import {
@@ -33,33 +33,33 @@ import {
   programOnPort,
 } from './host-checks.ts';
 import { addCounters, type Counters, parseCounters } from './route-counters.ts';
-import { addressOfServer, type Backend, type RouteProblem } from './route-table.ts';
+import { addressOfServer, type Backend, type RouteProblem, taskAddressesOf } from './route-table.ts';
 import { certificateProblem, type ServedState } from './served-state.ts';
 
-/** How long requests in progress delay the stop of their task. A websocket uses all of it. */
+/** How long requests in progress may delay stopping their task. A websocket always uses the full time. */
 const inFlightMs = 2_000;
 const inFlightPollMs = 50;
+const cleanUpMs = 10_000;
 
-export interface HaproxySyncOptions {
+export interface HaproxySyncOptions extends ClockAndLog {
   readonly haproxy: HaproxyOptions;
-  /** In memory, and only for HAProxy. */
+  /** A directory in memory that only HAProxy uses. */
   readonly folder: string;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export class HaproxySync {
   readonly #options: HaproxySyncOptions;
   readonly #process: HaproxyProcess;
   #host: (HostSettings & { readonly program: string }) | undefined;
-  /** The worker that was seen last; undefined while none runs or responds. */
+  /** The worker that was last seen. Undefined while no worker is running or responding. */
   #worker: Worker | undefined;
-  /** Why HAProxy can't load a certificate, by its name. */
+  /** Certificate name → why HAProxy can't load the certificate. */
   readonly #refused = new Map<string, string>();
-  /** Servers that were disabled since the last call of `takeDisabled`. */
+  /** Servers that were disabled since the last call of `awaitRequestsInProgress`. */
   #disabled: string[] = [];
-  /** Servers that were disabled at the last call of `deleteUnusedServers`. */
+  /** Servers that were already disabled when `deleteUnusedServers` was last called. */
   #unused: readonly string[] = [];
+  #cleanUpAtMs: number | undefined;
   /** The counters at the start of the reload that is in progress. */
   #frozenCounters: Counters | undefined;
 
@@ -72,7 +72,7 @@ export class HaproxySync {
     return this.#worker !== undefined;
   }
 
-  /** Whether the worker or the installed program has changed since the last look. */
+  /** Whether the worker or the installed program has changed since the last check. */
   async hasChanged(): Promise<boolean> {
     const before = this.#worker?.pid;
     if ((await this.look())?.pid !== before) return true;
@@ -90,17 +90,18 @@ export class HaproxySync {
     }
   }
 
-  /** Without `served`, only the tasks of a running HAProxy are changed. Throws CannotServe. */
+  /** Applies the desired state. Without `served`, it only updates the servers of a running HAProxy. Throws CannotServe. */
   async apply(
     backends: readonly Backend[],
     served: ServedState | undefined,
     services: readonly DesiredService[],
   ): Promise<void> {
     const worker = await this.look();
-    // First, so that tasks are drained even if what follows is slow or fails.
+    // Servers are changed first, so that tasks are drained even if the later steps are slow or fail.
     const hasServers = worker !== undefined && (await this.#changeServers(backends));
     if (served === undefined) return;
-    const hasRest = worker !== undefined && (await this.#changeRest(planOf(backends, served, this.#refused)));
+    const hasRest =
+      worker !== undefined && (await this.#changeRest(planProxy(backends, served, this.#refused)));
     const host = await this.#examineHost();
     if (hasServers && hasRest && worker.fingerprint === fingerprintOf(backends, host)) return;
     if (worker === undefined)
@@ -138,10 +139,22 @@ export class HaproxySync {
     }
   }
 
+  /** Schedules the removal of disabled servers. To be called after each change. */
+  scheduleCleanUp(): void {
+    this.#cleanUpAtMs ??= this.#options.clock.monotonicMs() + cleanUpMs;
+  }
+
+  async cleanUpIfDue(services: readonly DesiredService[]): Promise<void> {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs < (this.#cleanUpAtMs ?? Infinity)) return;
+    const hasMore = await this.deleteUnusedServers(taskAddressesOf(services));
+    this.#cleanUpAtMs = hasMore ? nowMs + cleanUpMs : undefined;
+  }
+
   /**
-   * Deletes the servers that were already disabled at the last call, so that no request is about to use them. HAProxy
-   * refuses that while a server has connections, so those to tasks that are gone are closed: a request to a node that
-   * has lost power would wait for a quarter of an hour. Resolves with whether any may be left.
+   * Deletes the servers that were already disabled at the last call, so no request is about to use them. HAProxy can't delete a
+   * server that has connections, so connections to tasks that are gone are closed. Otherwise a request to a node that has lost
+   * power would wait for 15 minutes. Resolves with whether any disabled servers may be left.
    */
   async deleteUnusedServers(taskAddresses: ReadonlySet<string>): Promise<boolean> {
     const servers = parseServers(await this.#process.ask('show servers state'));
@@ -157,13 +170,13 @@ export class HaproxySync {
     return this.#unused.length > 0;
   }
 
-  /** Since HAProxy's start. A new worker counts from zero, so a file keeps the sum of its predecessors. */
+  /** Returns the counters since HAProxy started. Each new worker counts from zero, so a file keeps earlier workers' totals. */
   async counters(): Promise<Counters> {
     if (this.#frozenCounters !== undefined) return this.#frozenCounters;
     const earlier = await readRebuildableJsonFile<Counters>(
       this.#countersFile,
       this.#options.log,
-      'the counters of routes restart',
+      'the request counters of routes restart from zero',
     );
     const now = parseCounters(
       await this.#process.ask('show stat -1 2 -1'),
@@ -193,7 +206,7 @@ export class HaproxySync {
     return this.#host;
   }
 
-  /** False when only a reload can do it. */
+  /** Returns false when the change needs a reload. */
   async #changeServers(backends: readonly Backend[]): Promise<boolean> {
     const present = new Set((await this.#process.ask('show backend')).split('\n'));
     const actual = parseServers(await this.#process.ask('show servers state'));
@@ -205,7 +218,10 @@ export class HaproxySync {
     return this.#process.run(inBatches(commands));
   }
 
-  /** False when only a reload can do it. A host is redirected to HTTPS only while it has a certificate. */
+  /**
+   * Updates certificates and maps, and returns false when the change needs a reload. A host is redirected to HTTPS only while it
+   * has a certificate.
+   */
   async #changeRest({ certificates, maps }: ProxyPlan): Promise<boolean> {
     const { folder } = this.#options;
     const listing = await this.#process.ask(`show ssl crt-list ${folder}/${files.certificates}`);
@@ -218,14 +234,14 @@ export class HaproxySync {
     return this.#process.run([...commands, ...removals]);
   }
 
-  /** Leaves out each certificate that HAProxy names in an error. */
+  /** Writes and validates the configuration, leaving out each certificate that HAProxy names in an error. */
   async #writeChecked(
     backends: readonly Backend[],
     served: ServedState,
     host: HostSettings & { program: string },
   ) {
     for (;;) {
-      const plan = planOf(backends, served, this.#refused);
+      const plan = planProxy(backends, served, this.#refused);
       const errors = await this.#process.check(host.program, configFiles(plan, host));
       if (errors === undefined) return;
       const bad = plan.certificates.filter(({ name }) => errors.includes(name));

@@ -1,4 +1,4 @@
-/** Examines the host for HAProxy. Out: its program and settings, or what keeps it from running and the remedy. */
+/** Checks whether HAProxy can run on this host. Out: its program and settings, or an error with a remedy. */
 import { readFile, stat } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { availableParallelism } from 'node:os';
@@ -8,7 +8,7 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { DesiredService } from '../network/desired-state.ts';
 import { lacksAddress } from '../network/proxy/port-reservations.ts';
 import type { HostSettings, Listeners } from './haproxy-config.ts';
-import type { RouteProblem } from './route-table.ts';
+import { conflictRemedy, type RouteProblem } from './route-table.ts';
 
 const maxThreads = 8;
 const nobody = 65_534;
@@ -16,17 +16,17 @@ export const otherNodes =
   'or serve routes on other nodes only: shoal node update --label-add shoal.routes=false NODE';
 
 export interface HaproxyOptions extends Listeners {
-  /** The paths at which the program may be. */
+  /** The candidate paths of the HAProxy executable. */
   readonly programs: readonly string[];
 }
 
-/** An error with a remedy. */
+/** An error that explains why this node can't serve routes, and suggests a remedy. */
 export class CannotServe extends Error {
   readonly problem: RouteProblem;
 
-  constructor(message: string, remedy: string) {
+  constructor(message: string, remedy: string, data: Pick<RouteProblem, 'cause' | 'update_flags'> = {}) {
     super(message);
-    this.problem = { message, remedy };
+    this.problem = { message, remedy, ...data };
   }
 }
 
@@ -43,24 +43,25 @@ export async function findProgram({ programs }: HaproxyOptions): Promise<Program
   return undefined;
 }
 
-/** Throws CannotServe. */
+/** Throws CannotServe when HAProxy can't run on this host. */
 export async function examineHost(
   options: HaproxyOptions,
   program: Program | undefined,
   folder: string,
   clock: Clock,
 ): Promise<HostSettings> {
-  if (program === undefined) throw new CannotServe('HAProxy is not installed', 'apt-get install haproxy');
+  if (program === undefined)
+    throw new CannotServe('HAProxy is not installed', 'apt-get install haproxy', { cause: 'not-installed' });
   if (process.getuid?.() !== 0)
     throw new CannotServe("shoald does not run as root, so it can't start HAProxy", 'run shoald as root');
   const { stdout } = await runProgram([program.path, '-v'], { clock });
   const [, major = '0', minor = '0'] = /version (\d+)\.(\d+)/.exec(stdout) ?? [];
   if (Number(major) * 100 + Number(minor) < 206) {
     const found =
-      major === '0' ? `${program.path} does not tell its version` : `HAProxy ${major}.${minor} is too old`;
+      major === '0' ? `${program.path} does not report its version` : `HAProxy ${major}.${minor} is too old`;
     throw new CannotServe(
       `${found}: routes need HAProxy 2.6 or newer`,
-      'install a newer HAProxy, such as that of Debian 12',
+      'install a newer HAProxy, such as the version in Debian 12',
     );
   }
   const users = await readFile('/etc/passwd', 'utf8').catch(() => '');
@@ -77,7 +78,7 @@ export async function examineHost(
   };
 }
 
-/** Throws CannotServe when a port is taken. A service keeps its published port even if it has not reserved it yet. */
+/** Throws CannotServe when a port is in use. A port that a service publishes counts as used even before it is reserved. */
 export async function checkPorts(
   { httpPort, httpsPort, addresses }: Listeners,
   services: readonly DesiredService[],
@@ -89,10 +90,8 @@ export async function checkPorts(
         ({ protocol, publishedPort }) => protocol === 'tcp' && publishedPort === port,
       );
       if (published === undefined) continue;
-      throw new CannotServe(
-        `port ${port} is published by the service ${name}`,
-        `shoal service update --publish-rm ${published.targetPort} ${name}`,
-      );
+      const conflict = conflictRemedy(`--publish-rm ${published.targetPort} ${name}`);
+      throw new CannotServe(`port ${port} is published by the service ${name}`, conflict.remedy, conflict);
     }
     for (const address of addresses) {
       const error = await bindError(address, port);
@@ -101,14 +100,17 @@ export async function checkPorts(
         throw new CannotServe(
           `port ${port} can't be opened: ${messageOf(error)}`,
           `allow shoald to open it, ${otherNodes}`,
+          { cause: 'port-denied' },
         );
       const holder = (await holderOf(port)) ?? 'another program';
-      throw new CannotServe(`port ${port} is in use by ${holder}`, `stop that program, ${otherNodes}`);
+      throw new CannotServe(`port ${port} is in use by ${holder}`, `stop that program, ${otherNodes}`, {
+        cause: 'port-taken',
+      });
     }
   }
 }
 
-/** `nginx (process 812)` */
+/** Describes the program that listens on the port, such as `nginx (process 812)`. */
 export async function programOnPort(port: number, clock: Clock): Promise<string | undefined> {
   const listing = await runProgram(['ss', '-Hltnp', `sport = :${port}`], { clock }).catch(() => undefined);
   const [, name, pid] = /\(\("([^"]+)",pid=(\d+)/.exec(listing?.stdout ?? '') ?? [];

@@ -1,10 +1,9 @@
 /** Requests and response times of each route. Pure. In: HAProxy's statistics. Out: counters that can be added up. */
-import type { RouteFigures } from '../../proto/routes/figures.ts';
-import { responseClasses } from '../../proto/routes/figures.ts';
+import { type RouteFigures, responseClasses } from '../../proto/routes/figures.ts';
 import { latencyBucketsMs } from './haproxy-config.ts';
 import type { Backend } from './route-table.ts';
 
-/** By backend: the responses of each class, then those of each bucket of response times, then their sum in ms. */
+/** Backend → its response counts by status class, then its counts by response time bucket, then the total response time in ms. */
 export type Counters = Readonly<Record<string, readonly number[]>>;
 
 const bucketCount = latencyBucketsMs.length + 1;
@@ -29,7 +28,7 @@ export function parseCounters(statistics: string, table: string): Counters {
   );
 }
 
-/** Only the backends of `now` remain. */
+/** Adds two sets of counters. Backends that are not in `now` are dropped. */
 export function addCounters(earlier: Counters, now: Counters): Counters {
   return Object.fromEntries(
     Object.entries(now).map(([name, values]) => [

@@ -1,36 +1,75 @@
-/** Which tasks answer each route. Pure. In: the data plane's desired state. Out: HAProxy's backends and their servers. */
+/** Computes which tasks serve each route. Pure. In: the data plane's desired state. Out: HAProxy's backends and servers. */
+import type { RouteCause } from '../../proto/objects/node.ts';
 import { routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
 import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
-import type { DesiredDataPlane, DesiredService, Endpoint } from '../network/desired-state.ts';
+import {
+  type DesiredDataPlane,
+  type DesiredService,
+  type Endpoint,
+  emptyDataPlane,
+} from '../network/desired-state.ts';
 import { digestOf } from './digest.ts';
 
 const maxWeight = 256;
 
-/** As in RoutesProblem of routes.proto. */
+/** The fields correspond to RoutesProblem in routes.proto. */
 export interface RouteProblem {
   readonly message: string;
   readonly remedy?: string;
   readonly host?: string;
   readonly service?: string;
+  readonly cause?: RouteCause;
+  readonly update_flags?: string;
+}
+
+/** Returns the remedy for a conflict that `shoal service update` can resolve. */
+export function conflictRemedy(update_flags: string) {
+  return { remedy: `shoal service update ${update_flags}`, update_flags };
 }
 
 export interface Backend {
-  /** Its name in HAProxy. */
+  /** The backend's name in HAProxy. */
   readonly name: string;
-  /** HOST[/PATH] */
+  /** The route as HOST[/PATH]. */
   readonly route: string;
   readonly service: string;
-  /** The weight of each task that gets requests, by ADDRESS:PORT, which is also its name in HAProxy. */
+  /** ADDRESS:PORT → weight, for each task that gets requests. The key is also the server's name in HAProxy. */
   readonly servers: ReadonlyMap<string, number>;
 }
 
 export interface RouteTable {
-  /** Sorted by route. */
+  /** The backends, sorted by route. */
   readonly backends: readonly Backend[];
   readonly problems: readonly RouteProblem[];
 }
 
-export function routedServices({ services }: DesiredDataPlane): DesiredService[] {
+/** A desired state, together with its services that have routes and the route table built from them. */
+export interface DesiredRoutes {
+  readonly desired: DesiredDataPlane;
+  readonly services: readonly DesiredService[];
+  readonly table: RouteTable;
+  /** Whether a manager has sent the state. A saved state may be older than what a running HAProxy has. */
+  readonly isCurrent: boolean;
+}
+
+export const noRoutes: DesiredRoutes = {
+  desired: emptyDataPlane,
+  services: [],
+  table: { backends: [], problems: [] },
+  isCurrent: false,
+};
+
+/** Applies a new desired state. The table object is reused unless routes or their tasks may have changed. */
+export function withDesired(before: DesiredRoutes, desired: DesiredDataPlane): DesiredRoutes {
+  const services = routedServices(desired);
+  const isSame =
+    services.length === before.services.length &&
+    services.every((service, index) => service === before.services[index]) &&
+    (services.length === 0 || desired.networks === before.desired.networks);
+  return { ...before, desired, services, table: isSame ? before.table : routeTableOf(desired) };
+}
+
+function routedServices({ services }: DesiredDataPlane): DesiredService[] {
   return services.filter(({ options }) => options[routeLabel] !== undefined);
 }
 
@@ -53,7 +92,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
       } else if (owner !== service.name) {
         problems.push({
           message: `the services ${owner} and ${service.name} both have the route ${route}, and only ${owner} gets its requests`,
-          remedy: `shoal service update --route-rm ${route} ${service.name}`,
+          ...conflictRemedy(`--route-rm ${route} ${service.name}`),
           host,
         });
       }
@@ -62,7 +101,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
   return { backends: [...byRoute.values()].sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
 }
 
-/** The addresses of the services' tasks, also of those that are draining. */
+/** Returns the addresses of the services' tasks, including draining tasks. */
 export function taskAddressesOf(services: readonly DesiredService[]): Set<string> {
   return new Set(
     services.flatMap(({ endpoints }) =>
@@ -71,7 +110,7 @@ export function taskAddressesOf(services: readonly DesiredService[]): Set<string
   );
 }
 
-/** `id`: BACKEND/ADDRESS:PORT */
+/** Extracts the address from a server id of the form BACKEND/ADDRESS:PORT. */
 export function addressOfServer(id: string): string {
   return id.slice(id.indexOf('/') + 1, id.lastIndexOf(':'));
 }

@@ -1,11 +1,11 @@
-/** The stream Routes/Watch, which is open only while the node knows a service with routes. */
+/** Manages the Routes/Watch stream, which is open only while the node knows of a service with routes. */
 import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
 
 export interface RoutesListener {
-  /** Undefined: the stream has closed. */
+  /** `send` is undefined when the stream has closed. */
   connect(send: ((report: RoutesReport) => void) | undefined): void;
   receive(update: RoutesUpdate): void;
 }
@@ -15,7 +15,7 @@ export class RoutesWatch implements AgentStream {
   #session: Parameters<AgentStream['connect']> | undefined;
   #isWanted = false;
 
-  constructor(listener: RoutesListener, runtime: { clock: Clock; log: Log }) {
+  constructor(listener: RoutesListener, runtime: ClockAndLog) {
     this.#stream = new ReconnectingStream('Routes/Watch', runtime, {
       onOpen: ({ send }) => listener.connect(send),
       onMessage: (update) => listener.receive(update),

@@ -1,6 +1,6 @@
 /**
- * What the managers tell a node about serving routes. Pure. In: updates of shoal.v1.Routes/Watch. Out: their sum as
- * plain JSON, and the part of it that is safe to pass to HAProxy.
+ * The managers' instructions to a node about serving routes. Pure. In: updates of shoal.v1.Routes/Watch. Out: the accumulated
+ * state as plain JSON, and the part of it that is safe to pass to HAProxy.
  */
 import type { RouteCertificate } from '../../proto/generated/shoal/v1/RouteCertificate.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
@@ -9,13 +9,13 @@ import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
 import { digestOf } from './digest.ts';
 import type { RouteProblem } from './route-table.ts';
 
-/** A command on HAProxy's socket has at most 16 kB. */
+/** Host names are split over several entries, because a command on HAProxy's socket is limited to 16 kB. */
 const hostsPerEntry = 50;
 const pemBlock = /-----BEGIN (CERTIFICATE|(?:RSA |EC )?PRIVATE KEY)-----([A-Za-z0-9+/=\s]+)-----END \1-----/g;
 
 /** A line of HAProxy's list of certificates. */
 export interface CertificateEntry {
-  /** Changes with `pem` and `hosts`, so the names alone tell what a running HAProxy has. */
+  /** The name is derived from `pem` and `hosts`, so the names alone show which certificates a running HAProxy has. */
   readonly name: string;
   readonly pem: string;
   readonly hosts: readonly string[];
@@ -30,7 +30,7 @@ interface ServedCertificate {
 export interface ServedState {
   readonly serves: boolean;
   readonly certificates: readonly ServedCertificate[];
-  /** Tokens and their key authorizations. */
+  /** The ACME challenges, as pairs of token and key authorization. */
   readonly challenges: readonly (readonly [string, string])[];
   readonly trustedProxies: readonly string[];
 }
@@ -57,11 +57,12 @@ export function certificateProblem(host: string, reason: string): RouteProblem {
   return {
     message: `the certificate of ${host} can't be used (${reason}), so the host is served without HTTPS`,
     remedy: 'replace the certificate: shoal service update --route-certificate SECRET SERVICE',
+    cause: 'certificate',
     host,
   };
 }
 
-/** The id never reaches HAProxy, and of the PEM text only its well-formed blocks do. */
+/** Sanitizes a certificate for HAProxy, which gets only the well-formed blocks of the PEM text and never the id. */
 function certificateOf({ id = '', pem: text = '', hosts: names = [] }: RouteCertificate): ServedCertificate {
   const hosts = names.filter((host) => parseHostName(host) === host).sort();
   const blocks = [...text.matchAll(pemBlock)].map(([, label, body = '']) => {

@@ -1,6 +1,6 @@
 /**
- * Finds routes with a wrong port. In: the backends. Out: a problem for each port on which a service's tasks refuse
- * connections. Once a task has accepted one, nothing is sent for as long as it serves.
+ * Finds routes with a wrong port. In: the backends. Out: a problem for each port on which a service's tasks refuse connections.
+ * Once a task has accepted a connection, no more probes are sent while that task serves.
  */
 import { connect } from 'node:net';
 import { type Clock, within } from '../../proto/runtime/runtime.ts';
@@ -10,20 +10,25 @@ import type { Backend, RouteProblem } from './route-table.ts';
 const tasksPerPort = 3;
 const mostAtOnce = 30;
 const timeoutMs = 2_000;
-/** A program needs a moment to open its port. */
+const shortestIntervalMs = 500;
+/** A single refused connection is not reported, because a program needs a moment to open its port. */
 const leastRefusals = 2;
 
 export class TaskProbes {
   readonly #clock: Clock;
-  /** By ADDRESS:PORT. */
+  /** Probe results by ADDRESS:PORT. */
   readonly #results = new Map<string, { readonly isAccepted: boolean; readonly refusals: number }>();
   #isProbing = false;
+  #nextAtMs = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   async probe(backends: readonly Backend[]): Promise<void> {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < this.#nextAtMs) return;
+    this.#nextAtMs = nowMs + shortestIntervalMs;
     if (this.#isProbing) return;
     this.#isProbing = true;
     const present = new Set(backends.flatMap(({ servers }) => [...servers.keys()]));
@@ -59,7 +64,7 @@ export class TaskProbes {
       });
   }
 
-  /** The backends of which no task has accepted a connection; one of those that have the same tasks and port. */
+  /** Returns the backends in which no task has accepted a connection. Backends with the same tasks and port are listed once. */
   #doubtful(backends: readonly Backend[]) {
     const byServer = new Map<string, { readonly backend: Backend; readonly tried: string[] }>();
     for (const backend of backends) {
@@ -77,7 +82,7 @@ export class TaskProbes {
   }
 }
 
-/** Undefined: the task was not reached, which says nothing about its port. */
+/** Resolves with undefined when the task was not reached, which says nothing about its port. */
 async function connectTo(server: string, clock: Clock): Promise<'accepted' | 'refused' | undefined> {
   const { host, port } = splitHostPort(server);
   const socket = connect({ host, port: Number(port) }).unref();

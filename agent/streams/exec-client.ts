@@ -1,9 +1,9 @@
 /**
- * The agent's side of shoal.v1.Exec/Carry: one connection for each command, to the manager that the client is
- * connected to. It does not retry and keeps no state.
+ * The agent's side of shoal.v1.Exec/Carry. Each command gets its own connection to the manager that the client is connected to.
+ * It does not retry and keeps no state.
  *
- * gRPC copies each byte of a command's stream three to four times in an agent and twice in a manager. Several
- * times the throughput would need a link of its own, as managers have among themselves (proto/rpc/link.ts).
+ * gRPC copies each byte of a command's stream three to four times in an agent and twice in a manager. A much higher throughput
+ * would need a dedicated link, like the link between managers (proto/rpc/link.ts).
  */
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
@@ -12,17 +12,14 @@ import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 
-/** The manager's orders; ends when the manager closes the connection. */
+/** Yields the manager's instructions, and ends when the manager closes the connection. */
 export interface ExecStream extends AsyncIterable<ExecOrder> {
   /** Resolves when more can be sent, or the manager is gone. */
   send(report: ExecReport): Promise<void>;
   close(): void;
 }
 
-/**
- * Longer than usual: for users at a terminal, a pause of a busy machine is better than the end of the
- * command.
- */
+/** These timeouts are longer than usual, because on a busy machine a terminal that pauses is better than a lost command. */
 const keepalive = { timeMs: 10_000, timeoutMs: 10_000 };
 
 export type OpenExecStream = (address: string) => ExecStream;
@@ -53,7 +50,6 @@ export function openGrpcExecStream(identity: () => NodeIdentity): OpenExecStream
   };
 }
 
-/** The report of an error. */
 export function failureReport(error: unknown): ExecReport {
   const code = isShoalError(error) ? error.code : 'internal';
   return { failure: { code, message: messageOf(error) } };

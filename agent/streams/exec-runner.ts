@@ -16,7 +16,7 @@ import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts'
 import { type ExecStream, failureReport, type OpenExecStream } from './exec-client.ts';
 import type { TaskSource } from './task-source.ts';
 
-/** An engine rejects a terminal's size for a moment after it has started the command. */
+/** Resizing is retried, because an engine briefly rejects it right after starting the command. */
 const resizeAttempts = 5;
 const resizeAgainMs = 20;
 
@@ -25,7 +25,7 @@ export interface ExecRunnerOptions extends TaskSource {
   readonly dial: OpenExecStream;
 }
 
-/** The end of a session does not affect commands. When the agent stops, their connections close and they keep running. */
+/** The end of a session does not affect commands. When the agent stops, their connections close but the commands keep running. */
 export function execRequestStream(options: ExecRunnerOptions): AgentStream {
   const streams = new Set<ExecStream>();
   return new ReconnectingStream('Exec/Listen', options, {
@@ -60,7 +60,10 @@ async function runCommand(
     await stream.send({ hello: id });
     for await (const order of stream) await command.execute(order);
   } catch (error) {
-    options.log.debug({ manager: address, reason: messageOf(error) }, 'the connection of a command was lost');
+    options.log.debug(
+      { manager: address, reason: messageOf(error) },
+      'the connection to an exec session was lost',
+    );
   } finally {
     command.leave();
     streams.delete(stream);
@@ -81,7 +84,7 @@ class RunningCommand {
     this.#connection = stream;
   }
 
-  /** Executes an order of the manager; an error is reported and closes the connection. */
+  /** Executes an instruction from the manager. On an error, it reports the error and closes the connection. */
   async execute(order: ExecOrder): Promise<void> {
     try {
       await this.#execute(order);
@@ -91,7 +94,7 @@ class RunningCommand {
     }
   }
 
-  /** The manager is gone. */
+  /** To be called when the manager has disconnected. */
   leave(): void {
     this.#stream?.destroy();
   }
@@ -144,7 +147,7 @@ class RunningCommand {
       return;
     }
     const stream = await execs.start(this.#execId, this.#isTerminal);
-    // An error ends the output like a normal end does.
+    // An error ends the output in the same way as EOF.
     stream.on('error', () => stream.destroy());
     this.#stream = stream;
     await this.#connection.send({ started: {} });

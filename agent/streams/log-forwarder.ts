@@ -1,7 +1,7 @@
 /**
- * Sends containers' logs to managers that request them. In: subscriptions from the log broker. Out: the lines
- * of every matching task on this node, past and (when followed) future ones, also of tasks that start later.
- * It buffers no lines: a slow reader slows down the engine.
+ * Sends containers' logs to managers that request them. In: subscriptions from the log broker. Out: the past lines of every
+ * matching task on this node and, when following, future lines, including those of tasks that start later. Lines are not
+ * buffered, so a slow reader slows down the engine.
  */
 
 import { once } from 'node:events';
@@ -15,13 +15,13 @@ import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts'
 import type { TaskSource } from './task-source.ts';
 
 const largestBatch = 200;
-/** Well below the 4 MiB that gRPC accepts in a message. */
+/** The batch limit is well below the 4 MiB that gRPC accepts in a message. */
 const largestBatchBytes = 1024 * 1024;
 
 export interface LogSources extends TaskSource {
   readonly engine: Engine;
   readonly nodeId: () => string;
-  /** Calls the listener when the result of `tasks` may have changed; the function returned removes it. */
+  /** Calls `listener` when the result of `tasks` may have changed. Returns a function that removes the listener. */
   readonly onTasks: (listener: () => void) => () => void;
 }
 
@@ -39,14 +39,15 @@ export function logStream(sources: LogSources): AgentStream {
         void publication.done.then(() => publications.delete(id));
       }
     },
-    // Lines are sent on streams of their own, which go on while this stream is opened again.
+    // Publications are cancelled only when the session ends. They have their own streams, which continue while this stream is
+    // reopened.
     onSessionEnd() {
       for (const publication of publications.values()) publication.cancel();
     },
   });
 }
 
-/** One active subscription. */
+/** Sends the logs for one active subscription. */
 class Publication {
   readonly done: Promise<void>;
   readonly #sources: LogSources;
@@ -79,14 +80,14 @@ class Publication {
       await this.#upload.send({ subscription_id: this.#subscription.id, close: true });
       await this.#upload.close();
     } catch (error) {
-      this.#sources.log.debug({ reason: messageOf(error) }, 'a reader of logs has disconnected');
+      this.#sources.log.debug({ reason: messageOf(error) }, 'a log reader has disconnected');
       this.#abort.abort();
     } finally {
       off();
     }
   }
 
-  /** `areNew`: the tasks started after the subscription, so all of their lines are sent. */
+  /** `areNew` means that the tasks started after the subscription, so all of their log lines are sent. */
   #readTasks(areNew: boolean): void {
     const { tail: _, ...whole } = this.#options;
     const options = areNew ? whole : this.#options;
@@ -104,7 +105,7 @@ class Publication {
     let batch: LogMessage[] = [];
     let batchBytes = 0;
     let sending: Promise<void> | undefined;
-    // While one batch is being sent the next one is collected; a full one waits for it.
+    // The next batch is collected while one batch is being sent. When the next batch is full, reading waits.
     const send = async (): Promise<void> => {
       while (batch.length > 0) {
         const messages = batch;
@@ -127,7 +128,7 @@ class Publication {
       await sending;
     } catch (error) {
       if (isShoalError(error, 'not-found')) return;
-      this.#sources.log.debug({ task: task.id, reason: messageOf(error) }, 'logs of a task ended early');
+      this.#sources.log.debug({ task: task.id, reason: messageOf(error) }, 'a task’s log stream ended early');
     }
   }
 }
@@ -151,7 +152,7 @@ function isSelected({ selector }: WireSubscription, task: WireTask, nodeId: stri
   );
 }
 
-/** In the protocol a tail of -n-1 means the last n lines, and 0 all. */
+/** In the protocol, a tail of -n-1 means the last n lines, and a tail of 0 means all lines. */
 function logOptions({ options }: WireSubscription): LogOptions {
   const streams = options?.streams ?? [];
   const tail = Number(options?.tail ?? 0);
@@ -161,7 +162,7 @@ function logOptions({ options }: WireSubscription): LogOptions {
     stderr: streams.length === 0 || streams.includes('LOG_STREAM_STDERR'),
     follow: options?.follow === true,
     ...(tail < 0 ? { tail: -tail - 1 } : {}),
-    // Passed on as text, because a number of milliseconds would lose the nanoseconds.
+    // The time is passed as text, because a number of milliseconds would lose the nanoseconds.
     ...(since ? { since: `${since.seconds ?? 0}.${String(since.nanos ?? 0).padStart(9, '0')}` } : {}),
   };
 }

@@ -1,4 +1,4 @@
-/** Reads a task's Prometheus metrics: an HTTP GET with limits of time and size. */
+/** Reads a task's Prometheus metrics with an HTTP GET that has a timeout and a size limit. */
 import { get } from 'node:http';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -8,7 +8,7 @@ const maxBytes = 4 * 1024 * 1024;
 
 export type Scrape = (address: string, port: number, path: string) => Promise<string>;
 
-/** Reads them over HTTP. Rejects with a ShoalError that contains the URL and the reason. */
+/** Returns a function that reads metrics over HTTP. It rejects with a ShoalError that contains the URL and the reason. */
 export function httpScrape(clock: Clock): Scrape {
   return (host, port, path) =>
     new Promise((resolve, reject) => {

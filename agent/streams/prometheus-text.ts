@@ -4,14 +4,14 @@ import type { MetricSelector } from '../../proto/syntax/metric-selector.ts';
 export interface MetricReading {
   /** The sum of all matching series. */
   readonly value: number;
-  /** The value only increases, and starts at 0 with the program. */
+  /** Whether the value only increases, starting at 0 when the program starts. */
   readonly isCounter: boolean;
 }
 
 const sample = /^([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{(.*)\})?\s+(\S+)(?:\s+-?\d+)?\s*$/;
 const label = /\s*([a-zA-Z_][a-zA-Z0-9_]*)\s*=\s*"((?:[^"\\]|\\.)*)"\s*,?/gy;
 
-/** The metric's value; undefined when no series matches. */
+/** Returns the metric's value, or undefined when no series matches. */
 export function readMetric(text: string, { name, labels }: MetricSelector): MetricReading | undefined {
   let type = '';
   let value: number | undefined;
@@ -28,7 +28,7 @@ export function readMetric(text: string, { name, labels }: MetricSelector): Metr
   return value === undefined ? undefined : { value, isCounter: type === 'counter' };
 }
 
-/** Undefined for NaN and infinite values, which can't be used. */
+/** Parses a sample value. Returns undefined for NaN and infinite values, which can't be used. */
 function numberOf(text: string): number | undefined {
   const number = Number(text);
   return Number.isFinite(number) ? number : undefined;

@@ -1,10 +1,8 @@
-/** What the streams about tasks get from the agent. */
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+/** The task information that the agent provides to its task-related streams. */
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import type { WireTask } from '../message-conversion.ts';
 
-export interface TaskSource {
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Tasks of this node, with their containers once these have been started. */
+export interface TaskSource extends ClockAndLog {
+  /** Returns this node's tasks. A task's container id is set only once the container has been started. */
   readonly tasks: () => { readonly task: WireTask; readonly containerId: string | undefined }[];
 }

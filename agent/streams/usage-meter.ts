@@ -46,7 +46,7 @@ export class UsageMeter {
   #periodMs = shortestPeriodMs;
   #timer: Timer | undefined;
   #isMeasuring = false;
-  /** Values of counters by container and metric: of the last measurement and of the one that is running. */
+  /** Counter values by container and metric, from the last measurement and from the measurement in progress. */
   #previous = new Map<string, CounterValue>();
   #next = new Map<string, CounterValue>();
 
@@ -72,7 +72,7 @@ export class UsageMeter {
       (services ?? []).map((service) => [service.service_id ?? '', service.metrics ?? []]),
     );
     this.#periodMs = Math.max(shortestPeriodMs, periodMs ?? 0);
-    // A sample right after the last one would have the rate of a few milliseconds.
+    // Keep the running timer, because an immediate sample would compute a rate over only a few milliseconds.
     if (this.#timer && this.#metricsByService.size > 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -137,7 +137,7 @@ export class UsageMeter {
     return { metrics: values, problems };
   }
 
-  /** Undefined for the first value of a counter. Throws when the metric can't be read. */
+  /** Reads a task's metric. Resolves with undefined for a counter's first reading, and throws when the metric can't be read. */
   async #readMetric(
     containerId: string,
     { key, name, port, path }: { key: string; name: string; port: number; path: string },
@@ -156,7 +156,7 @@ export class UsageMeter {
     });
   }
 
-  /** The increase per second since the previous value; undefined when the counter was reset. */
+  /** Returns the increase per second since the previous reading, or undefined when the counter was reset. */
   #ratePerSecond(what: string, figure: CounterValue): number | undefined {
     this.#next.set(what, figure);
     const before = this.#previous.get(what);

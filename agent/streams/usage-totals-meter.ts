@@ -22,7 +22,7 @@ export class UsageTotalsMeter {
   #periodMs = 0;
   #timer: Timer | undefined;
   #isMeasuring = false;
-  /** By container. */
+  /** The previous readings by container. */
   #previous = new Map<string, Reading>();
 
   constructor(options: Options, report: (services: UsageTotal[]) => void) {
@@ -30,7 +30,7 @@ export class UsageTotalsMeter {
     this.#report = report;
   }
 
-  /** 0 stops the measurements. */
+  /** A period of 0 stops the measurements. */
   setPeriod(periodMs: number): void {
     if (periodMs === this.#periodMs) return;
     this.#periodMs = periodMs;
@@ -55,7 +55,7 @@ export class UsageTotalsMeter {
     this.#schedule();
   }
 
-  /** One container at a time, to leave the engine free for starting tasks. */
+  /** Reads one container at a time, to leave the engine free for starting tasks. */
   async #read(isWanted: (containerId: string) => boolean): Promise<Map<string, Reading>> {
     const { meter, clock, tasks } = this.#options;
     const readings = new Map<string, Reading>();

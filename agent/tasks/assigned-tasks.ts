@@ -6,6 +6,7 @@
  */
 import pLimit from 'p-limit';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Log, Timer } from '../../proto/runtime/runtime.ts';
 import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
@@ -29,13 +30,13 @@ import { TaskController, type TaskControllerOptions } from './task-controller.ts
 import type { StoredTask, TaskStore } from './task-store.ts';
 
 /**
- * How many containers are created and started at once. The engine is fastest when it gets all of them (30 at
- * once: 3.8 s, 10 at a time: 3.9 s, 4: 4.1 s, on two cores); the limit protects its memory.
+ * How many containers are created and started at once. The limit protects the engine's memory, and higher is faster: on two
+ * cores, 30 containers took 3.8 s all at once, 3.9 s with a limit of 10, and 4.1 s with a limit of 4.
  */
 const simultaneousStarts = 40;
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
-/** The engine completes the requests of a daemon that was killed, and may need this long. */
+/** How long the engine may need to complete the requests of a daemon that was killed. */
 const lateContainersMs = 60_000;
 
 export interface WorkerOptions
@@ -47,7 +48,7 @@ export interface WorkerOptions
   readonly onEngineEvent?: (event: EngineEvent) => void;
 }
 
-/** The engine's containers of this node by task id. */
+/** This node's containers on the engine, by task id. */
 type Found = ReadonlyMap<string, ContainerState>;
 
 export class Worker {
@@ -56,9 +57,9 @@ export class Worker {
   readonly #options: WorkerOptions;
   readonly #log: Log;
   readonly #tasks = new Map<string, TaskController>();
-  /** Container id → task id, so that an event costs the same however many tasks there are. */
+  /** Container id → task id, so that handling an event takes constant time regardless of the number of tasks. */
   readonly #taskOf = new Map<string, string>();
-  /** Statuses from the task store of tasks that no manager has assigned again yet. */
+  /** The stored statuses of tasks that no manager has assigned again since the restart. */
   readonly #storedStatuses = new Map<string, AgentStatus>();
   readonly #secrets = new Map<string, WireSecret>();
   readonly #configs = new Map<string, WireConfig>();
@@ -73,7 +74,7 @@ export class Worker {
   #revision: string | undefined;
   #hasAssignments = false;
   #isListing = false;
-  /** Whether the containers must be listed again, because a result that may be outdated was used. */
+  /** Whether the containers must be listed again, because a possibly outdated listing was used. */
   #mustListAgain = false;
 
   constructor(options: WorkerOptions) {
@@ -89,7 +90,7 @@ export class Worker {
     this.#isolation = new IsolationMonitor(clock, (taskId) => {
       log.warn(
         { task: taskId },
-        'no manager has answered for too long: stopping a task that must not run twice',
+        'the managers have been unreachable for too long: stopping a task that must not run twice',
       );
       this.#tasks.get(taskId)?.isolate();
     });
@@ -101,9 +102,9 @@ export class Worker {
   }
 
   /**
-   * Resumes the stored tasks and starts watching the engine's events. Tasks that were not started yet wait
-   * for the managers, because only they have the secrets and registry credentials. `lastContact`: the last contact
-   * with the managers. Resolves when the engine has reported the state of all tasks.
+   * Resumes the stored tasks and starts watching the engine's events. Tasks that were not started yet wait for the managers,
+   * because only the managers have the secrets and registry credentials. `lastContact` is the last contact with the managers.
+   * Resolves when the engine has reported the state of all tasks.
    */
   start(known: readonly StoredTask[], lastContact?: Contact): Promise<void> {
     this.#isolation.resume(lastContact);
@@ -136,7 +137,7 @@ export class Worker {
     }));
   }
 
-  /** Tasks of this node, with their containers once these have been started. */
+  /** Returns this node's tasks. A task's container id is set only once the container has been started. */
   tasks(): { task: WireTask; containerId: string | undefined }[] {
     return [...this.#tasks.values()].map(({ task, startedContainerId }) => ({
       task,
@@ -144,29 +145,26 @@ export class Worker {
     }));
   }
 
-  /** Calls `listener` whenever a task is added or changes its status; the function returned removes it. */
+  /** Calls `listener` whenever a task is added or its status changes. Returns a function that removes the listener. */
   onTasks(listener: () => void): () => void {
     this.#taskListeners.add(listener);
     return () => this.#taskListeners.delete(listener);
   }
 
-  /**
-   * To be called when the managers answered a request sent at `atMs` (monotonic); they expect the next one
-   * `periodMs` later.
-   */
+  /** Records that the managers answered a request sent at `atMs` (monotonic). They expect the next request `periodMs` later. */
   recordContact(atMs: number, periodMs: number): void {
     this.#isolation.recordContact(atMs, periodMs);
     if (this.#isolation.hasLimits) this.#options.taskStore.putLastContact({ atMs, periodMs });
   }
 
-  /** To be called when a new stream of assignments starts, which begins with a complete set. */
+  /** To be called when a new assignment stream opens. Its first message contains the complete set of assignments. */
   restartAssignments(): void {
     this.#revision = undefined;
   }
 
   /**
-   * Applies a message of the stream of assignments. False when one before it is missing: then the stream must
-   * be opened again.
+   * Applies a message from the assignment stream. Returns false when an earlier message is missing, in which case the stream must
+   * be reopened.
    */
   apply(message: WireAssignments): boolean {
     const isComplete = message.type !== 'INCREMENTAL';
@@ -176,7 +174,7 @@ export class Worker {
     this.#revision = message.results_in ?? '';
     const changes = message.changes ?? [];
     if (isComplete) this.#dropAllBut(message);
-    // Secrets and configs first, because the tasks of the same message use them.
+    // Secrets and configs are applied first, because the tasks in the same message use them.
     for (const { assignment, action } of changes) {
       if (assignment?.secret?.id) this.#keep(this.#secrets, assignment.secret, action);
       if (assignment?.config?.id) this.#keep(this.#configs, assignment.config, action);
@@ -197,7 +195,7 @@ export class Worker {
     return true;
   }
 
-  /** Ends all tasks and removes their containers, files and networks; resolves when that is done. */
+  /** Stops all tasks and removes their containers, files and networks. Resolves when that is done. */
   async leave(): Promise<void> {
     const gone = new Promise<void>((resolve) => {
       const check = (): void => {
@@ -210,7 +208,7 @@ export class Worker {
       check();
     });
     await gone;
-    // Containers of stored tasks that were not assigned again, and of unknown tasks.
+    // Also remove the containers of unknown tasks, and of stored tasks that were not assigned again.
     const { engine, node } = this.#options;
     for (const { id } of await engine.list({ [nodeIdLabel]: node().id })) await engine.remove(id);
     await this.networks.prune();
@@ -245,8 +243,7 @@ export class Worker {
     const stored = this.#storedStatuses.get(task.id ?? '');
     const reported = statusOfWire(task.status);
     const isFurther = stored !== undefined && taskStateRank[stored.state] > taskStateRank[reported.state];
-    // A task without further changes would not report its status, and the managers would wait for it for
-    // ever.
+    // Report the stored status here. If the task doesn't change again, the managers would otherwise wait for it for ever.
     if (isFurther) this.#options.reporter.report(task.id ?? '', stored);
     this.#startController(task, isFurther ? stored : reported);
   }
@@ -254,7 +251,7 @@ export class Worker {
   #startController(task: WireTask, status: AgentStatus): void {
     const id = task.id ?? '';
     const { taskStore, reporter, dockerSocket } = this.#options;
-    // A task that never got as far as a container has none, even if the engine has not answered yet.
+    // A task that never reached `preparing` is known to have no container, even before the engine answers.
     const mayHaveOne = taskStateRank[status.state] >= taskStateRank.preparing;
     const view =
       this.#containers?.get(id) ?? (this.#containers === undefined && mayHaveOne ? 'unknown' : 'absent');
@@ -286,7 +283,7 @@ export class Worker {
     taskStore.put({ task, status: controller.status });
     controller.start();
     this.#notifyListeners();
-    // Events since the listing could not be assigned to this task, so its container may have changed.
+    // Events since the listing could not be matched to this task, so its container may have changed unnoticed.
     if (typeof view === 'object') this.#listAgain();
   }
 
@@ -301,7 +298,7 @@ export class Worker {
       for (const controller of this.#tasks.values()) controller.onEngineLost(event.reason);
     } else if (event.kind === 'engine-back') {
       // The tasks' states must be known before the engine is reported as available.
-      void this.#listContainers(firstRetryMs).finally(() => this.#options.onEngineEvent?.(event));
+      void this.#listContainers().finally(() => this.#options.onEngineEvent?.(event));
       return;
     } else if (event.kind === 'container') {
       const taskId = this.#taskOf.get(event.containerId);
@@ -316,12 +313,12 @@ export class Worker {
     if (this.#mustListAgain) return;
     this.#mustListAgain = true;
     void Promise.resolve().then(() => {
-      if (!this.#isListing) void this.#listContainers(firstRetryMs);
+      if (!this.#isListing) void this.#listContainers();
     });
   }
 
-  /** Compares all tasks with the engine's containers; retried until the engine answers. */
-  async #listContainers(retryMs: number): Promise<void> {
+  /** Compares all tasks with the engine's containers, and retries until the engine answers. */
+  async #listContainers(waits = 0): Promise<void> {
     if (this.#isListing || this.#stopped.signal.aborted) return;
     this.#isListing = true;
     this.#mustListAgain = false;
@@ -335,11 +332,11 @@ export class Worker {
       this.#onListed();
     } catch (error) {
       this.#log.warn({ reason: messageOf(error) }, 'the containers of this node could not be listed');
-      const again = Math.min(retryMs * 2, lastRetryMs);
-      this.#options.clock.after(retryMs, () => void this.#listContainers(again));
+      const retryMs = backoffMs(waits, firstRetryMs, lastRetryMs);
+      this.#options.clock.after(retryMs, () => void this.#listContainers(waits + 1));
     } finally {
       this.#isListing = false;
-      if (this.#mustListAgain) void this.#listContainers(firstRetryMs);
+      if (this.#mustListAgain) void this.#listContainers();
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * Prepares what a task's container needs, in parallel, and creates the container. In: the task. Out: its networks,
- * files, image and container. A step that must come before the container is one more entry of `work`.
+ * Prepares everything that a task's container needs, in parallel, and creates the container. In: the task. Out: its networks,
+ * files, image and container. To add a preparation step, add an entry to `work`.
  */
 import { clusterDigestOf } from '../../proto/images/cluster-images.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
@@ -32,9 +32,9 @@ export interface PreparationOptions {
   readonly files: TaskFiles;
   readonly payloads: TaskSecrets;
   readonly volumeGuard: StartGuard;
-  /** Absent where the engine has no images. */
+  /** Absent when the engine has no images. */
   readonly clusterImages?: ClusterImages | undefined;
-  /** Absent where tasks get the engine's own socket. */
+  /** Absent when tasks get the engine's own socket. */
   readonly dockerSocket?: DockerSocket | undefined;
 }
 
@@ -42,7 +42,7 @@ export interface PreparedContainer {
   readonly request: ContainerRequest;
   /** Why the node's copy of the image is used, if it may be outdated. */
   readonly pullWarning: string | undefined;
-  /** To be called before the container starts: completes its hosts file, because the default host name is its id. */
+  /** Completes the hosts file before the container starts. This needs the container's id, which is the default host name. */
   onCreated(containerId: string): Promise<void>;
 }
 
@@ -71,7 +71,7 @@ export async function prepareContainer(
     progress.during(`pulling image ${containerOf(task).image}`, pullImage(task, options, progress, signal)),
     dockerSocket?.attach(task),
   ] as const;
-  // All parts must have ended: a file or network created after the task was given up would stay.
+  // Wait for all steps, because a file or network that is created after the task was abandoned would never be removed.
   await Promise.allSettled(work);
   const [attachment, mounts, pulled, taskWithSocket] = await Promise.all(work);
   const request = containerRequest(taskWithSocket ?? currentTask(), node, attachment, mounts);
@@ -100,7 +100,7 @@ async function pullImage(
   return engine.pull(image, pull?.registry_auth || undefined, signal, occasion);
 }
 
-/** Resolves with whether it created a container. `onContainer` also gets one that an earlier attempt has started. */
+/** Resolves with whether it created a container. `onContainer` is also called with a container that an earlier attempt started. */
 export async function createContainer(
   currentTask: () => WireTask,
   { request, onCreated }: PreparedContainer,
@@ -108,7 +108,7 @@ export async function createContainer(
   onContainer: (container: ContainerState) => void,
   signal: AbortSignal,
 ): Promise<boolean> {
-  // Only now, because the engine would create a volume that was removed while the image was pulled.
+  // Volumes are checked after the pull, because the engine would recreate a volume that was removed during the pull.
   await volumeGuard.beforeCreate(currentTask());
   for (let attempt = 1; !signal.aborted; attempt += 1) {
     try {
@@ -119,7 +119,7 @@ export async function createContainer(
     } catch (error) {
       if (attempt > 2) throw error;
       if (isShoalError(error, 'already-exists')) {
-        // An earlier attempt of this task left the container when the daemon was killed.
+        // The daemon was killed during an earlier attempt to run this task, and left the container behind.
         const [found] = await engine.list({ [taskIdLabel]: currentTask().id ?? '' });
         if (found === undefined) throw error;
         if (found.phase !== 'created' && found.phase !== 'dead') {

@@ -1,9 +1,9 @@
 /**
- * Follows a task's health check until it passes. In: the container's state, and the service's health check.
- * Out: calls of `onChange` at intervals, because no event reports the output of a check; and checks that the
- * agent runs itself, for a `start_interval` that the engine does not support (Docker Engine before 25.0). As
- * on newer engines, such a check makes the container healthy when it passes, is ignored when it fails, and is
- * not run after the start period.
+ * Watches a task's health check until it passes. In: the container's state, and the service's health check. Out: periodic calls
+ * of `onChange`, because no event reports the output of a check.
+ *
+ * On engines without `start_interval` (Docker Engine before 25.0), the agent runs those early checks itself. As on newer engines,
+ * such a check makes the container healthy when it passes, is ignored when it fails, and is not run after the start period.
  */
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import { millisecondsOf } from '../../proto/rpc/wire-values.ts';
@@ -11,7 +11,7 @@ import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 import type { ContainerState, EngineExecs } from '../engine/engine.ts';
 import { runHealthCheck } from '../engine/health-check.ts';
 
-/** How often the last output is read until the health check passes. */
+/** How often the health check's latest output is read until the check passes. */
 const inspectEveryMs = 2_000;
 
 export class HealthMonitor {
@@ -28,24 +28,21 @@ export class HealthMonitor {
   #output = '';
   #isStopped = false;
 
-  /** `onChange`: the container must be inspected again. */
+  /** `onChange` is called when the container must be inspected again. */
   constructor(execs: EngineExecs, clock: Clock, onChange: () => void) {
     this.#execs = execs;
     this.#clock = clock;
     this.#onChange = onChange;
   }
 
-  /** `view` with the result of the agent's own checks while the engine's have none. */
+  /** Adds the result of the agent's own checks to `view`, as long as the engine's checks have no result. */
   seen(view: ContainerState): ContainerState {
     if (view.health !== 'starting') return view;
     if (this.#hasPassed) return { ...view, health: 'healthy' };
     return view.healthOutput === '' ? { ...view, healthOutput: this.#output } : view;
   }
 
-  /**
-   * Schedules the next inspection of a starting container, and the agent's next own check according to
-   * `config`.
-   */
+  /** Schedules the next inspection of a starting container, and the next health check that the agent itself runs. */
   watch(view: ContainerState, config: HealthConfig__Output | undefined): void {
     if (this.#isStopped) return;
     this.inspectLater();
@@ -70,7 +67,7 @@ export class HealthMonitor {
     });
   }
 
-  /** Stops it; a check that is running is not stopped. */
+  /** Stops monitoring. A check that is already running is not interrupted. */
   stop(): void {
     this.#isStopped = true;
     this.#inspectTimer?.cancel();
@@ -84,7 +81,7 @@ export class HealthMonitor {
       this.#hasPassed = hasPassed;
       this.#output = output;
     } catch {
-      // The container has ended, or the engine does not answer; the task is notified of both in other ways.
+      // The container has exited, or the engine does not answer. The task learns of both in other ways.
     } finally {
       this.#isChecking = false;
     }

@@ -1,10 +1,10 @@
 /**
- * The /etc/hosts of a task that has a published port and a network of its own. Pure. The engine would list the task's
- * host name with its ingress address too, often first. Programs that advertise the address of their host name would then
- * name one that other services can't reach. Docker Swarm leaves the ingress address out, and so does this file.
+ * Builds the /etc/hosts of a task that has both a published port and its own network. Pure. The engine would also map the task's
+ * host name to its ingress address, often first. Programs that advertise their host name's address would then advertise an
+ * address that other services can't reach. Like Docker Swarm, this file leaves the ingress address out.
  */
 import { hostOf } from '../../proto/syntax/ip-address.ts';
-import { type Attachment, containerOf } from '../engine/container-spec.ts';
+import { type Attachment, containerOf, hasOwnFileAt } from '../engine/container-spec.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { PlannedFile } from './secret-files.ts';
 
@@ -18,24 +18,20 @@ const fixedLines = [
   'ff02::2\tip6-allrouters',
 ];
 
-/** Undefined: the task gets the engine's file. */
+/** Returns undefined when the task should get the engine's file. */
 export function hostsFile(task: WireTask, attachment: Attachment, hostname: string): PlannedFile | undefined {
-  const { hosts = [], read_only, mounts = [], configs = [], secrets = [] } = containerOf(task);
+  const { hosts = [], read_only } = containerOf(task);
   const networks = task.networks ?? [];
   const others = networks.filter(({ network }) => network?.spec?.ingress !== true);
   const addresses = others.flatMap((one) => one.addresses ?? []).map(hostOf);
-  // Networks have name servers where they reach other hosts.
+  // Overlay networks are recognized by their name servers, which other networks lack.
   const isOnOverlays =
     attachment.kind === 'networks' && attachment.networks.every((one) => one.nameservers.length > 0);
   if (!isOnOverlays || others.length === networks.length || addresses.length === 0) return undefined;
 
-  const targets = [
-    ...mounts.map(({ target }) => target),
-    ...[...configs, ...secrets].map(({ file }) => file?.name),
-  ];
-  if (targets.some((target) => `/${target}`.replace(/\/+/g, '/') === hostsPath)) return undefined;
+  if (hasOwnFileAt(task, hostsPath)) return undefined;
   const extra = hosts.map((line) => line.trim().split(/\s+/));
-  // Only the engine knows which address that stands for.
+  // Only the engine knows which address `host-gateway` stands for.
   if (extra.some(([address]) => address === 'host-gateway')) return undefined;
 
   const ownNames = [...new Set([hostname, hostname.split('.')[0]])].join(' ');

@@ -1,7 +1,7 @@
 /**
- * Runs the container of a task that the managers have not assigned, for the time of some work. In: the task with its
- * secrets and configs. Out: its container, without a network and without ports, so that no other service can reach it.
- * It has the labels of a task, so the worker removes a container that a killed daemon has left.
+ * Temporarily runs a container for a task that the managers have not assigned. In: the task with its secrets and configs. Out:
+ * its container, which has no network and no ports, so that no other service can reach it. The container is labelled as a task,
+ * so the agent removes it if a killed daemon leaves it behind.
  */
 
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -55,7 +55,7 @@ export class IsolatedTasks implements IsolatedContainers {
   }
 }
 
-/** Health checks and load commands may use the names of their own service, which lead to the container itself. */
+/** Health checks and load commands may use their own service's names, so those names resolve to the container itself. */
 function withoutNetwork(task: WireTask): WireTask {
   const container = containerOf(task);
   const names = [
@@ -71,7 +71,7 @@ function withoutNetwork(task: WireTask): WireTask {
     spec: {
       ...task.spec,
       networks: [{ target: 'none' }],
-      // Without a network, the engine gives the default host name no address.
+      // Default to "localhost", because without a network the engine's default host name has no address.
       container: { ...container, hosts, hostname: container.hostname || 'localhost' },
     },
   };

@@ -11,22 +11,22 @@ import {
 } from '../../proto/options/isolation.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 
-/** When the last answered request was sent, and when the managers expect the next one after it. */
+/** When the last answered request was sent, and how soon after it the managers expect the next request. */
 export interface Contact {
   readonly atMs: number;
   readonly periodMs: number;
 }
 
 /**
- * The last contact with the managers. `atMs` and all times here are of the monotonic clock, which continues
- * when the daemon restarts.
+ * The last contact with the managers. `atMs` and all other times here use the monotonic clock, which keeps running when the
+ * daemon restarts.
  */
 export type LastContact =
   | ({ readonly kind: 'answer' } & Contact)
-  /** None since the daemon started; `previous`: the last one of the previous process, as far as it is known. */
+  /** There has been no contact since the daemon started. `previous` is the previous process's last contact, if it is known. */
   | { readonly kind: 'start'; readonly atMs: number; readonly previous?: Contact | undefined };
 
-/** When a task that tolerates isolation for `limitMs` must be stopped. */
+/** Returns the time at which to stop a task that tolerates isolation for `limitMs`. */
 function isolatedAtMs(limitMs: number, contact: LastContact): number {
   if (contact.kind === 'answer') return contact.atMs + Math.max(limitMs, silentPeriods * contact.periodMs);
   const { previous, atMs } = contact;
@@ -38,7 +38,7 @@ function isolatedAtMs(limitMs: number, contact: LastContact): number {
 export class IsolationMonitor {
   readonly #clock: Clock;
   readonly #onIsolated: (taskId: string) => void;
-  /** Task id → how long it tolerates isolation; without tasks that have no limit. */
+  /** Task id → how long the task tolerates isolation. Tasks without a limit have no entry. */
   readonly #limits = new Map<string, number>();
   #lastContact: LastContact;
   #timer: Timer | undefined;
@@ -50,10 +50,7 @@ export class IsolationMonitor {
     this.#lastContact = { kind: 'start', atMs: clock.monotonicMs() };
   }
 
-  /**
-   * Sets the previous process's last contact; a time in the future is from another boot of the machine and
-   * ignored.
-   */
+  /** Sets the previous process's last contact. A time in the future comes from an earlier boot of the machine and is ignored. */
   resume(previous: Contact | undefined): void {
     const atMs = this.#clock.monotonicMs();
     this.#lastContact = {
@@ -63,12 +60,12 @@ export class IsolationMonitor {
     };
   }
 
-  /** Whether any task has a limit. */
+  /** Whether any task has an isolation limit. */
   get hasLimits(): boolean {
     return this.#limits.size > 0;
   }
 
-  /** Adds a task; `labels` are its service's. */
+  /** Adds a task. `labels` are the labels of its service. */
   add(taskId: string, labels: Readonly<Record<string, string>>): void {
     const limitMs = isolationLimitMs(labels);
     if (limitMs === undefined) return;
@@ -80,10 +77,7 @@ export class IsolationMonitor {
     this.#limits.delete(taskId);
   }
 
-  /**
-   * To be called when the managers answered a request that was sent at `atMs`; they expect the next one
-   * `periodMs` later.
-   */
+  /** Records that the managers answered a request sent at `atMs`. They expect the next request `periodMs` later. */
   recordContact(atMs: number, periodMs: number): void {
     this.#lastContact = { kind: 'answer', atMs, periodMs };
   }
@@ -93,7 +87,7 @@ export class IsolationMonitor {
     this.#timer?.cancel();
   }
 
-  /** Contacts don't reset the timer: it may fire early, and is then set again. */
+  /** Contacts with the managers don't reset the timer. If it fires too early, it is simply set again. */
   #schedule(): void {
     if (this.#timer !== undefined || this.#isStopped || this.#limits.size === 0) return;
     const dueAtMs = Math.min(

@@ -8,38 +8,38 @@ import { assertNever } from '../../proto/runtime/errors.ts';
 import type { ContainerState } from '../engine/engine.ts';
 import type { AgentStatus, Desired } from '../message-conversion.ts';
 
-/** `unknown`: the engine does not answer; `absent`: it has no container of this task. */
+/** `unknown` means that the engine does not answer. `absent` means that it has no container for this task. */
 export type ContainerView = ContainerState | 'absent' | 'unknown';
 
 /**
- * The managers' desired state, or `gone`: the task is no longer assigned to this node; or `isolated`: the
- * managers have been unreachable for so long that they may start it elsewhere.
+ * The managers' desired state, or one of two local states. `gone` means that the task is no longer assigned to this node.
+ * `isolated` means that the managers have been unreachable for so long that they may start the task elsewhere.
  */
 export type DesiredTask = Desired | 'gone' | 'isolated';
 
 export type Action =
   /** Nothing to do until something changes. */
   | { readonly kind: 'rest' }
-  /** The task's status is now this. */
+  /** Set the task's status to these values. */
   | {
       readonly kind: 'advance';
       readonly state: TaskState;
       readonly message: string;
       readonly err?: string;
     }
-  /** Pull the image, make networks and files, create the container; the task is then ready. */
+  /** Pull the image, and create the networks, files and container. The task is then ready. */
   | { readonly kind: 'prepare' }
   | { readonly kind: 'start' }
-  /** Send the stop signal and wait, within the grace. */
+  /** Send the stop signal, and wait up to the grace period. */
   | { readonly kind: 'stop' }
   /** Remove the container. */
   | { readonly kind: 'remove' }
-  /** The container is removed: release the task's networks and files, and delete its state. */
+  /** The container has been removed, so release the task's networks and files, and delete its state. */
   | { readonly kind: 'forget' };
 
 const rest: Action = { kind: 'rest' };
 
-/** The next action for a task. The messages are those of Docker's swarm mode. */
+/** Returns the next action for a task. The status messages are the same as in Docker's swarm mode. */
 export function nextAction(status: AgentStatus, desired: DesiredTask, container: ContainerView): Action {
   switch (desired) {
     case 'gone':
@@ -63,7 +63,7 @@ function towardsGone(container: ContainerView): Action {
 }
 
 const isolatedReason =
-  'the node had lost its managers: stopped to prevent a duplicate task (shoal.partition.stop-on-isolation)';
+  'the node lost contact with the managers, so the task was stopped to prevent a duplicate (shoal.partition.stop-on-isolation)';
 
 function towardsShutdown(status: AgentStatus, container: ContainerView, err?: string): Action {
   if (isTerminal(status.state)) return stopLeftover(container);
@@ -88,7 +88,7 @@ function towardsRunning(status: AgentStatus, desired: 'ready' | 'running', conta
       return { kind: 'advance', state: 'preparing', message: 'preparing' };
     case 'preparing':
       if (container === 'absent') return { kind: 'prepare' };
-      // A daemon that was killed while it created the container left it: it may lack a network or a file.
+      // The daemon was killed while it created this container, so the container may lack a network or a file.
       return container === 'unknown' ? rest : { kind: 'remove' };
     case 'ready':
       if (container === 'absent') return { kind: 'prepare' };
@@ -113,7 +113,7 @@ function whileStarting(status: AgentStatus, container: ContainerView): Action {
 
 function whileRunning(status: AgentStatus, container: ContainerView): Action {
   if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
-  // A server exits with 0 when its engine or host shuts down. It must be replaced under the policy on-failure too.
+  // A server exits with 0 when its engine or host shuts down, but must still be replaced under the on-failure restart policy.
   if (container.health === 'ended' && container.exitCode === 0 && !container.endedWithEngine) {
     const err = 'task: exit (0): its container was stopped, or its program exited';
     return { kind: 'advance', state: 'failed', message: 'started', err };
@@ -127,17 +127,17 @@ function containerRemoved(status: AgentStatus): Action {
   return { kind: 'advance', state: 'failed', message: status.message, err };
 }
 
-/** The action for a container that ended by itself or was stopped because its health check failed. */
+/** Returns the action for a container that exited by itself, or was stopped because its health check failed. */
 function ended(container: ContainerState): Action {
   const isUnhealthy = container.health === 'unhealthy';
-  // The engine also reports `oomKilled` when the kernel killed another process than the main one, which may get over it.
+  // The engine also reports `oomKilled` when the kernel killed a process other than the main process, which may survive that.
   if (container.exitCode === 0 && !isUnhealthy && !container.endedWithEngine) {
     return { kind: 'advance', state: 'complete', message: 'finished' };
   }
   return { kind: 'advance', state: 'failed', message: 'started', err: reasonOf(container) };
 }
 
-/** Docker's sentence for a failed container, with the reason when there is one. */
+/** Returns Docker's error message for a failed container, with the reason if there is one. */
 function reasonOf(container: ContainerState): string {
   const reasons: string[] = [];
   if (container.oomKilled) reasons.push('OOM: the container ran out of memory');

@@ -1,10 +1,10 @@
 /**
- * Reports the steps of a task that take long; several may run at once. In: steps as promises. Out:
- * descriptions of those that take longer than `reportAfterMs`, whenever that list changes.
+ * Reports a task's slow steps, several of which may run at once. In: steps as promises. Out: descriptions of the steps that take
+ * longer than `reportAfterMs`, whenever that list changes.
  */
 import type { Clock } from '../../proto/runtime/runtime.ts';
 
-/** A step is reported when it takes longer than this; the pull of an image that is present takes less. */
+/** A step is reported when it takes longer than this. Pulling an image that is already present takes less. */
 const reportAfterMs = 500;
 
 export class ProgressReporter {
@@ -12,13 +12,13 @@ export class ProgressReporter {
   readonly #report: (description: string) => void;
   readonly #longSteps = new Set<string>();
 
-  /** `report` is called with the steps that take long, the newest last. */
+  /** `report` is called with a description of the slow steps, oldest first. */
   constructor(clock: Clock, report: (description: string) => void) {
     this.#clock = clock;
     this.#report = report;
   }
 
-  /** Reports `description` while `work` takes long; returns its result. */
+  /** Reports `description` if `work` is slow, and returns the result of `work`. */
   async during<T>(description: string, work: Promise<T>): Promise<T> {
     const timer = this.#clock.after(reportAfterMs, () => {
       this.#longSteps.add(description);
@@ -28,12 +28,12 @@ export class ProgressReporter {
       return await work;
     } finally {
       timer.cancel();
-      // The last description stays until there is another one: the next step is quick or is reported itself.
+      // When no slow step is left, the last description is kept, because the next step is either quick or reported itself.
       if (this.#longSteps.delete(description) && this.#longSteps.size > 0) this.#reportAll();
     }
   }
 
-  /** Reports why a step waits, in place of the steps. */
+  /** Reports why a step is waiting, instead of the list of slow steps. */
   report(description: string): void {
     this.#report(description);
   }

@@ -28,11 +28,11 @@ import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts'
 const memoryFilesystems: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 const secretsFolder = '/run/secrets';
 const defaultMode = 0o444;
-/** The name of the mount in /proc/self/mounts. */
+/** The name under which our tmpfs appears in /proc/self/mounts. */
 const tmpfsName = 'shoal-files';
 const run = promisify(execFile);
 
-/** The secrets and configs of this node by id; undefined for those that the managers did not send. */
+/** Looks up this node's secrets and configs by id. A lookup returns undefined if the managers did not send the object. */
 export interface TaskSecrets {
   secret(id: string): WireSecret | undefined;
   config(id: string): WireConfig | undefined;
@@ -46,14 +46,14 @@ export interface PlannedFile {
   readonly gid: number;
   /** Permission bits. */
   readonly mode: number;
-  /** Such a file is kept on disk, so it must not contain a secret. */
+  /** Whether the container may write to the file. Such a file is kept on disk, so it must not contain a secret. */
   readonly isWritable?: boolean;
-  /** The engine has a file of its own for the target. The container keeps that where SELinux would deny it ours. */
+  /** Whether the engine has its own file for this path. The container keeps the engine's file when SELinux would deny access to ours. */
   readonly replacesEngineFile?: boolean;
 }
 
 export interface TaskFiles {
-  /** Writes the files of a task, replacing those that it has; resolves with their mounts. */
+  /** Writes a task's files, replacing any existing files, and resolves with their mounts. */
   write(taskId: string, files: readonly PlannedFile[]): Promise<readonly FileMount[]>;
   /**
    * Replaces the contents of files that `write` created, without replacing the files, so that a running
@@ -67,7 +67,10 @@ export interface TaskFiles {
   clear(): Promise<void>;
 }
 
-/** The files that a task needs for its networks. They follow its secrets and configs, which `rewrite` finds by position. */
+/**
+ * Returns the files that a task needs for its networks. They must come after its secrets and configs, because `rewrite` finds
+ * those by position.
+ */
 export function networkFiles(task: WireTask, attachment: Attachment): PlannedFile[] {
   if (attachment.kind === 'mode' || attachment.resolvConf === undefined) return [];
   const { target, text } = attachment.resolvConf;
@@ -75,7 +78,7 @@ export function networkFiles(task: WireTask, attachment: Attachment): PlannedFil
   return [{ target, data: Buffer.from(text), uid: 0, gid: 0, mode: 0o644, isWritable }];
 }
 
-/** The versions of a task's secrets and configs as text, to be compared. */
+/** Returns the versions of a task's secrets and configs as one string, for comparison. */
 export function filesNamedBy(task: WireTask): string {
   const { secrets, configs } = containerOf(task);
   const ids = [
@@ -86,8 +89,8 @@ export function filesNamedBy(task: WireTask): string {
 }
 
 /**
- * The files that `task` gets. Throws `not-found` when the managers did not send one, `invalid-argument` for
- * an invalid template.
+ * Returns the files that `task` gets. Throws `not-found` when the managers did not send a secret or config, and
+ * `invalid-argument` for an invalid template.
  */
 export function planFiles(task: WireTask, node: NodeForTasks, payloads: TaskSecrets): PlannedFile[] {
   const spec = containerOf(task);
@@ -164,7 +167,7 @@ function contentOf(spec: Payload, task: WireTask, node: NodeForTasks, payloads: 
   return bytes(expanded);
 }
 
-/** The contents that a template of this container can insert. */
+/** Returns the contents of the secrets and configs that this container's templates can insert. */
 function payloadsOf(container: ReturnType<typeof containerOf>, payloads: TaskSecrets): Uint8Array[] {
   const secrets = (container.secrets ?? []).map((ref) => payloads.secret(ref.secret_id ?? ''));
   const configs = (container.configs ?? []).map((ref) => payloads.config(ref.config_id ?? ''));
@@ -173,12 +176,15 @@ function payloadsOf(container: ReturnType<typeof containerOf>, payloads: TaskSec
 
 interface Encoding {
   readonly text: (content: Uint8Array | undefined) => string;
-  /** Texts of our own in the form that `text` gives. */
+  /** Converts our own strings to the encoding that `text` returns. */
   readonly own: <T>(value: T) => T;
   readonly bytes: (text: string) => Uint8Array;
 }
 
-/** How templates are read and written. With contents that are not UTF-8 each byte is a character, so that none is lost. */
+/**
+ * Chooses the encoding for reading and writing templates. If any content is not UTF-8, each byte becomes one character, so that
+ * no byte is lost.
+ */
 function encodingFor(contents: readonly Uint8Array[]): Encoding {
   const name = contents.every((content) => isUtf8(content)) ? 'utf8' : 'latin1';
   return {
@@ -188,7 +194,7 @@ function encodingFor(contents: readonly Uint8Array[]): Encoding {
   };
 }
 
-/** Files in a directory where a tmpfs is mounted unless it is in memory already, and writable files on disk. */
+/** Keeps tasks' files in memory, mounting a tmpfs if necessary. Writable files are kept on disk. */
 export class TmpfsTaskFiles implements TaskFiles {
   readonly #folder: string;
   readonly #diskFolder: string;
@@ -234,7 +240,7 @@ export class TmpfsTaskFiles implements TaskFiles {
     for (const [index, planned] of files.entries()) {
       const { data, mode } = planned;
       const source = this.#sourceOf(taskId, index, planned);
-      // The file must not be replaced, because a container's mount refers to this very file.
+      // Write in place, because the container's bind mount would keep pointing to the old file if it were replaced.
       if (!isRoot) await chmod(source, 0o600);
       const file = await open(source, 'r+');
       try {
@@ -278,7 +284,7 @@ export async function keepInMemory(folder: string): Promise<void> {
   } catch (error) {
     throw new ShoalError(
       'failed-precondition',
-      `secrets are kept in memory only, and ${folder} is on a disk and no tmpfs can be mounted there ` +
+      `secrets must be kept in memory, but ${folder} is on a disk and no tmpfs can be mounted there ` +
         `(${messageOf(error).split('\n')[0]}): run the daemon as root, or put its run directory on a tmpfs such as /run`,
     );
   }

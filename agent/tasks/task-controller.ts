@@ -6,12 +6,13 @@
 import type { LimitFunction } from 'p-limit';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
-import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
+import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import { containerOf, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
-import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
+import { type AgentStatus, desiredTaskState, type WireTask } from '../message-conversion.ts';
 import {
   createContainer,
   type PreparationOptions,
@@ -26,26 +27,21 @@ import { TaskStatus } from './task-status.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
-/**
- * Limit of starts that are retried after restoring iptables chains; a container that publishes ports needs
- * several of them.
- */
+/** The maximum number of start retries after restoring iptables chains. A container with published ports needs several. */
 const maxRestoredStarts = 4;
 
 /** Options that all tasks of a node share. */
-export interface TaskControllerOptions extends PreparationOptions {
-  readonly clock: Clock;
-  readonly log: Log;
+export interface TaskControllerOptions extends PreparationOptions, ClockAndLog {
   /** Limits how many containers are created and started at once. */
   readonly semaphore: LimitFunction;
 }
 
 export interface TaskListener {
-  /** The task's status has changed. */
+  /** Called when the task's status has changed. */
   onStatus(status: AgentStatus): void;
-  /** The task's container is known, or has started or ended. */
+  /** Called when the task's container becomes known, starts or exits. */
   onContainer(containerId: string): void;
-  /** The task was removed from the node and has no container, network or file any more. */
+  /** Called when the task has been removed from the node, with its container, networks and files. */
   onForgotten(): void;
 }
 
@@ -62,21 +58,21 @@ export class TaskController {
   #isForgotten = false;
   /** The next retry while the engine does not answer; no action runs until then. */
   #retry: Timer | undefined;
-  #retryMs = firstRetryMs;
+  #retries = 0;
   readonly #health: HealthMonitor;
   readonly #progress: ProgressReporter;
   /** Cancels a preparation, or the wait before a start, that is no longer needed. */
   #preparing: AbortController | undefined;
-  /** Whether the task was prepared again because its network was gone; that happens only once. */
+  /** Whether the task was prepared a second time because its network was gone. There is no third attempt. */
   #wasPreparedAgain = false;
   /** How often the start was retried after restoring iptables chains. */
   #restoredStarts = 0;
-  /** Its secrets or configs have other versions than the files that were written. */
+  /** Whether the task's secrets or configs have changed since their files were written. */
   #isRotated = false;
   #hasContainerEnded = false;
-  /** What was away since the container was last seen running. The engine may have stopped it in that time. */
+  /** Which process was down since the container was last seen running. The engine may have stopped the container meanwhile. */
   #absent: 'daemon' | 'engine' | undefined;
-  /** The engine may have completed a request of the previous daemon after this one listed the containers. */
+  /** Whether the engine may have completed a request of the previous daemon after this daemon listed the containers. */
   readonly #mayHaveUnknownContainer: boolean;
 
   constructor(
@@ -89,7 +85,7 @@ export class TaskController {
     this.id = task.id ?? '';
     this.#task = task;
     this.#status = new TaskStatus(status, options.clock, (changed) => listener.onStatus(changed));
-    this.#desired = desiredOf(task);
+    this.#desired = desiredTaskState(task);
     this.#view = 'absent';
     this.#mayHaveUnknownContainer = status.state === 'preparing';
     if (taskStateRank[status.state] >= taskStateRank.starting) this.#absent = 'daemon';
@@ -109,7 +105,7 @@ export class TaskController {
     return this.#task;
   }
 
-  /** The id of the task's container once it has been started; before that, an engine has no log of it. */
+  /** The id of the task's container, once it has been started. Before that, the engine has no logs for it. */
   get startedContainerId(): string | undefined {
     const view = this.#view;
     if (typeof view === 'object') return view.phase === 'created' ? undefined : view.id;
@@ -134,23 +130,19 @@ export class TaskController {
   update(task: WireTask): void {
     if (filesNamedBy(task) !== filesNamedBy(this.#task)) this.#isRotated = true;
     this.#task = task;
-    const desired = desiredOf(task);
-    // The desired state never goes back: a new leader that is still draining the endpoint may not want what
-    // the previous one already did.
+    const desired = desiredTaskState(task);
+    // The desired state never moves backwards. A new leader may still be draining a task that the old leader already stopped.
     const isBehind = this.#desired === 'gone' || (this.#desired === 'shutdown' && desired !== 'shutdown');
     if (!isBehind) this.#setDesired(desired);
     if (this.#isRotated) this.#wake();
   }
 
-  /** The task is no longer assigned to this node: its container is stopped and removed. */
+  /** Stops and removes the container of a task that is no longer assigned to this node. */
   remove(): void {
     this.#setDesired('gone');
   }
 
-  /**
-   * To be called when the node has been isolated for too long: stops the task for good, whatever the managers
-   * want later.
-   */
+  /** Stops the task permanently, even if the managers later want it to run. To be called after too long an isolation. */
   isolate(): void {
     if (this.#desired !== 'gone' && this.#desired !== 'shutdown') this.#setDesired('isolated');
   }
@@ -158,7 +150,7 @@ export class TaskController {
   /** To be called for events of the task's container. */
   onContainerChange(action: ContainerAction): void {
     if (action === 'die') this.#hasContainerEnded = true;
-    // This controller inspects the container after its own start. Any later start is somebody else's.
+    // The controller already inspects the container after starting it. A later start event means that someone else started it.
     if (action !== 'start' || this.#hasContainerEnded || isTerminal(this.status.state)) this.#inspectAgain();
   }
 
@@ -167,7 +159,7 @@ export class TaskController {
     this.#wake();
   }
 
-  /** To be called when the engine stopped answering. The status keeps its state and gets the reason. */
+  /** To be called when the engine stops answering. The task keeps its state, and `reason` is added to its status. */
   onEngineLost(reason: string): void {
     this.#absent = 'engine';
     if (this.#isBusy) return;
@@ -176,13 +168,13 @@ export class TaskController {
   }
 
   /**
-   * To be called when the engine answers again, with this task's container from a listing. A task that is
-   * busy or has inspected its container since inspects it again, because its own information is newer.
+   * To be called when the engine answers again. `view` is this task's container from a listing. If the task is busy or has
+   * inspected its container since, the listing may be outdated, so the container is inspected again.
    */
   onEngineBack(view: ContainerState | 'absent'): void {
     this.#retry?.cancel();
     this.#retry = undefined;
-    this.#retryMs = firstRetryMs;
+    this.#retries = 0;
     if (!this.#isBusy && this.#view === 'unknown') this.#setView(view);
     else this.#isStale = true;
     this.#wake();
@@ -201,7 +193,7 @@ export class TaskController {
     if (this.#desired === 'isolated' && (desired === 'ready' || desired === 'running')) return;
     this.#desired = desired;
     if (desired === 'shutdown' || desired === 'gone' || desired === 'isolated') {
-      this.#preparing?.abort(new Error('the task is no longer wanted'));
+      this.#preparing?.abort(new Error('the task should no longer run'));
     }
     this.#wake();
   }
@@ -233,9 +225,7 @@ export class TaskController {
     }
   }
 
-  /**
-   * Throws only errors that a retry may solve: the engine did not answer, or rejected a stop or a removal.
-   */
+  /** Runs an action. It throws only retryable errors: the engine did not answer, or it rejected a stop or a removal. */
   async #execute(action: Action): Promise<void> {
     switch (action.kind) {
       case 'rest':
@@ -253,24 +243,22 @@ export class TaskController {
         await this.#stop();
         return;
       case 'remove':
-        await this.#ignoreMissing((id) => this.#options.engine.remove(id));
-        this.#view = 'absent';
+        await this.#removeContainer();
         return;
       case 'forget':
         await this.#forget();
     }
   }
 
-  /**
-   * A task that is stopped in good order first accepts its pending connections, which the kernel would reset.
-   */
+  /** Stops the container. A graceful stop first lets the task accept its pending connections, which would otherwise be reset. */
   async #stop(): Promise<void> {
     const view = this.#view;
     const isInOrder = this.#desired === 'shutdown' || this.#desired === 'gone';
     if (isInOrder && typeof view === 'object' && view.health !== 'unhealthy') {
       await this.#options.networks.waitForEmptyBacklog(this.id, view.pid);
     }
-    await this.#ignoreMissing((id) => this.#options.engine.stop(id, stopGraceMs(this.#task)));
+    if (this.containerId !== undefined)
+      await this.#options.engine.stop(this.containerId, stopGraceMs(this.#task)).catch(ignoring('not-found'));
     await this.#inspect();
   }
 
@@ -299,7 +287,7 @@ export class TaskController {
   /** Reports that the health check has not passed yet, with its last output, and monitors it. */
   #watchHealth(): void {
     const view = this.#view;
-    // The engine still calls it unhealthy, so it sends no event if the check fails from now on.
+    // After a pause the engine still considers the container unhealthy, so it sends no event if the check really fails.
     if (typeof view === 'object' && view.health === 'paused') this.#health.inspectLater();
     if (this.status.state !== 'starting' || typeof view !== 'object' || view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
@@ -330,8 +318,7 @@ export class TaskController {
       if (isMissingNetwork(error) && !this.#wasPreparedAgain) {
         this.#wasPreparedAgain = true;
         this.#options.networks.forget();
-        await this.#ignoreMissing((id) => this.#options.engine.remove(id));
-        this.#view = 'absent';
+        await this.#removeContainer();
         await this.#prepare();
         return;
       }
@@ -342,13 +329,14 @@ export class TaskController {
         this.#restoredStarts += 1;
         return;
       }
-      // The engine gives a container that could not start an exit code, such as 127 for an unknown program.
+      // The engine sets an exit code for a container that could not start, such as 127 for an unknown program.
       await this.#inspect();
+      this.#status.setStartFailure();
       this.#advance('failed', this.status.message, `starting container failed: ${messageOf(error)}`);
     }
   }
 
-  /** Resolves with the reason when the task must not start on its volumes. */
+  /** Starts the container, or resolves with the reason why the task must not start on its volumes. */
   async #startGuarded(containerId: string, abort: AbortController): Promise<string | undefined> {
     const { engine, semaphore, volumeGuard } = this.#options;
     this.#preparing = abort;
@@ -366,9 +354,7 @@ export class TaskController {
     }
   }
 
-  /**
-   * Writes the new versions into the container's files, and sends the signal that the service wants for that.
-   */
+  /** Writes the new versions of secrets and configs into the container's files, and sends the signal that the service has configured. */
   async #rotate(): Promise<void> {
     const view = this.#view;
     if (view === 'unknown') return;
@@ -402,17 +388,11 @@ export class TaskController {
     this.#listener.onForgotten();
   }
 
-  async #ignoreMissing(work: (containerId: string) => Promise<void>): Promise<void> {
-    const id = this.containerId;
-    if (id === undefined) return;
-    try {
-      await work(id);
-    } catch (error) {
-      if (!isShoalError(error, 'not-found')) throw error;
-    }
+  async #removeContainer(): Promise<void> {
+    if (this.containerId !== undefined) await this.#options.engine.remove(this.containerId);
+    this.#view = 'absent';
   }
 
-  /** Inspects the container. */
   async #inspect(): Promise<void> {
     const id = this.containerId;
     this.#isStale = false;
@@ -431,14 +411,14 @@ export class TaskController {
     return view.phase === 'exited' && view.endedWithEngine === undefined;
   }
 
-  /** A program exits with 0 when its engine shuts down, but its task has not completed. */
+  /** Finds out whether the container exited because the engine shut down. A program then exits with 0, but its task has not completed. */
   async #explainEnd(): Promise<void> {
     const view = this.#view as ContainerState;
     const answer = await this.#options.engine.endedWithEngine(view.id);
     this.#view = { ...view, endedWithEngine: answer ?? this.#absent === 'engine' };
   }
 
-  /** The container's image while its digests are not known. Managers need them only when the task names a tag. */
+  /** Returns the container's image id if its digests are still needed, which is only when the task refers to the image by tag. */
   #unknownImage(): string | undefined {
     if (typeof this.#view !== 'object' || this.status.imageDigests !== undefined) return undefined;
     return containerOf(this.#task).image?.includes('@') ? undefined : this.#view.imageId;
@@ -471,17 +451,16 @@ export class TaskController {
   #waitForEngine(error: unknown): void {
     this.#options.log.warn(
       { task: this.id, reason: messageOf(error) },
-      'task waits for the engine or a network',
+      'a task is waiting for the engine or a network',
     );
     if (isShoalError(error, 'unavailable')) {
       if (error.details.network === undefined) this.#absent = 'engine';
       this.#status.setWaiting(error.details.network === undefined ? 'engine' : 'network', messageOf(error));
     }
     this.#isStale = true;
-    this.#retry = this.#options.clock.after(this.#retryMs, () => {
+    this.#retry = this.#options.clock.after(backoffMs(this.#retries++, firstRetryMs, lastRetryMs), () => {
       this.#retry = undefined;
       this.#wake();
     });
-    this.#retryMs = Math.min(this.#retryMs * 2, lastRetryMs);
   }
 }

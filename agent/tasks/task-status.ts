@@ -1,4 +1,4 @@
-/** The status of one task: its state never goes back, and its error also says what the task is waiting for. */
+/** Tracks the status of one task. The state never moves backwards, and the error also says what the task is waiting for. */
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { ContainerState } from '../engine/engine.ts';
@@ -6,7 +6,7 @@ import type { AgentStatus } from '../message-conversion.ts';
 
 export class TaskStatus {
   #current: AgentStatus;
-  /** What the last error was about; undefined for an error that was stored before a restart. */
+  /** The kind of the last error. Undefined for an error that was stored before a restart. */
   #errorKind: 'engine' | 'network' | 'problem' | undefined;
   readonly #clock: Clock;
   readonly #onChange: (status: AgentStatus) => void;
@@ -26,32 +26,37 @@ export class TaskStatus {
     this.#onChange(this.#current);
   }
 
-  /** While the engine is unavailable, that stays the reason why nothing happens. */
+  /** Advances the state. While the engine is unavailable, the error that reports the outage is kept. */
   advance(state: AgentStatus['state'], message: string, err: string, isEngineUnavailable: boolean): void {
     if (taskStateRank[state] < taskStateRank[this.#current.state]) return;
     const keepsReason = isEngineUnavailable && !isTerminal(state) && this.#isWaiting();
     this.update({ state, message, err: keepsReason ? err || this.#current.err : err });
   }
 
-  /** Records the container without a report; the next change carries it. */
+  /** Records the container without sending a report. The next status change includes it. */
   setContainer({ id, pid, exitCode, ports, phase }: ContainerState): void {
     this.#current = {
       ...this.#current,
       container: { id, pid, exitCode },
       ...(ports.length > 0 && { ports }),
     };
-    // If the container was started, the task was too, whatever the last saved status is.
+    // A container that has been started means that the task has started too, regardless of the last saved status.
     if (phase !== 'created' && taskStateRank[this.#current.state] < taskStateRank.starting) {
       this.#current = { ...this.#current, state: 'starting', message: 'starting', err: '' };
     }
   }
 
-  /** Records the warning of the last pull without a report; the next change carries it. */
+  /** Records the warning of the last pull without sending a report. The next status change includes it. */
   setPullWarning(pullWarning: string | undefined): void {
     this.#current = { ...this.#current, pullWarning };
   }
 
-  /** The status keeps its time, which users read as the age of its state. */
+  /** Records that the program was never executed, without sending a report. The change to `failed` includes it. */
+  setStartFailure(): void {
+    if (!isTerminal(this.#current.state)) this.#current = { ...this.#current, isStartFailure: true };
+  }
+
+  /** Records the digests without changing the status's timestamp, which users read as the age of the task's state. */
   setImageDigests(imageDigests: readonly string[]): void {
     this.#current = { ...this.#current, imageDigests };
     this.#onChange(this.#current);
@@ -65,7 +70,7 @@ export class TaskStatus {
 
   setWaiting(subject: 'engine' | 'network', reason: string): void {
     const err = `${subject === 'engine' ? 'engine unavailable' : 'waiting for its network'}: ${reason}`;
-    // For an unavailable engine the first reason is kept.
+    // While the engine stays unavailable, the first reason is kept.
     const isKept = subject === 'engine' && this.#errorKind === 'engine' && this.#isWaiting();
     this.#errorKind = subject;
     if (!isTerminal(this.#current.state) && !isKept && this.#current.err !== err) this.update({ err });

@@ -23,7 +23,7 @@ export interface StoredTask {
   readonly status: AgentStatus;
 }
 
-/** A manager's address, and its weight when one is chosen. */
+/** A manager's address, and its weight in the random choice of a manager. */
 export interface KnownManager {
   readonly nodeId: string;
   readonly address: string;
@@ -53,7 +53,7 @@ export interface TaskStore {
   clear(): Promise<void>;
 }
 
-/** The format of all files in the agent's directory; absent: 1. */
+/** The file with the format version of all files in the agent's directory. Without this file, the version is 1. */
 const formatFile = 'format.json';
 export const managersFile = 'managers.json';
 
@@ -66,13 +66,13 @@ export async function refuseNewerTaskStore(folder: string): Promise<void> {
   refuseNewerFormat(path, (await peek<{ format?: unknown }>(path))?.format);
 }
 
-/** The managers stored in `folder`; none when there is no file or it can't be read. */
+/** Reads the managers stored in `folder`. Resolves with an empty list when the file is missing or unreadable. */
 export async function storedManagers(folder: string): Promise<readonly KnownManager[]> {
   const read = await peek<KnownManager[]>(join(folder, managersFile));
   return Array.isArray(read) ? read : [];
 }
 
-/** Stores the addresses that a node joins by. Without them it would be lost if it were killed before its first session. */
+/** Stores the managers' addresses when a node joins. Without them, a node that is killed before its first session could never reconnect. */
 export async function storeFirstManagers(folder: string, addresses: readonly string[]): Promise<void> {
   const managers = addresses.map((address): KnownManager => ({ nodeId: '', address, weight: 1 }));
   await writeJsonFile(join(folder, managersFile), managers);
@@ -83,7 +83,7 @@ function peek<T>(path: string): Promise<T | undefined> {
   return readJsonFile<T>(path, '').catch(() => undefined);
 }
 
-/** The task without registry credentials, as it may be written to a disk. */
+/** Returns the task without its registry credentials, so that it is safe to write to disk. */
 export function withoutCredentials(task: WireTask): WireTask {
   const container = task.spec?.container;
   if (container?.pull_options === undefined) return task;
@@ -97,11 +97,11 @@ export class FileTaskStore implements TaskStore {
   readonly #managers: string;
   readonly #lastContactFile: string;
   readonly #log: Log;
-  /** File → its new content; undefined: it is to be deleted. */
+  /** File → its new content, or undefined to delete the file. */
   readonly #queued = new Map<string, (() => string) | undefined>();
   #writing: Promise<void> | undefined;
 
-  /** `folder`: a directory that only the agent uses, e.g. <data-dir>/agent. */
+  /** `folder` is a directory that only the agent uses, such as <data-dir>/agent. */
   constructor(folder: string, log: Log) {
     this.#folder = folder;
     this.#tasks = join(folder, 'tasks');
@@ -118,7 +118,7 @@ export class FileTaskStore implements TaskStore {
     const tasks: StoredTask[] = [];
     for (const name of (await readdir(this.#tasks)).sort()) {
       if (!name.endsWith('.json')) {
-        // Left by a write that was interrupted; the file that it should have replaced still exists.
+        // An interrupted write left this temporary file behind. The original file is still intact.
         await rm(join(this.#tasks, name), { force: true });
         continue;
       }
@@ -171,7 +171,7 @@ export class FileTaskStore implements TaskStore {
   }
 
   async #writeQueued(): Promise<void> {
-    // Changes of the same turn of the event loop, or during a write, are written once.
+    // Yield, so that changes made in the same event loop turn or during the previous write are written together.
     await Promise.resolve();
     for (const [path, content] of this.#queued) {
       this.#queued.delete(path);

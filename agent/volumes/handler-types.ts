@@ -1,6 +1,6 @@
-/** What a handler of the leader's requests about volumes gets and returns. */
+/** The parameter and result types of the handlers for the leader's volume requests. */
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type {
   VolumeProgressOf,
   VolumeRequestKind,
@@ -13,20 +13,17 @@ import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts'
 import type { LocalVolumes } from './local-volumes.ts';
 
 /** The parts of the agent that handlers may use. */
-export interface VolumeContext {
+export interface VolumeContext extends Runtime {
   readonly volumes: LocalVolumes;
   readonly engine: Engine;
-  /** Absent where the engine can't take the images that the cluster keeps. */
+  /** Absent when the engine can't pull images that are stored in the cluster. */
   readonly clusterImages?: Pick<ClusterImages, 'ensure'> | undefined;
   readonly nodeId: () => string;
   readonly identity: () => NodeIdentity;
-  /** The daemon's directories: on the disk, and in memory. */
+  /** The daemon's directories. `dataDir` is on disk, and `runDir` is in memory. */
   readonly dataDir: string;
   readonly runDir: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  /** Absent where no tasks run. */
+  /** Absent when this node can't run tasks. */
   readonly isolated?: IsolatedContainers | undefined;
 }
 
@@ -36,7 +33,7 @@ export interface TaskAssignment {
   readonly configs: readonly WireConfig[];
 }
 
-/** Containers of tasks that the managers have not assigned. They have no network. */
+/** Runs containers without a network, for tasks that the managers have not assigned. */
 export interface IsolatedContainers {
   /** Starts the task's container, and removes it after `work`. */
   run(
@@ -44,18 +41,18 @@ export interface IsolatedContainers {
     signal: AbortSignal,
     work: (containerId: string) => Promise<void>,
   ): Promise<void>;
-  /** Removes what an interrupted `run` has left. */
+  /** Removes the containers that an interrupted `run` left behind. */
   removeContainers(taskId: string): Promise<void>;
 }
 
 export interface VolumeCall<Kind extends VolumeRequestKind> {
   /** Aborts when the leader cancels the request, and when the stream to the leader ends. */
   readonly signal: AbortSignal;
-  /** Each call sends a message. */
+  /** Reports progress. Each call sends a message to the leader. */
   progress(progress: VolumeProgressOf<Kind>): void;
 }
 
-/** Requests run concurrently. The code and message of an error reach the caller. */
+/** The handlers by request kind. Requests run concurrently, and an error's code and message are sent to the caller. */
 export type VolumeHandlers<Kinds extends VolumeRequestKind = VolumeRequestKind> = {
   readonly [Kind in Kinds]: (
     request: VolumeRequestOf<Kind>,

@@ -1,16 +1,45 @@
-/** The list of the handlers for the leader's requests about volumes. */
+/** The handlers for the leader's requests about volumes. */
 
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import { backupHandlers } from './backup/backup.ts';
 import { loadHandlers } from './backup/load.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
-import { hostHandlers } from './host-handlers.ts';
+import { hostReport } from './host-paths.ts';
 import { transferHandlers } from './transfer/transfer.ts';
 
 export function volumeHandlers(context: VolumeContext): VolumeHandlers {
+  const { volumes, engine } = context;
   return {
-    ...hostHandlers(context),
     ...transferHandlers(context),
     ...backupHandlers(context),
     ...loadHandlers(context),
+    async measure({ names }, { signal }) {
+      const sizes = [];
+      for (const name of names) {
+        const size = await volumes.measure(name, signal);
+        if (size) sizes.push({ name, ...size });
+      }
+      return { sizes };
+    },
+    async mark({ name, marker }) {
+      // The volume may have changed since the inventory on which the leader based its decision.
+      const isAllowed = (stored: VolumeMarker | undefined) =>
+        !stored ||
+        (stored.Generation > 0 && (stored.ID !== marker.ID || stored.Generation <= marker.Generation));
+      return { isMarked: await volumes.writeMarker(name, marker, isAllowed) };
+    },
+    remove: async ({ name }) => ({ existed: await volumes.remove(name) }),
+    async 'add-directory'(request) {
+      if (!volumes.directories)
+        throw new ShoalError('not-supported', 'a simulated engine has no directories');
+      await volumes.directories.add(request);
+      return {};
+    },
+    paths: (request) => hostReport(context, request),
+    async 'image-volumes'({ image, pull }, { signal }) {
+      if (pull) await engine.pull(image, pull.registryAuth, signal);
+      return { paths: await engine.imageVolumes(image) };
+    },
   };
 }

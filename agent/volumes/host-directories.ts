@@ -1,7 +1,7 @@
 /**
- * The directories of this host that the cluster treats as volumes, their staging directories and old copies. In: the
- * leader's requests. Out: a file with their names, paths and markers, which LocalVolumes shows beside the engine's
- * volumes. Nothing here deletes a directory that holds a user's data.
+ * Manages the host directories that the cluster treats as volumes, with their staging directories and old copies. In: the
+ * leader's requests. Out: a file with their names, paths and markers, which LocalVolumes lists beside the engine's volumes.
+ * Nothing here deletes a directory that holds a user's data.
  */
 import { readFileSync } from 'node:fs';
 import { mkdir, readdir, readFile, rmdir, stat } from 'node:fs/promises';
@@ -13,7 +13,7 @@ import { flushDirectory, renameDurably } from '../../proto/runtime/durable-file.
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { writeJsonFile } from '../../proto/runtime/json-file.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
-import { type Clock, type Log, withTimeout } from '../../proto/runtime/runtime.ts';
+import { type ClockAndLog, type Log, withTimeout } from '../../proto/runtime/runtime.ts';
 import { directoryName, hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
 import { oldCopyLabel, oldCopyName, stagingLabel, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import { pathState } from '../../proto/volumes/path-state.ts';
@@ -21,25 +21,23 @@ import type { VolumeRequestOf } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
 import type { ContainerMount, EngineHost, EngineVolume } from '../engine/engine-volumes.ts';
 
-/** Long enough for a disk that has to spin up. */
+/** This timeout is long enough for a disk to spin up. */
 const answerTimeoutMs = 30_000;
 const watchIntervalMs = 10_000;
 
 interface Entry {
-  /** As the tasks mount it. */
+  /** The path as the tasks mount it. */
   readonly path: string;
   readonly labels: Labels;
   readonly marker?: VolumeMarker | undefined;
-  /** A file system was mounted on the directory when it last had data. */
+  /** Whether a file system was mounted on the directory when it last had data. */
   readonly isMountPoint?: boolean;
-  /** Only of a staging volume: its folder, and the directory beside it that the folder's `_data` is to replace. */
+  /** Set only for a staging volume. `folder` holds the staged `_data`, which will replace the sibling directory `replaces`. */
   readonly staging?: { readonly folder: string; readonly replaces: string };
 }
 
-export interface HostDirectoriesOptions {
+export interface HostDirectoriesOptions extends ClockAndLog {
   readonly dataDir: string;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly host: Pick<EngineHost, 'sharesFiles'>;
 }
 
@@ -49,11 +47,11 @@ function refuse(message: string): never {
 
 export class HostDirectories {
   readonly #options: HostDirectoriesOptions;
-  /** It outlives a membership, as the markers of volumes do. */
+  /** Like the markers of volumes, this file is kept when the node leaves its cluster. */
   readonly #file: string;
   readonly #writes = pLimit(1);
   #entries: ReadonlyMap<string, Entry>;
-  /** The names whose directories were missing at their last inspection. They may return, as a disk is mounted. */
+  /** The names of the directories that were missing at the last check. They may reappear, for example when a disk is mounted. */
   readonly #missing = new Set<string>();
   #onChange = () => {};
 
@@ -67,14 +65,14 @@ export class HostDirectories {
     return this.#entries.has(name);
   }
 
-  /** Leaves out the missing directories. It examines none, so a file server that hangs does not hold up reports. */
+  /** Lists the directories that are not missing. It doesn't access them, so a hung file server does not delay reports. */
   list(): EngineVolume[] {
     return [...this.#entries].flatMap(([name, entry]) =>
       this.#missing.has(name) ? [] : volumeOf(name, entry),
     );
   }
 
-  /** Calls `onChange` when a directory has vanished or returned, until the returned function is called. */
+  /** Calls `onChange` when a directory disappears or reappears. Returns a function that stops watching. */
   watch(onChange: () => void): () => void {
     const { clock, log } = this.#options;
     this.#onChange = onChange;
@@ -143,7 +141,7 @@ export class HostDirectories {
     return (await this.#change(name, (entry) => entry && { ...entry, marker })) !== undefined;
   }
 
-  /** Forgets the name. Only the data of a staging volume is deleted. */
+  /** Unregisters the name. The directory's data is deleted only if it is a staging volume. */
   async remove(name: string): Promise<void> {
     const { staging } = this.#entries.get(name) ?? {};
     if (staging) await this.#delete(staging.folder);
@@ -151,8 +149,8 @@ export class HostDirectories {
   }
 
   /**
-   * Returns a test for the mounts through which a container reaches the files of the directory `name`, also of one that
-   * is only staged so far. Undefined for other names.
+   * Returns a predicate for the mounts through which a container reaches the files of the directory `name`, even if that
+   * directory is only staged so far. Returns undefined for unknown names.
    */
   async mountTest(name: string): Promise<((mount: ContainerMount) => boolean) | undefined> {
     const entries = this.#entries;
@@ -163,13 +161,13 @@ export class HostDirectories {
     return (mount) => {
       const source = mount.name ? entries.get(mount.name)?.path : mount.source;
       if (source === undefined) return false;
-      // Monitoring and management tools mount / or /var, and must not be paused for each backup.
+      // Ignore mounts of system paths: monitoring and management tools mount / or /var, and must not be paused for each backup.
       const writesAround = (own: string) => mount.isWritable && !isOfSystem(source) && isWithin(source, own);
       return paths.some((own) => isWithin(own, source) || writesAround(own));
     };
   }
 
-  /** The staged data is beside the directory, because it has to be on the same file system. */
+  /** Creates a staging folder beside the host directory, because a rename needs both on the same file system. */
   async createStaging(
     staging: string,
     labels: Labels,
@@ -180,25 +178,25 @@ export class HostDirectories {
     const replaces = (await this.#resolve(path)) ?? (await this.#placeOfMissing(path));
     if (isOfSystem(replaces) || isWithin(replaces, this.#options.dataDir))
       refuse(
-        `${replaces} belongs to the system, so it is not replaced: restore with --as NAME, and copy the files`,
+        `${replaces} belongs to the system, so it can't be replaced: restore with --as NAME, and copy the files`,
       );
     const mountPoint = (await mountPoints()).find((one) => isWithin(replaces, one));
     if (mountPoint)
       refuse(
-        `${mountPoint} is a mount point, so ${path} can't be replaced. Let the service mount a directory below the mount point, or copy the files by hand (docs/directories.md)`,
+        `${mountPoint} is a mount point, so ${path} can't be replaced. Change the service to mount a directory below the mount point, or copy the files by hand (docs/directories.md)`,
       );
     const isKnown = entries.get(labels[stagingLabel] ?? '')?.path === path;
     if (!isForced && !isKnown && (await pathState(replaces)).Kind === 'directory')
       refuse(`${path} holds other data. With --force, that data is kept as ${replaces}.old-DATE-TIME`);
     const folder = join(dirname(replaces), `.${staging}`);
-    // The entry comes first, so that the leader has the folder removed after any crash.
+    // Save the entry first, so that the leader can still request the folder's removal after a crash.
     await this.#change(staging, () => ({ path, labels, staging: { folder, replaces } }));
     await mkdir(folder, { recursive: true, mode: 0o700 });
     await mkdir(join(folder, '_data'), { recursive: true });
     await flushDirectory(dirname(folder));
   }
 
-  /** Renames the directory, and gives the staged one its name. It continues correctly after a crash at any point. */
+  /** Moves the directory aside, and renames the staged directory into its place. It can resume after a crash at any point. */
   async activate(name: string, stagingName: string, marker: VolumeMarker): Promise<void> {
     const {
       path,
@@ -208,7 +206,7 @@ export class HostDirectories {
     if (!path || !staging || !(await exists(staging.folder)))
       throw new ShoalError('not-found', `the staging directory of ${name} was removed`);
     const { folder, replaces } = staging;
-    // Without `_data`, it was renamed before a crash.
+    // If `_data` is missing, it was already renamed before a crash.
     if (await exists(join(folder, '_data'))) {
       await this.#keepAsOld(replaces);
       await renameDurably(join(folder, '_data'), replaces);
@@ -234,7 +232,7 @@ export class HostDirectories {
     }
   }
 
-  /** They get names, so that the managers list and measure them. */
+  /** Registers the old copies under volume names, so that the managers can list and measure them. */
   async #addOldCopies(directory: string, name: string, labels: Labels): Promise<void> {
     for (const file of await readdir(dirname(directory))) {
       const timeMs = timeOfOldCopy(file);
@@ -255,8 +253,8 @@ export class HostDirectories {
   }
 
   /**
-   * Follows links, as a bind mount does. It comes before this process's own calls on a path, because a file server that
-   * hangs then blocks only the shell. `stat -f` asks that server even when the directory is cached.
+   * Resolves symlinks as a bind mount does. It runs before this process accesses the path, so that a hung file server blocks only
+   * the shell. `stat -f` contacts that server even when the directory is cached.
    */
   async #resolve(path: string): Promise<string | undefined> {
     const { clock } = this.#options;
@@ -287,7 +285,7 @@ export class HostDirectories {
   }
 }
 
-/** It is read at once, because a report without the directories would make the managers take them for lost. */
+/** The file is read synchronously, because a report without the directories would make the managers consider them lost. */
 function storedEntries(file: string, log: Log): Map<string, Entry> {
   try {
     return new Map(Object.entries(JSON.parse(readFileSync(file, 'utf8'))));
@@ -326,12 +324,12 @@ async function mountPoints(): Promise<string[]> {
   return lines.map((line) => unescaped(line.split(' ')[4] ?? ''));
 }
 
-/** Throws when a copy of a host's directory would lack files that its containers see. No copy enters another file system. */
+/** Throws when a copy of a host directory would lack files that its containers see, because copies never cross file system boundaries. */
 export async function requireOneFileSystem({ hostPath, directory }: EngineVolume): Promise<void> {
   if (!hostPath || !directory) return;
   const inner = (await mountPoints()).find((one) => one !== directory && isWithin(directory, one));
   if (inner)
     refuse(
-      `a copy of ${hostPath} would lack the file system that is mounted at ${inner}. Let the service mount the directories beside it and that file system separately. The label shoal.backup.exclude leaves it out of backups`,
+      `a copy of ${hostPath} would not include the file system that is mounted at ${inner}. Give the service separate mounts for that file system and for the directories next to it. The label shoal.backup.exclude leaves that file system out of backups`,
     );
 }

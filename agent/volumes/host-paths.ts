@@ -1,4 +1,4 @@
-/** Tells the managers what this host has of a compose project: paths with data, and what `docker compose` has created. */
+/** Reports a Compose project's traces on this host to the managers: paths with data, and objects that `docker compose` created. */
 import pLimit from 'p-limit';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
@@ -17,7 +17,7 @@ import type { VolumeContext } from './handler-types.ts';
 
 const projectLabel = 'com.docker.compose.project';
 const directoryLabel = `${projectLabel}.working_dir`;
-/** The manager waits 10 s for the whole report. */
+/** This timeout is shorter than the 10 s that the manager waits for the whole report. */
 const pathsTimeoutMs = 7_000;
 
 export async function hostReport(
@@ -33,7 +33,7 @@ export async function hostReport(
     name,
     { Directory: labels[originLabel], Project: labels[projectLabel] },
   ]);
-  // Images have the label too, but wherever they were built or pulled.
+  // Images are not counted, because they carry the project's label on every host where they were built or pulled.
   const Leftovers = [
     ...all.filter(({ labels }) => labels[projectLabel] === Project).map(({ name }) => `volume ${name}`),
     ...(await engine.listNetworks({ [projectLabel]: Project })).map(({ name }) => `network ${name}`),
@@ -47,12 +47,12 @@ export async function hostReport(
     Containers: host ? await composeContainers(host, Project, isVisible) : [],
     Leftovers,
     ...(isVisible
-      ? await statesOf(Paths, clock)
+      ? await examinePaths(Paths, clock)
       : { Paths: {}, Problem: 'runs shoald where it can’t see the host’s files, such as in a container' }),
   };
 }
 
-export async function statesOf(
+export async function examinePaths(
   paths: readonly string[],
   clock: Clock,
 ): Promise<Pick<HostReport, 'Paths' | 'Problem'>> {
@@ -73,9 +73,9 @@ export async function statesOf(
   return Problem ? { Paths, Problem } : { Paths };
 }
 
-/** As `pathState`, but in another process: a share that hangs would block the threads that also write Raft's log. */
+/** Like `pathState`, but in a child process, because a hung file share would block the threads that also write Raft's log. */
 async function stateByFind(path: string, clock: Clock, signal: AbortSignal): Promise<PathState> {
-  // find would take any other word for an expression.
+  // find could interpret anything but an absolute path as an expression.
   if (!path.startsWith('/')) throw new ShoalError('invalid-argument', 'it is not absolute');
   const find = async (...expression: string[]): Promise<string> => {
     const { status, stdout, stderr } = await runProgram(
@@ -87,7 +87,7 @@ async function stateByFind(path: string, clock: Clock, signal: AbortSignal): Pro
     throw new ShoalError('failed-precondition', stderr.split(': ').at(-1) ?? '');
   };
   const [type, file = ''] = (await find('-maxdepth', '0', '-printf', '%y %D:%i')).split(' ');
-  // Only a link that leads nowhere keeps its own type.
+  // Only a dangling symlink is reported with the type `l`.
   if (!type || type === 'l') return { Kind: 'missing' };
   const identity = await identityOfFile(file);
   if (type !== 'd') return { Kind: 'file', ...identity };
@@ -101,7 +101,7 @@ async function composeContainers(
   project: string,
   isVisible: boolean,
 ): Promise<ComposeContainer[]> {
-  // Other containers inherit the project's label from an image that Compose has built.
+  // The project's label alone is not enough, because any container inherits it from an image that Compose built.
   const listed = await host.containers([
     `${projectLabel}=${project}`,
     directoryLabel,

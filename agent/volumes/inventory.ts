@@ -1,6 +1,6 @@
 /**
- * Reports the node's volumes to the leader. In: notices of changes. Out: the complete list, whenever it differs from the
- * last one sent. It has no timer while nothing changes.
+ * Reports the node's volumes to the leader. In: change notifications. Out: the complete list, whenever it differs from the last
+ * list sent. No timer runs while nothing changes.
  */
 import pLimit from 'p-limit';
 import { stackLabel } from '../../proto/objects/objects.ts';
@@ -12,9 +12,9 @@ import { maxReportedVolumes } from '../../proto/volumes/messages.ts';
 import type { EngineVolume } from '../engine/engine-volumes.ts';
 import type { LocalVolumes } from './local-volumes.ts';
 
-/** Changes within this time share a report. */
+/** Changes within this time are sent in one report. */
 const gatherMs = 20;
-/** During a burst of changes, reports are this far apart: each is a write of all managers. */
+/** The interval between reports during a burst of changes, because each report causes a write on all managers. */
 const burstIntervalMs = 500;
 const retryMs = 5_000;
 
@@ -24,7 +24,7 @@ export class Inventory {
   readonly #volumes: LocalVolumes;
   readonly #clock: Clock;
   readonly #log: Log;
-  /** One listing at a time, so that an older one never follows a newer one. */
+  /** Listings run one at a time, so that an older list is never sent after a newer list. */
   readonly #listings = pLimit(1);
   #send: Send | undefined;
   #sent: string | undefined;
@@ -38,7 +38,7 @@ export class Inventory {
     this.#log = log;
   }
 
-  /** Reports by `send` from now on, beginning at once; undefined: nothing is reported. */
+  /** Sets the function that sends reports, and reports immediately. While it is undefined, nothing is reported. */
   connect(send: Send | undefined): void {
     this.#send = send;
     this.reportAgain();
@@ -57,7 +57,7 @@ export class Inventory {
     this.#reportIn(Math.max(gatherMs, this.#listedAtMs + burstIntervalMs - this.#clock.monotonicMs()));
   }
 
-  /** Resolves when all earlier changes are sent, or the engine has failed to list them; it is then asked again later. */
+  /** Resolves when all earlier changes are sent, or when the engine fails to list the volumes. A failed listing is retried later. */
   report(): Promise<void> {
     return this.#listings(async () => {
       const send = this.#send;
@@ -85,7 +85,7 @@ export class Inventory {
     });
   }
 
-  /** Marked volumes come first, because the leader takes one that is not reported for lost. */
+  /** Truncates the list. Volumes with a marker come first, because the leader considers them lost if they are not reported. */
   #bounded(volumes: EngineVolume[]): EngineVolume[] {
     if (volumes.length > maxReportedVolumes && !this.#hasWarned) {
       this.#hasWarned = true;

@@ -15,16 +15,16 @@ import type { Engine } from '../engine/engine.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
 import type { HostDirectories } from './host-directories.ts';
 
-/** Markers to show in place of the stored ones, by the volume's name. */
+/** Volume name → the marker to report instead of the stored marker. */
 type ShownMarkers = Map<string, VolumeMarker>;
 
 export class LocalVolumes {
-  /** Absent on a simulated engine. A directory hides the engine's volume of its name, which only leads to it. */
+  /** Absent on a simulated engine. A host directory hides the engine's volume of the same name, which only points to that directory. */
   readonly directories: HostDirectories | undefined;
   readonly #engine: Pick<Engine, 'volumes' | 'remove'>;
   readonly #markerWrites = pLimit(1);
   readonly #shown: ShownMarkers = new Map();
-  /** For each read in progress, all markers that were shown since it began. */
+  /** For each read in progress, all the markers that `showingMarker` has set since the read began. */
   readonly #reads = new Set<ShownMarkers>();
   #onChange: () => void = () => {};
 
@@ -33,12 +33,12 @@ export class LocalVolumes {
     this.directories = directories;
   }
 
-  /** Sets the listener for changes of markers, of which the engine sends no events. */
+  /** Sets the listener for changes of markers, for which the engine sends no events. */
   onChange(listener: () => void): void {
     this.#onChange = listener;
   }
 
-  /** Without anonymous volumes. */
+  /** Lists the named volumes and leaves out anonymous volumes. */
   list(): Promise<EngineVolume[]> {
     return this.#read(async () => {
       const all = await this.#engine.volumes.list();
@@ -55,12 +55,12 @@ export class LocalVolumes {
     return volume;
   }
 
-  /** A volume that exists stays as it is, with its labels. */
+  /** An existing volume is left unchanged, including its labels. */
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume> {
     return this.#engine.volumes.create(name, labels, options);
   }
 
-  /** As `create`. The staged data for a directory of the host is beside that directory. */
+  /** Like `create`, but for a host directory the staged data is placed beside that directory. */
   async createStaging(
     name: string,
     labels: Labels,
@@ -73,8 +73,8 @@ export class LocalVolumes {
   }
 
   /**
-   * Removes a volume and the containers of tasks that hold it and don't run. Resolves with whether it existed. Throws
-   * 'in-use' when any other container has it. A directory of the host is only forgotten.
+   * Removes a volume, together with stopped task containers that mount it. Resolves with whether the volume existed. Throws
+   * 'in-use' when any other container mounts it. A host directory is only unregistered, not deleted.
    */
   async remove(name: string): Promise<boolean> {
     if (this.directories?.has(name)) return this.directories.remove(name).then(() => true);
@@ -84,7 +84,7 @@ export class LocalVolumes {
       const remedy = other.phase === 'running' ? 'stop and remove' : 'remove';
       throw new ShoalError('in-use', `container ${other.name} uses volume ${name}: ${remedy} it first`);
     }
-    for (const { id } of containers) await existed(this.#engine.remove(id));
+    for (const { id } of containers) await this.#engine.remove(id);
     try {
       return await existed(this.#engine.volumes.remove(name));
     } catch (cause) {
@@ -108,8 +108,8 @@ export class LocalVolumes {
   }
 
   /**
-   * Undefined removes the marker. `isAllowed` gets the stored marker, which can't change before the write. Resolves with
-   * false when it refuses, or the volume is missing or can't have a marker here.
+   * Writes the marker, or removes it when it is undefined. `isAllowed` gets the stored marker, which can't change before the
+   * write. Resolves with false when `isAllowed` refuses, or when the volume is missing or can't have a marker here.
    */
   writeMarker(
     name: string,
@@ -118,7 +118,7 @@ export class LocalVolumes {
   ): Promise<boolean> {
     return this.#markerWrites(async () => {
       const volumes = this.#keeperOf(name);
-      // Inspecting a directory on a share that hangs would delay the markers of all volumes.
+      // Host directories are looked up in the list, because inspecting a hung file share would delay the markers of all volumes.
       const stored = async () =>
         this.directories?.list().find((one) => one.name === name) ?? volumes.inspect(name);
       if (isAllowed && !isAllowed((await stored())?.marker)) return false;
@@ -128,7 +128,7 @@ export class LocalVolumes {
     });
   }
 
-  /** While `work` runs, the volume is listed with `marker`, so that the leader sees no state that may be undone. */
+  /** Reports the volume with `marker` while `work` runs, so that the leader never sees a state that may be rolled back. */
   async showingMarker<T>(name: string, marker: VolumeMarker, work: () => Promise<T>): Promise<T> {
     for (const markers of [this.#shown, ...this.#reads]) markers.set(name, marker);
     try {
@@ -139,7 +139,7 @@ export class LocalVolumes {
     }
   }
 
-  /** Undefined when the volume is missing or its data can't be seen. */
+  /** Resolves with the volume's size, or undefined when the volume is missing or this process can't see its data. */
   async measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined> {
     if (!this.directories?.has(name)) return this.#engine.volumes.measure(name, signal);
     const directory = (await this.directories.inspect(name))?.directory;

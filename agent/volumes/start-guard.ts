@@ -6,8 +6,9 @@
 import pLimit from 'p-limit';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { allowsOverlap } from '../../proto/options/volume-mounts.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, untilAborted } from '../../proto/runtime/runtime.ts';
+import { type ClockAndLog, delay, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
 import { containerLabels, type NodeForTasks, namedVolumes, nodeIdLabel } from '../engine/container-spec.ts';
 import type { Engine } from '../engine/engine.ts';
@@ -18,7 +19,7 @@ import {
   isPredecessor,
   isRetired,
   recordedVolumes,
-  refusalOf,
+  startRefusal,
   waitMessage,
   withEarlierUse,
 } from './start-rules.ts';
@@ -26,24 +27,22 @@ import {
 const firstPollMs = 50;
 const longestPollMs = 1_000;
 
-export interface StartGuardOptions {
+export interface StartGuardOptions extends ClockAndLog {
   readonly engine: Engine;
   readonly volumes: LocalVolumes;
   readonly node: () => NodeForTasks;
   /** Whether the managers may still want a task of this node to run. */
   readonly isWanted: (taskId: string) => boolean;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export interface GuardedStart {
-  /** A function, because the managers may send the task again while it waits. */
+  /** Returns the current task. It is a function because the managers may resend the task while it waits. */
   readonly task: () => WireTask;
   readonly containerId: string;
   /** Aborts when the task is no longer wanted. */
   readonly signal: AbortSignal;
   onWait(message: string): void;
-  /** Reports a wait for the engine while `work` takes long. */
+  /** Reports that the task is waiting for the engine if `work` is slow. */
   withEngine<T>(work: Promise<T>): Promise<T>;
   /** Asks the engine to start the container. */
   start(): Promise<void>;
@@ -56,13 +55,13 @@ interface Writer {
 
 export class StartGuard {
   readonly #options: StartGuardOptions;
-  /** Creations and first starts. One at a time, so that a start that fails can't undo the marker of one that succeeded. */
+  /** Serializes volume creations and first starts, so that a failed start can't undo the marker of a successful start. */
   readonly #firstUses = pLimit(1);
   /** The containers that are being started. */
   readonly #starting = new Set<string>();
-  /** For each search for writers in progress, the containers that were being started since it began. */
+  /** For each running search for a volume's writers, the containers that were starting at any time during that search. */
   readonly #searches = new Set<Set<string>>();
-  /** The markers of volumes on which this process has started a task, by name. The managers learn of that later. */
+  /** Volume name → the marker with which this process started a task on the volume. The managers learn of the start later. */
   readonly #used = new Map<string, VolumeMarker>();
 
   constructor(options: StartGuardOptions) {
@@ -78,7 +77,7 @@ export class StartGuard {
     }
   }
 
-  /** Resolves with the reason when the task must be rejected. Throws the error of the start, and when `signal` aborts. */
+  /** Resolves with the reason when the task must be rejected. Throws when the start fails or `signal` aborts. */
   async start(start: GuardedStart): Promise<string | undefined> {
     const names = namedVolumes(start.task(), this.#options.node()).map(({ name }) => name);
     if (names.length === 0 && recordedVolumes(start.task()).length === 0) {
@@ -93,7 +92,10 @@ export class StartGuard {
     }
   }
 
-  /** To be called when a task has ended. A failure does no harm, because the next writer does the same. */
+  /**
+   * To be called when a task has ended, to keep its container from starting again. A failure is harmless, because the next writer
+   * repeats this step.
+   */
   async onEnded(task: WireTask, containerId: string): Promise<void> {
     try {
       if (this.#exclusiveVolumes(task).length > 0)
@@ -101,12 +103,12 @@ export class StartGuard {
     } catch (error) {
       this.#options.log.debug(
         { task: task.id, reason: messageOf(error) },
-        'an ended container can be started again',
+        'could not prevent an exited container from being started again',
       );
     }
   }
 
-  /** To be called when a container mounts a volume. Users may fill one that no task has used, such as from a backup. */
+  /** To be called when a container mounts a volume. Users may fill a volume that no task has used yet, for example from a backup. */
   async onMounted(name: string, containerId: string): Promise<void> {
     const { volumes, node, log } = this.#options;
     try {
@@ -117,7 +119,7 @@ export class StartGuard {
     } catch (error) {
       log.warn(
         { volume: name, reason: messageOf(error) },
-        'a volume that a container has mounted can’t be checked',
+        'can’t check a volume that a container has mounted',
       );
     }
   }
@@ -128,14 +130,16 @@ export class StartGuard {
       withEarlierUse(record, this.#used.get(record.name)),
     );
     const found = await Promise.all(records.map(({ name }) => volumes.inspect(name)));
-    const refusal = records.map((record, at) => refusalOf(record, found[at], node().hostname)).find(Boolean);
+    const refusal = records
+      .map((record, at) => startRefusal(record, found[at], node().hostname))
+      .find(Boolean);
     return { records, found, refusal };
   }
 
   async #create(task: WireTask, { name, id }: TaskVolume): Promise<void> {
     const { volumes, node } = this.#options;
     const mount = namedVolumes(task, node()).find((one) => one.name === name);
-    // The record of a bind mount has no volume.
+    // If the record belongs to a bind mount, there is no volume to create.
     if (!mount || (await volumes.inspect(name))) return;
     const { labels, options } = mount;
     const unused = { ID: id, Generation: 0 };
@@ -155,10 +159,10 @@ export class StartGuard {
     return [...new Set(written.map(({ name }) => name))];
   }
 
-  /** Resolves when no previous writer runs or can start. The container then counts as starting. */
+  /** Resolves when no previous writer is running or able to start. From then on, the task's container counts as starting. */
   async #awaitWriters({ task, containerId, signal, onWait, withEngine }: GuardedStart): Promise<void> {
     const { clock, node } = this.#options;
-    for (let waitMs = firstPollMs; ; waitMs = Math.min(waitMs * 2, longestPollMs)) {
+    for (let polls = 0; ; polls++) {
       const starting = new Set(this.#starting);
       this.#searches.add(starting);
       let writers: Writer[];
@@ -175,11 +179,14 @@ export class StartGuard {
         return;
       }
       onWait(waitMessage(active.container, active.volume, node().id));
-      await untilAborted(delay(clock, waitMs), signal);
+      await untilAborted(delay(clock, backoffMs(polls, firstPollMs, longestPollMs)), signal);
     }
   }
 
-  /** The containers that must not run together with the task's. Those of this node that have ended can't start again. */
+  /**
+   * Returns the containers that must not run together with the task's container, and prevents this node's exited containers from
+   * starting again.
+   */
   async #previousWriters(task: WireTask, ownId: string): Promise<Writer[]> {
     const { engine, volumes, isWanted } = this.#options;
     const node = this.#options.node();
@@ -199,7 +206,7 @@ export class StartGuard {
       .map(({ container }) => container)
       .filter((one) => one.phase !== 'running' && !one.isStartPrevented && isRetired(one, node.id, isWanted));
     for (const id of new Set(startable.map((one) => one.id))) await engine.volumes.preventStart(id);
-    // Somebody may have started one of them just before.
+    // List again, because someone may have started one of these containers just before its start was prevented.
     return startable.length === 0 ? writers : list();
   }
 
@@ -222,14 +229,14 @@ export class StartGuard {
     );
     await markThenStart();
     for (const { name } of records) {
-      // The container runs, so a failure here must not fail its task.
+      // The container is already running, so a failure here must not fail its task.
       const marker = await this.#options.volumes.readMarker(name).catch(() => undefined);
       if (marker) this.#used.set(name, marker);
     }
     return undefined;
   }
 
-  /** Runs `start` with the record's marker on the volume. A volume that was never used is so again when `start` fails. */
+  /** Runs `start` with the record's marker on the volume. If `start` fails, a volume that was never used is marked as unused again. */
   async #marking(
     record: TaskVolume,
     before: VolumeMarker | undefined,
@@ -240,21 +247,21 @@ export class StartGuard {
     const isNotNewer = (stored?: VolumeMarker) => stored?.ID !== ID || stored.Generation <= Generation;
     const mark = () => volumes.writeMarker(name, { ID, Generation }, isNotNewer);
     const warn = (error: unknown) =>
-      log.warn({ volume: name, reason: messageOf(error) }, 'a volume can’t be marked');
+      log.warn({ volume: name, reason: messageOf(error) }, 'can’t write a volume’s marker');
     if (before?.Generation !== 0) {
-      // A full disk must not keep a database from starting: the volume counts as one with data anyway.
+      // A full disk must not keep a database from starting. Without the marker, the volume still counts as having data.
       if (before?.ID !== ID || before.Generation !== Generation) await mark().catch(warn);
       return start();
     }
     await volumes.showingMarker(name, before, async () => {
       if (!(await mark())) {
-        const message = `volume ${name} is marked as unused, and shoald can't change that: let it write to the engine's directory of volumes`;
+        const message = `volume ${name} is marked as unused, and shoald can't change that: give shoald write access to the engine's volume directory`;
         throw new ShoalError('failed-precondition', message);
       }
       try {
         await start();
       } catch (error) {
-        // Without an answer, the container may run.
+        // If the engine didn't answer, the container may be running, so the marker is kept.
         if (!isShoalError(error, 'unavailable')) await volumes.writeMarker(name, before).catch(warn);
         throw error;
       }

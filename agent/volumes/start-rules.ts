@@ -7,19 +7,19 @@ import type { WireTask } from '../message-conversion.ts';
 
 type Labels = VolumeContainer['labels'];
 
-/** Empty for a task of older managers. */
+/** Returns an empty list for tasks from older managers. */
 export function recordedVolumes(task: WireTask): readonly TaskVolume[] {
   return JSON.parse(task.annotations?.labels?.[taskVolumesLabel] ?? '[]');
 }
 
-/** `used`: the marker with which an earlier task has started on this node. It must still be there. */
+/** `used` is the marker with which an earlier task started on this node. The volume must still have that marker. */
 export function withEarlierUse(record: TaskVolume, used: VolumeMarker | undefined): TaskVolume {
   const isSame = used?.ID === record.id && used.Generation === record.generation;
   return isSame ? { ...record, expected: 'marker' } : record;
 }
 
-/** Why a task must not start on what the node has under the name; undefined when it may. */
-export function refusalOf(
+/** Returns why a task must not start on this node's copy of a volume, or undefined when the task may start. */
+export function startRefusal(
   record: TaskVolume,
   found: EngineVolume | undefined,
   node: string,
@@ -33,7 +33,7 @@ export function refusalOf(
     return `volume ${name} on node ${node} is newer than the managers expected when they assigned this task (generation ${marker.Generation}, not ${generation}). ${choose}`;
   }
   if (found?.hostPath && !found.directory) {
-    return `the directory ${found.hostPath} is missing on node ${node}, or its disk is not mounted. Bring it back, restore it with "shoal volume restore ${name} --force", or start without data with "shoal volume assign ${name} ${node} --empty"`;
+    return `the directory ${found.hostPath} is missing on node ${node}, or its disk is not mounted. Put the directory back, restore it with "shoal volume restore ${name} --force", or start without data with "shoal volume assign ${name} ${node} --empty"`;
   }
   if (!expected) return undefined;
   if (!found || marker?.Generation === 0) {
@@ -44,7 +44,7 @@ export function refusalOf(
   return `volume ${name} on node ${node} ${problem}. ${choose}`;
 }
 
-/** Whether the container belongs to a task of the node that has ended, is being stopped, or is no longer assigned. */
+/** Whether the container belongs to one of this node's tasks, and that task has ended, is stopping, or is no longer assigned. */
 export function isRetired(
   { labels }: VolumeContainer,
   nodeId: string,
@@ -54,14 +54,14 @@ export function isRetired(
 }
 
 /**
- * Whether a container fills the same slot for an earlier service of the same name, or for another node on this engine,
- * such as a Docker Swarm's or an earlier membership's. `own` are the labels of the task's container.
+ * Whether a container fills the same slot for an earlier service of the same name, or for another node id on this engine (from a
+ * Docker Swarm or an earlier membership). `own` are the labels of the task's container.
  */
 export function isPredecessor({ labels }: VolumeContainer, own: Labels): boolean {
   const [other, mine] = [slotOf(labels), slotOf(own)];
   if (!other || other.service !== mine?.service) return false;
   if (labels[serviceIdLabel] !== own[serviceIdLabel]) return other.slot === mine.slot;
-  // Nodes that share an engine each have a task of a global service.
+  // Global tasks are excluded, because nodes that share an engine each have their own task of a global service.
   return labels[nodeIdLabel] !== own[nodeIdLabel] && other.slot === mine.slot && mine.slot !== 'global';
 }
 

@@ -1,4 +1,4 @@
-/** Runs work with the same key one after the other, so that a repeated request waits until the cancelled one has exited. */
+/** Serializes work with the same key, so that a repeated request waits until the cancelled request has finished. */
 export function takingTurns(): <T>(key: string, work: () => Promise<T>) => Promise<T> {
   const turns = new Map<string, Promise<unknown>>();
   return (key, work) => {

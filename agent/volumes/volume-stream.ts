@@ -4,7 +4,7 @@
  */
 import type { VolumeRequest } from '../../proto/generated/shoal/v1/VolumeRequest.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { replyOf, wireInventory } from '../../proto/volumes/messages.ts';
+import { encodeReply, wireInventory } from '../../proto/volumes/messages.ts';
 import type { EngineEvent } from '../engine/engine.ts';
 import { type Connection, ReconnectingStream } from '../reconnecting-stream.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
@@ -22,7 +22,7 @@ export class VolumeStream {
   readonly stream: ReconnectingStream<'Volumes/Watch'>;
   readonly #handlers: ReadonlyMap<string, Handler>;
   readonly #inventory: Inventory;
-  /** By the id of the request. */
+  /** The requests in progress, by id. */
   readonly #running = new Map<number, AbortController>();
 
   constructor(options: VolumeStreamOptions, handlers: VolumeHandlers = volumeHandlers(options)) {
@@ -31,7 +31,7 @@ export class VolumeStream {
     this.#inventory = inventory;
     options.volumes.onChange(() => inventory.onChange());
     options.onEngineEvent((event) => {
-      // The leader then repeats what failed while the engine did not answer.
+      // A new report makes the leader retry whatever failed while the engine was down.
       if (event.kind === 'engine-back') inventory.reportAgain();
       else if (event.kind === 'volume' && event.action !== 'mount') inventory.onChange();
     });
@@ -67,8 +67,8 @@ export class VolumeStream {
       const progress = (value: unknown) => send({ progress: { id, json: JSON.stringify(value) } });
       return handler(JSON.parse(json), { signal: abort.signal, progress });
     };
-    const reply = await replyOf(execute());
-    // The next leader uses the same ids.
+    const reply = await encodeReply(execute());
+    // Compare the controller, because the next leader reuses request ids.
     if (this.#running.get(id) === abort) this.#running.delete(id);
     await this.#inventory.report();
     send({ response: { ...reply, id } });

@@ -1,7 +1,4 @@
-/**
- * The client's side of the HTTP API of the daemon that -H or SHOAL_HOST names. Errors of the API become ShoalErrors with
- * the daemon's message.
- */
+/** The HTTP client for the daemon that -H or SHOAL_HOST selects. API errors become ShoalErrors with the daemon's message. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import {
@@ -16,10 +13,14 @@ import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, withTimeout } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
-import { watchForSilence } from './silent-daemon.ts';
 import { parseSshHost, SshAgent, type SshHost } from './ssh-connection.ts';
+
+/** A restart of the daemon usually takes less time than this. */
+const requestTimeoutMs = 2_000;
+/** This timeout is longer than the time that the daemon waits for its engine before answering a ping. */
+const pingTimeoutMs = 3_000;
 
 export const defaultHost = 'unix:///run/shoal/shoal.sock';
 /** The version of the API that the client speaks. */
@@ -27,8 +28,8 @@ export const clientApiVersion = '1.47';
 const apiPrefix = `/v${clientApiVersion}`;
 
 /**
- * Where a daemon listens: its socket, here or on another machine, or its TCP address with the directory of the client's
- * certificates (none: no TLS).
+ * A daemon's address: a local socket, a socket reached over ssh, or a TCP address. TCP uses TLS only with a directory of client
+ * certificates.
  */
 export type Host =
   | SshHost
@@ -40,7 +41,7 @@ export type Host =
       readonly certPath: string | undefined;
     };
 
-/** Reads `unix:///path`, `tcp://host:port` or `ssh://user@host`; undefined for anything else. */
+/** Parses `unix:///path`, `tcp://host:port` or `ssh://user@host`. Returns undefined for anything else. */
 export function parseHost(text: string, certPath: string | undefined): Host | undefined {
   if (/^unix:\/\/.+/.test(text)) return { kind: 'unix', path: text.slice('unix://'.length) };
   const tcp = /^tcp:\/\/(\[[^\]]+\]|[^:/]+):(\d+)$/.exec(text);
@@ -51,7 +52,7 @@ export function parseHost(text: string, certPath: string | undefined): Host | un
 type Query = Record<string, string | undefined>;
 type Headers = Record<string, string>;
 
-/** How the client tells its user that it waits for a daemon that does not answer. */
+/** Settings for the notice that the client prints while it waits for an unresponsive daemon. */
 export interface WaitNotice {
   readonly clock: Clock;
   readonly print: (line: string) => void;
@@ -65,14 +66,21 @@ export class ApiClient {
   /** Undefined once the notice has been printed. */
   #notice: WaitNotice | undefined;
 
-  /** Other connections are kept by Node's global agents. */
+  /** Keeps ssh connections open for reuse. Node's global agents do that for the other kinds of connections. */
   readonly #ssh: SshAgent | undefined;
 
   /** The last request that uses or waits for the ssh connection. */
   #lastTurn: Promise<unknown> | undefined;
 
-  /** `prefix` is the API's version in every path; other daemons than ours may need another one. */
-  constructor(host: Host, prefix = apiPrefix, notice?: WaitNotice) {
+  /** True until a response has shown that the daemon's release is supported. */
+  #mustCheckRelease: boolean;
+
+  /**
+   * `prefix` is the API version at the start of every path. Daemons other than Shoal's may need a different prefix. With
+   * `checksRelease`, the client sends no writes to a daemon that is too old for it.
+   */
+  constructor(host: Host, prefix = apiPrefix, notice?: WaitNotice, { checksRelease = false } = {}) {
+    this.#mustCheckRelease = checksRelease;
     this.#host = host;
     this.#prefix = prefix;
     this.#notice = notice;
@@ -84,11 +92,19 @@ export class ApiClient {
     return this.#host.kind === 'unix';
   }
 
+  /** The error for a command that needs Shoal when the daemon is Docker's. */
+  notShoalError(): ShoalError {
+    return new ShoalError(
+      'not-supported',
+      `the daemon at ${nameOf(this.#host)} is not Shoal, which this command needs: select a Shoal manager with -H or SHOAL_HOST`,
+    );
+  }
+
   get<T>(path: string, query: Query = {}): Promise<T> {
     return this.#call('GET', path, query);
   }
 
-  /** For a request that the daemon passes on to a server that may never answer. Rejects with 'timeout'. */
+  /** Sends a GET request that the daemon forwards to a server that may never answer. Rejects with 'timeout' after `timeoutMs`. */
   async getWithin<T>(timeoutMs: number, path: string, headers: Headers): Promise<T> {
     const late = `no answer within ${timeoutMs / 1000} s`;
     const exchange = async (signal: AbortSignal) => {
@@ -101,7 +117,7 @@ export class ApiClient {
     return jsonOf(await this.#inTurn(() => withTimeout({ clock: realClock }, timeoutMs, late, exchange)));
   }
 
-  /** A body of bytes is sent as it is, and so is a stream. When the stream fails, the request breaks off. */
+  /** Sends a POST request. Bytes and streams are sent unchanged. If the body's stream fails, the request is aborted. */
   post<T>(path: string, body?: unknown, query: Query = {}, headers: Headers = {}): Promise<T> {
     return this.#call('POST', path, query, body, headers);
   }
@@ -138,7 +154,7 @@ export class ApiClient {
     return response;
   }
 
-  /** Posts JSON and hijacks the connection, which then carries plain bytes both ways. */
+  /** Posts JSON and hijacks the connection, which then carries raw bytes in both directions. */
   async upgrade(path: string, body: unknown): Promise<Duplex> {
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
     const response = await this.#inTurn(() => this.#send('POST', this.#urlOf(path, {}), body, headers));
@@ -161,8 +177,8 @@ export class ApiClient {
   }
 
   /**
-   * Over ssh, requests wait for each other, because a parallel one would need another login. For the same reason
-   * they all fail when the connection fails.
+   * Over ssh, requests run one at a time, because a parallel request would need another login. For the same reason, all waiting
+   * requests fail when the connection fails.
    */
   #inTurn<T>(exchange: () => Promise<T>): Promise<T> {
     if (!this.#ssh) return exchange();
@@ -175,8 +191,8 @@ export class ApiClient {
   }
 
   /**
-   * The daemon may have closed a kept connection. A read is then sent again. A write is never repeated, because it may
-   * have been carried out, so it is preceded by what reveals a closed connection.
+   * Repeats a read if the daemon had closed the keep-alive connection. A write is never repeated, because the daemon may have
+   * carried it out.
    */
   async #send(
     method: string,
@@ -185,14 +201,17 @@ export class ApiClient {
     headers: Headers = {},
     signal?: AbortSignal,
   ): Promise<IncomingMessage> {
-    if (method !== 'GET') await this.#dropClosedConnection();
+    if (method !== 'GET') await this.#prepareWrite();
     const payload = payloadOf(body);
     const options = { method, path, headers: { ...payload?.headers, ...headers }, signal };
     return new Promise((resolve, reject) => {
       let isAnswered = false;
       const request = this.#request(options, (response) => {
         isAnswered = true;
-        resolve(response);
+        const unsupported = this.#unsupportedDaemon(path, response);
+        if (!unsupported) return resolve(response);
+        reject(unsupported);
+        response.destroy();
       });
       request.on('upgrade', (response, socket, head) => {
         socket.unshift(head);
@@ -209,15 +228,32 @@ export class ApiClient {
     });
   }
 
-  async #dropClosedConnection(): Promise<void> {
-    // The relay of 0.2.0 notices that the daemon has closed the connection only when it writes to it.
-    if (this.#ssh?.hasIdleConnection) await readText(await this.#send('GET', '/_ping'));
-    // The kernel knows it of other connections, but this process may have been too busy to look.
+  /** Detects a closed connection or an unsupported daemon before a write is sent. */
+  async #prepareWrite(): Promise<void> {
+    // Over ssh, the client may not have learned yet that the daemon has closed the connection.
+    if (this.#mustCheckRelease || this.#ssh?.hasIdleConnection)
+      await readText(await this.#send('GET', '/_ping'));
+    // The kernel already knows whether a direct connection is closed, but this process may have been too busy to notice.
     else await delay(realClock, 1);
   }
 
+  #unsupportedDaemon(path: string, { headers, statusCode }: IncomingMessage): ShoalError | undefined {
+    const old = /^Shoal\/(0\.[0-2]\.\S+)/.exec(String(headers.server))?.[1];
+    if (old !== undefined) {
+      return new ShoalError(
+        'not-supported',
+        `the daemon at ${nameOf(this.#host)} runs Shoal ${old}, and this client needs 0.3.0 or newer: use the client of Shoal ${old}, or upgrade the cluster one release at a time (docs/upgrade.md)`,
+      );
+    }
+    this.#mustCheckRelease = false;
+    // Shoal sends a code with every error, so a missing code on a /swarm path means that the daemon is Docker's.
+    const isDocker =
+      statusCode === 404 && !headers[errorCodeHeader] && path.startsWith(`${this.#prefix}/swarm/`);
+    return isDocker ? this.notShoalError() : undefined;
+  }
+
   #noticeSilence(request: ClientRequest): void {
-    // Over ssh the time may pass at a password prompt, and a ping would log in again.
+    // Skip the notice over ssh: the delay may come from a password prompt, and a ping would need another login.
     if (!this.#notice || this.#host.kind === 'ssh') return;
     const startPing = () => this.#request({ path: '/_ping' }, () => {});
     watchForSilence(request, this.#notice.clock, startPing, () => {
@@ -259,6 +295,8 @@ function isService(host: Host): boolean {
 }
 
 function reasonOf({ code, message }: Error & { code?: string }, host: Host): string {
+  if (code === 'ECONNREFUSED' && host.kind === 'tcp')
+    return 'nothing listens there. Is shoald running? It listens on TCP only with the setting "host" in /etc/shoal/shoald.json';
   if (code === 'ENOENT' || code === 'ECONNREFUSED') {
     const advice = isService(host)
       ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'
@@ -273,7 +311,7 @@ function reasonOf({ code, message }: Error & { code?: string }, host: Host): str
   return message;
 }
 
-/** Bytes are sent unchanged, everything else as JSON. */
+/** Encodes a request body. Bytes are sent unchanged, and everything else as JSON. */
 function payloadOf(body: unknown) {
   if (body === undefined) return undefined;
   if (body instanceof Readable)
@@ -283,7 +321,7 @@ function payloadOf(body: unknown) {
   return { bytes, headers: { 'Content-Type': type, 'Content-Length': bytes.length } };
 }
 
-/** The daemon may refuse the request before it has read the body. The rest is then not sent. */
+/** The daemon may refuse the request before it has read the whole body. The rest of the body is then not sent. */
 function sendStream(body: Readable, request: ClientRequest, fail: (error: unknown) => void): void {
   request.flushHeaders();
   body.on('error', (error) => {
@@ -329,7 +367,31 @@ function errorOf({ statusCode = 0, headers }: IncomingMessage, body: string): Sh
   return new ShoalError(code, withShoalCommands(message), { details });
 }
 
-/** The daemon's messages quote commands of `docker`; the user of this program types `shoal`. */
+/** Replaces `docker` with `shoal` in the commands that the daemon's messages suggest. */
 export function withShoalCommands(message: string): string {
   return message.replace(/(?<=["'`])docker (?=(?:swarm|node|service|stack|info|secret|config)\b)/g, 'shoal ');
+}
+
+/**
+ * Calls `onSilent` if neither `request` nor a ping gets a response for some seconds. The ping distinguishes an absent daemon from
+ * a daemon that is busy with a long request. While shoald starts or fails to start, systemd keeps the socket open, so requests
+ * hang instead of failing.
+ */
+function watchForSilence(
+  request: ClientRequest,
+  clock: Clock,
+  startPing: () => ClientRequest,
+  onSilent: () => void,
+): void {
+  let ping: ClientRequest | undefined;
+  let timer: Timer = clock.after(requestTimeoutMs, () => {
+    timer = clock.after(pingTimeoutMs, onSilent);
+    ping = startPing().once('response', stop).on('error', stop);
+    ping.end();
+  });
+  function stop(): void {
+    timer.cancel();
+    ping?.destroy();
+  }
+  request.prependOnceListener('response', stop).once('upgrade', stop).once('error', stop);
 }

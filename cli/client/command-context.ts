@@ -1,4 +1,4 @@
-/** What every command of the client needs, and the options that many of them share. */
+/** The context that every client command receives, and the options that many commands share. */
 import type { Command } from 'commander';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -10,11 +10,41 @@ export interface Context {
   readonly clock: Clock;
 }
 
-/** Adds -f/--format and -q/--quiet, which every list has. */
-export function listOptions(command: Command): Command {
-  return command
+interface ListHelp {
+  /** The keys that --filter accepts. If absent, the command has no --filter flag. */
+  readonly filters?: string;
+  /** What --quiet displays. */
+  readonly quiet?: string;
+}
+
+/** Adds --format and -q/--quiet to a list command. */
+export function listOptions(command: Command, { filters, quiet = 'IDs' }: ListHelp = {}): Command {
+  command
     .option('--format <format>', 'output format: table, json, or a Go template such as "{{.ID}}: {{.Name}}"')
-    .option('-q, --quiet', 'only display IDs');
+    .option('-q, --quiet', `only display ${quiet}`);
+  return filters
+    ? command.option('-f, --filter <filter>', `filter by ${filters} (key=value)`, collect)
+    : command;
+}
+
+export function listCommand(noun: Command, description: string, help?: ListHelp): Command {
+  return listOptions(noun.command('ls').alias('list').description(description), help);
+}
+
+export function removeCommand(noun: Command, description: string): Command {
+  return noun.command('rm').alias('remove').description(description);
+}
+
+export interface WaitFlags {
+  readonly detach?: boolean;
+  readonly quiet?: boolean;
+}
+
+/** Adds -d/--detach and -q/--quiet to a command that waits for its result. */
+export function waitOptions(command: Command, awaited = 'the service to converge'): Command {
+  return command
+    .option('-d, --detach', `exit immediately instead of waiting for ${awaited}`)
+    .option('-q, --quiet', 'suppress progress output');
 }
 
 /** Collects an option that may be given several times. */
@@ -22,7 +52,7 @@ export function collect(value: string, previous: string[] | undefined): string[]
   return [...(previous ?? []), value];
 }
 
-/** The API's `filters` parameter of `key=value` texts; undefined when there are none. */
+/** Converts `key=value` strings to the API's `filters` parameter. Returns undefined when there are no filters. */
 export function filterQuery(filters: readonly string[] | undefined): string | undefined {
   if (!filters || filters.length === 0) return undefined;
   const query: Record<string, Record<string, true>> = {};
@@ -30,7 +60,7 @@ export function filterQuery(filters: readonly string[] | undefined): string | un
   return JSON.stringify(query);
 }
 
-/** Key and value of `key=value`. Throws UsageError without the =. */
+/** Splits `key=value` into key and value. Throws UsageError when the `=` is missing. */
 export function splitFilter(filter: string): [string, string] {
   const at = filter.indexOf('=');
   if (at <= 0) throw new UsageError(`--filter "${filter}": write KEY=VALUE`);
@@ -53,7 +83,7 @@ export async function forEach(
   throwAll(failures);
 }
 
-/** Throws the failures; several become one error that has each message once. */
+/** Throws the failures. Several failures become one error that lists each message once. */
 export function throwAll(failures: readonly unknown[]): void {
   const messages = [...new Set(failures.map(messageOf))];
   if (messages.length === 1) throw failures[0];

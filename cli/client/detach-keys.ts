@@ -1,11 +1,11 @@
-/** The keys that detach the user from a command's terminal, as docker names them: `ctrl-p,ctrl-q`. */
+/** Handles the key sequence that detaches the user from a command's terminal, in docker's notation, such as `ctrl-p,ctrl-q`. */
 import { Transform, type TransformCallback } from 'node:stream';
 import { UsageError } from '../usage-error.ts';
 
 const defaultKeys = 'ctrl-p,ctrl-q';
 const controls = '@abcdefghijklmnopqrstuvwxyz[\\]^_';
 
-/** Bytes of keys: single characters, and `ctrl-` with a letter or one of @ [ \ ] ^ _, separated by commas. */
+/** Converts a comma-separated list of keys to bytes. A key is a single character, or `ctrl-` with a letter or one of @ [ \ ] ^ _. */
 export function parseDetachKeys(text: string): Buffer {
   const bytes = (text === '' ? defaultKeys : text).split(',').map((key) => {
     const control = /^ctrl-(.)$/.exec(key)?.[1];
@@ -19,7 +19,7 @@ export function parseDetachKeys(text: string): Buffer {
   return Buffer.from(bytes);
 }
 
-/** Passes on what is typed, without `keys`; when all of them are typed in a row it calls `onDetach`, once. */
+/** Forwards typed input except the detach sequence `keys`. Calls `onDetach` once when the whole sequence is typed. */
 export class DetachFilter extends Transform {
   readonly #keys: Buffer;
   readonly #onDetach: () => void;

@@ -1,15 +1,15 @@
-/** Asks the daemon what the cluster or a registry has under the name of an image. */
+/** Asks the daemon which image a name refers to, in the cluster or in a registry. */
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { type ImageSources, lookUpTimeoutMs } from '../../proto/images/resolution.ts';
 import type { ApiClient } from './api-client.ts';
 import { registryAuthHeaders } from './registry-auth.ts';
 
 export interface RegistryAccess extends ImageSources {
-  /** X-Registry-Auth for an image; empty without `--with-registry-auth`. */
+  /** Returns the X-Registry-Auth header for an image, or no header without `--with-registry-auth`. */
   readonly headersOf: (image: string) => Record<string, string>;
 }
 
-/** Reads the logins of all `images` first, so that a fault in them ends the command instead of becoming a warning. */
+/** Reads the logins for all `images` in advance, so that an invalid login fails the command instead of becoming a warning. */
 export function registryAccess(
   client: ApiClient,
   withRegistryAuth: boolean,

@@ -1,4 +1,4 @@
-/** The one adapter for the user's Docker. It runs the `docker` CLI, so contexts and DOCKER_HOST apply. */
+/** The only module that accesses the user's Docker. It runs the `docker` CLI, so contexts and DOCKER_HOST apply. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { stat } from 'node:fs/promises';
@@ -8,15 +8,15 @@ import type { Platform } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
 export interface LocalImage {
-  /** It differs between image stores, so it is only for naming the image to the same engine. */
+  /** The id differs between image stores, so it identifies the image only to the same engine. */
   readonly id: string;
   readonly platform: Platform;
   readonly variant: string;
   /** The digests of the uncompressed layers, as the image's configuration lists them. */
   readonly layers: readonly string[];
-  /** The digest of the configuration. The containerd store does not always tell it. */
+  /** The digest of the image's configuration. The containerd image store does not always report it. */
   readonly config: string | undefined;
-  /** Whether the name may also stand for images of other platforms. */
+  /** Whether the name refers to an image index, which may include images for other platforms. */
   readonly isIndex: boolean;
 }
 
@@ -31,7 +31,7 @@ export interface InspectedImage {
   readonly Descriptor?: { readonly mediaType?: string; readonly annotations?: Record<string, string> } | null;
 }
 
-/** The classic store's id is the digest of the configuration. The containerd store's drivers have other names. */
+/** Storage drivers of the classic image store, where an image's id is its configuration's digest. The containerd store uses other names. */
 const classicDrivers = ['overlay2', 'fuse-overlayfs', 'vfs', 'aufs', 'devicemapper'];
 
 export function localImageOf(inspected: InspectedImage): LocalImage {
@@ -59,14 +59,17 @@ export async function inspectImage(name: string): Promise<LocalImage> {
   );
 }
 
-/** The image of an index for `platform`, such as `linux/arm64`. Undefined when it has none, or Docker is older than 28.1. */
+/**
+ * Returns the image for `platform`, such as `linux/arm64`, from an index. Returns undefined when the index lacks that platform or
+ * Docker is older than 28.1.
+ */
 export async function inspectPlatform(index: LocalImage, platform: string): Promise<LocalImage | undefined> {
   const { status, stdout } = await run(['image', 'inspect', `--platform=${platform}`, '--', index.id]);
   const image = status === 0 ? localImageOf(JSON.parse(stdout)[0]) : undefined;
   return image?.layers.length ? { ...image, id: index.id } : undefined;
 }
 
-/** The output of `docker save`. It fails instead of ending when Docker fails. A reader that stops early ends Docker. */
+/** Streams the output of `docker save`, and throws when Docker fails. If the reader stops early, the `docker` process is stopped. */
 export async function* saveImage({ id }: LocalImage): AsyncGenerator<Buffer> {
   const { child, exited } = start(['image', 'save', '--', id]);
   try {
@@ -78,27 +81,27 @@ export async function* saveImage({ id }: LocalImage): AsyncGenerator<Buffer> {
   }
 }
 
-/** The sizes of the image's layers, if the engine can push to this machine's 127.0.0.1. It never fails. */
+/** Returns the sizes of the image's layers if the engine can push to this machine's 127.0.0.1, and otherwise undefined. Never rejects. */
 export async function pushableSizes(image: LocalImage): Promise<readonly number[] | undefined> {
   const [isLocal, sizes] = await Promise.all([isEngineLocal(), layerSizes(image)]).catch(() => []);
   return isLocal ? sizes : undefined;
 }
 
-/** Whether the engine is root's on this machine. The sockets of a rootless engine and of Docker Desktop are the user's. */
+/** Whether the engine runs as root on this machine. The sockets of a rootless engine and of Docker Desktop belong to the user. */
 async function isEngineLocal(): Promise<boolean> {
   if (process.platform !== 'linux') return false;
   const { stdout } = await run(['context', 'inspect', '--format={{.Endpoints.docker.Host}}']);
-  // Older CLIs don't show DOCKER_HOST there.
+  // Older docker CLIs don't reflect DOCKER_HOST in `context inspect`.
   const hosts = [stdout.trim(), process.env.DOCKER_HOST || stdout.trim()];
   if (!hosts.every((host) => host.startsWith('unix://'))) return false;
   return (await stat(hosts[1]!.slice('unix://'.length))).uid === 0;
 }
 
-/** Steps of a build that add no layer. */
+/** Matches the build steps that add no layer. */
 const settingStep =
   /(^|#\(nop\) +)(ARG|CMD|ENTRYPOINT|ENV|EXPOSE|HEALTHCHECK|LABEL|MAINTAINER|ONBUILD|SHELL|STOPSIGNAL|USER|VOLUME)\b/;
 
-/** The bytes of each of the image's layers. It is an estimate, because the history does not say which steps have a layer. */
+/** Estimates the size of each layer in bytes. The image's history does not say which build steps have a layer. */
 async function layerSizes({ id, layers }: LocalImage): Promise<number[]> {
   const flags = ['--human=false', '--no-trunc', '--format={{.Size}} {{json .CreatedBy}}'];
   const { status, stdout, stderr } = await run(['image', 'history', ...flags, '--', id]);
@@ -114,8 +117,8 @@ async function layerSizes({ id, layers }: LocalImage): Promise<number[]> {
 }
 
 /**
- * Gives the image another name until `remove` is called or this process ends in any way. A shell outside of the terminal's
- * process group sets the name, and removes it when its input closes.
+ * Tags the image until `remove` is called or this process exits for any reason. A shell outside the terminal's process group
+ * creates the tag, and removes it when the shell's input closes.
  */
 export function temporaryTag({ id }: LocalImage, name: string) {
   const script = `trap '' HUP INT PIPE TERM
@@ -140,7 +143,7 @@ docker image rm --no-prune -- "$2" >/dev/null`;
   };
 }
 
-/** Runs `docker push`, whatever its result. If this process is killed, Docker ends at its next line of progress. */
+/** Runs `docker push` and ignores its result. If this process is killed, `docker` exits when it writes its next line of progress. */
 export async function pushTag(name: string, signal: AbortSignal): Promise<void> {
   const { child, exited } = start(['image', 'push', '--', name]);
   child.stdout.resume();
@@ -178,7 +181,7 @@ function start(args: readonly string[]) {
   const status = new Promise<number | null>((resolve, reject) => {
     child.once('close', resolve).once('error', (cause: NodeJS.ErrnoException) => {
       const reason = cause.code === 'ENOENT' ? 'is not installed' : `can't be started (${cause.message})`;
-      const message = `the docker CLI ${reason}, and images are read and built with it: see https://docs.docker.com/engine/install/`;
+      const message = `the docker CLI ${reason}, but Shoal needs it to read and build images: see https://docs.docker.com/engine/install/`;
       reject(new ShoalError('failed-precondition', message, { cause }));
     });
   });
@@ -186,7 +189,7 @@ function start(args: readonly string[]) {
     status: code,
     stderr: stderr.trim(),
   }));
-  // It is not awaited when the reader has stopped early.
+  // Nothing awaits this promise if the reader stops early.
   exited.catch(() => {});
   return { child, exited };
 }

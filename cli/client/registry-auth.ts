@@ -1,6 +1,6 @@
 /**
- * The credentials that `docker login` keeps for an image's registry, as the API's header carries them. As with `docker`,
- * DOCKER_AUTH_CONFIG comes first, then a credential helper or the configuration file.
+ * Reads the credentials that `docker login` stored for an image's registry, and encodes them for the API's header. As with
+ * `docker`, DOCKER_AUTH_CONFIG takes priority over a credential helper or the configuration file.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import {
 } from '../../proto/images/references.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 
-/** A helper may wait for a keychain or for the user. */
+/** A credential helper may wait for a keychain or for the user. */
 const helperTimeoutMs = 60_000;
 
 type Environment = Record<string, string | undefined>;
@@ -104,8 +104,8 @@ function fromLogins(registry: string, { auths }: DockerConfig): Credentials | un
 }
 
 /**
- * Credentials from the program `docker-credential-<helper>`, called as `docker` does it: the registry on its standard input,
- * JSON on its output. Undefined when it has none for the registry.
+ * Gets credentials from `docker-credential-<helper>` as `docker` does: the helper reads the registry from standard input and
+ * prints JSON. Returns undefined when the helper has no credentials for the registry.
  */
 function fromHelper(
   helper: string,
@@ -123,7 +123,7 @@ function fromHelper(
     encoding: 'utf8',
     timeout: helperTimeoutMs,
   });
-  // A helper that does not read its input causes an error here and may have answered: only the status counts.
+  // A helper that doesn't read its input sets `result.error` even though it may have answered, so only the exit status counts.
   if (result.status === null) throw failed(`can't be run: ${messageOf(result.error ?? result.signal)}`);
   const output = result.stdout.trim();
   if (result.status !== 0) {

@@ -1,11 +1,11 @@
-/** Asks the user for a secret: not shown on a terminal, one line of standard input elsewhere. */
+/** Asks the user for a secret. On a terminal the input is hidden. Otherwise one line is read from standard input. */
 import { text } from 'node:stream/consumers';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
 const endOfInput = '\x04';
 const interrupt = '\x03';
 
-/** The secret. Throws an error with the message `missing` when it is empty or the user interrupts. */
+/** Returns the secret. Throws an error with the message `missing` when the input is empty or the user interrupts. */
 export async function askSecret(prompt: string, missing: string): Promise<string> {
   const { stdin } = process;
   const answer = stdin.isTTY ? await askUnseen(prompt) : (await text(stdin)).split('\n')[0]!;
@@ -13,10 +13,10 @@ export async function askSecret(prompt: string, missing: string): Promise<string
   return answer.trim();
 }
 
-/** Reads keys in raw mode, in which the terminal shows nothing. */
+/** Reads input in raw mode, so that the terminal doesn't echo it. */
 function askUnseen(prompt: string): Promise<string> {
   const { stdin, stderr } = process;
-  // Before the prompt: a program that types the secret waits for the prompt.
+  // Turn off echo before printing the prompt, because a script may type the secret as soon as the prompt appears.
   stdin.setRawMode(true);
   stderr.write(prompt);
   stdin.setEncoding('utf8');

@@ -1,4 +1,4 @@
-/** A connection to the daemon of another machine, through `ssh` and the `shoal` there. */
+/** Connects to the daemon on another machine by running that machine's `shoal` through `ssh`. */
 import { spawn } from 'node:child_process';
 import { Agent } from 'node:http';
 import { connect, type Socket } from 'node:net';
@@ -7,7 +7,7 @@ import { text as readText } from 'node:stream/consumers';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
-/** The hidden command that the other machine runs. */
+/** The hidden `shoal` subcommand that ssh runs on the remote machine. */
 export const relayCommand = '__connect';
 
 export interface SshHost {
@@ -17,17 +17,17 @@ export interface SshHost {
   readonly port: string | undefined;
 }
 
-/** Reads `ssh://[USER@]HOST[:PORT]`; undefined for anything else. A destination can't be mistaken for an option of ssh. */
+/** Parses `ssh://[USER@]HOST[:PORT]`. Returns undefined for anything else, including destinations that look like ssh options. */
 export function parseSshHost(text: string): SshHost | undefined {
   const match =
     /^ssh:\/\/((?:[^@/\s-][^@/\s]*@)?(?:\[[0-9a-fA-F:]+\]|[^@:/\s-][^@:/\s]*))(?::(\d+))?\/?$/.exec(text);
   return match ? { kind: 'ssh', destination: match[1]!.replace(/[[\]]/g, ''), port: match[2] } : undefined;
 }
 
-/** As in the docker CLI. It does not limit the time at a password prompt. */
+/** The docker CLI uses the same timeout. Time spent at a password prompt does not count. */
 const connectTimeoutSeconds = 30;
 
-/** Keeps connections for later requests, because each new one is a login, perhaps with a password or a key's touch. */
+/** Keeps connections open for later requests, because each new connection needs a login, perhaps with a password or a hardware key. */
 export class SshAgent extends Agent {
   readonly #host: SshHost;
 
@@ -50,7 +50,7 @@ export class SshAgent extends Agent {
   }
 }
 
-/** Starts ssh. When that fails, the stream's error is what ssh wrote. */
+/** Starts ssh. If ssh fails, the stream's error contains ssh's error output. */
 function connectBySsh({ destination, port }: SshHost): Duplex {
   const options = ['-o', `ConnectTimeout=${connectTimeoutSeconds}`, ...(port ? ['-p', port] : []), '-T'];
   const child = spawn('ssh', [...options, '--', destination, 'shoal', relayCommand]);
@@ -58,7 +58,7 @@ function connectBySsh({ destination, port }: SshHost): Duplex {
   const stream = new Duplex({
     allowHalfOpen: false,
     read: () => void child.stdout.resume(),
-    // A failure to write is that of ssh, which says more when it ends.
+    // Write errors are ignored. They mean that ssh has failed, and ssh reports a better error when it exits.
     write: (chunk, _encoding, done) => void child.stdin.write(chunk, () => done()),
     final: (done) => void child.stdin.end(() => done()),
   });
@@ -72,8 +72,8 @@ function connectBySsh({ destination, port }: SshHost): Duplex {
     else void errors.then((text) => stream.destroy(new Error(text.trim() || `ssh exit status ${status}`)));
   });
   stream.once('close', () => child.kill());
-  // An agent expects these methods of a socket. An idle connection must not keep this process running; ssh ends with
-  // it, because its input is closed.
+  // Node's HTTP agent expects these socket methods. An idle connection must not keep this process running. When this process
+  // exits, ssh exits too, because its input closes.
   const handles = [child, child.stdin, child.stdout, child.stderr] as unknown as Socket[];
   return Object.assign(stream, {
     ref: () => handles.map((handle) => handle.ref()),
@@ -81,7 +81,7 @@ function connectBySsh({ destination, port }: SshHost): Duplex {
   });
 }
 
-/** Passes standard input and output on to the daemon's socket at `path`, until the daemon closes the connection. */
+/** Relays standard input and output to the daemon's socket at `path`, until the daemon closes the connection. */
 export function relayStandardStreams(path: string): Promise<void> {
   return new Promise((resolve, reject) => {
     const socket = connect(path);

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../proto/syntax/text-file.ts';
 
-/** The text of a file, or of the standard input for `-`; `what` names it in errors, such as 'the compose file'. */
+/** Reads a text file, or standard input for `-`. `what` names the file in errors, such as 'the compose file'. */
 export function readTextFile(path: string, what: string): string {
   return decodeTextFile(path === '-' ? 'stdin' : path, readBytes(path === '-' ? 0 : path, `${what} ${path}`));
 }

@@ -1,6 +1,6 @@
 /**
- * The verbs of shoal backup for the cluster's backup target. `snapshots` and `fetch` run restic on this machine and need
- * no daemon, because they are for the time when the cluster is lost.
+ * The subcommands of shoal backup for the cluster's backup target. `snapshots` and `fetch` run restic on this machine and need no
+ * daemon, because they must work after the cluster is lost.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -15,9 +15,9 @@ import type { UploadedBackup } from '../../proto/objects/volume.ts';
 import { isBackupTarget, targetForm, withoutEndSlash } from '../../proto/options/backup-options.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
 import type { Context } from '../client/command-context.ts';
 import { type Column, print, printList, printNote } from '../output/output.ts';
-import { binarySize } from '../output/value-text.ts';
 import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './volume/backup-checks.ts';
 
 interface TargetFlags {
@@ -93,14 +93,14 @@ async function fetch(
   const restic = resticFor(context, flags);
   const [snapshot, another] = snapshotsMatching(await snapshotsIn(restic), flags.snapshot);
   if (!snapshot || another) {
-    const fault = another ? 'is the start of several ids' : 'not found';
+    const fault = another ? 'matches several snapshots' : 'not found';
     throw new ShoalError('not-found', `snapshot ${flags.snapshot} ${fault}: see "shoal backup snapshots"`);
   }
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
     await restic.restore(snapshot.id, directory).catch((cause: unknown) => {
       if (!isShoalError(cause, 'corrupted')) throw cause;
-      const message = `${cause.message}. Fetch another one of "shoal backup snapshots" with --snapshot`;
+      const message = `${cause.message}. Choose another snapshot from "shoal backup snapshots" with --snapshot`;
       throw new ShoalError('corrupted', message, { cause });
     });
     const bytes = readFileSync(join(directory, clusterEntry));

@@ -18,24 +18,25 @@ import type { Cluster } from '../../proto/objects/objects.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
-import { parseChoice, parseDuration } from '../flags/value-parsers.ts';
+import { parseAvailability, parseDuration } from '../flags/value-parsers.ts';
 import { print } from '../output/output.ts';
-import { binarySize, durationText } from '../output/value-text.ts';
+import { durationText } from '../output/value-text.ts';
 import { realRandom } from '../runtime.ts';
 import { addTargetCommands } from './backup-target.ts';
 
 const keyHeader = 'X-Shoal-Backup-Key';
 const progressStepBytes = 1024 * 1024;
-const longestName = 8;
+const maxNames = 8;
 const nanosPerMillisecond = 1_000_000;
 
 interface KeyFlags {
   keyFile?: string;
 }
 
-/** Adds the noun with its verbs. */
 export function addBackupCommands(program: Command, context: Context): void {
   const backup = program.command('backup').description('back up and restore the cluster');
   addCreate(backup, context);
@@ -74,7 +75,7 @@ function addCreate(backup: Command, context: Context): void {
       try {
         const bytes = await buffer(withProgress(response));
         const { head, facts } = await openBackup(bytes, key.text);
-        // Nothing that can fail comes between the loss of the old file and the key of the new one.
+        // Once the old backup is replaced, print the new backup's key before any step that can fail.
         const onReplaced = (): void => {
           outcome = `${file} was written, but may not survive a power failure`;
           print(
@@ -86,17 +87,17 @@ function addCreate(backup: Command, context: Context): void {
       } catch (cause) {
         throw new ShoalError('unavailable', `${outcome}: ${messageOf(cause)}`, { cause });
       }
-      // Older managers keep no images.
+      // The backup is already complete, so if this request fails, only the note about images is skipped.
       const images = await client.get<unknown[]>('/swarm/images').catch(() => []);
       if (images.length > 0)
         print(
-          'It does not contain the layers of the images that the cluster keeps. After a restore on another host, build or push them again.',
+          'The backup does not contain the layers of the images stored in the cluster. After a restore on another host, build or push those images again.',
         );
       print(`To verify it without changing anything: shoal backup verify ${file}`);
     });
 }
 
-/** `note` tells the user which key opens the backup. */
+/** Chooses the key for a new backup. The result's `note` tells the user which key that is. */
 async function keyForCreate(
   context: Context,
   flags: KeyFlags,
@@ -115,7 +116,7 @@ async function keyForCreate(
   return { text: UnlockKey, note, isUnlockKey: true };
 }
 
-/** Passes the chunks on, and shows their total size on a terminal. */
+/** Yields the chunks unchanged, and shows their total size on a terminal. */
 async function* withProgress(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const { stderr } = process;
   let bytes = 0;
@@ -187,9 +188,7 @@ function summary({ head, facts }: Backup, found: ConsistencyReport): string {
 }
 
 function listed(names: readonly string[]): string {
-  if (names.length === 0) return 'none';
-  const rest = names.length - longestName;
-  return rest > 0 ? `${names.slice(0, longestName).join(', ')} and ${rest} more` : names.join(', ');
+  return shortList(names, maxNames, maxNames) || 'none';
 }
 
 interface RestoreFlags extends KeyFlags {
@@ -207,7 +206,7 @@ function addRestore(backup: Command, context: Context): void {
     .option('--key-file <path>', 'file with the encryption key (default: prompt for the key)')
     .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
     .option('--listen-addr <address>', "listen address (default: the daemon's --listen-addr)")
-    .option('--availability <availability>', 'availability: active, pause or drain', 'active')
+    .option('--availability <availability>', 'availability of the node: active, pause or drain', 'active')
     .option(
       '--wait-for-nodes <duration>',
       'how long to wait for workers before rescheduling their tasks',
@@ -217,11 +216,7 @@ function addRestore(backup: Command, context: Context): void {
       const made = await openWithKey(file, flags);
       const client = context.client();
       const wait = parseDuration(flags.waitForNodes, '--wait-for-nodes');
-      const availability = parseChoice(flags.availability, '--availability', [
-        'active',
-        'pause',
-        'drain',
-      ] as const);
+      const availability = parseAvailability(flags.availability);
       const nodeId = await client.post<string>(
         '/swarm/restore',
         readBackupFile(file),
@@ -276,6 +271,6 @@ function readKeyFile(path: string): string {
     throw new ShoalError('not-found', `--key-file: ${messageOf(cause)}`, { cause });
   }
   if (key === '') throw new ShoalError('invalid-argument', `--key-file: ${path} is empty`);
-  // The file from which the secret for the backup target was created has the key in one of its lines.
+  // The key may be given as the whole credentials file of the backup target. The key is then one variable in that file.
   return new RegExp(`^\\s*${clusterKeyVariable}=(\\S+)`, 'm').exec(key)?.[1] ?? key;
 }

@@ -1,4 +1,4 @@
-/** shoal swarm update --dry-run: what the cleanup policy would remove on each node. */
+/** shoal swarm update --dry-run: shows what the cleanup policy would remove on each node. */
 import pLimit from 'p-limit';
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { CleanupFate, CleanupPlan } from '../../proto/objects/host-checks.ts';
@@ -11,7 +11,7 @@ import { UsageError } from '../usage-error.ts';
 
 const nodesAtATime = 20;
 
-/** Flags that are left out have their present values. */
+/** Omitted flags default to the cluster's current settings. */
 export async function printCleanupPlans(
   context: Context,
   {
@@ -23,7 +23,7 @@ export async function printCleanupPlans(
 ): Promise<void> {
   if (Object.keys(others).length > 0)
     throw new UsageError(
-      '--dry-run only shows the cleanup policy: use no flags but --cleanup-after and --cleanup-min-free',
+      '--dry-run only shows the cleanup policy: combine it only with --cleanup-after and --cleanup-min-free',
     );
   const client = context.client();
   const query = { after: cleanupAfter ?? '', 'min-free': cleanupMinFree ?? '' };
@@ -40,9 +40,7 @@ export async function printCleanupPlans(
     } catch (error) {
       if (isShoalError(error, 'invalid-argument') || isShoalError(error, 'permission-denied')) throw error;
       unknown.push(nodeName(node));
-      const reason = isShoalError(error, 'not-found')
-        ? 'it has been removed, or this manager runs an older shoald: upgrade it'
-        : messageOf(error);
+      const reason = isShoalError(error, 'not-found') ? 'the node has been removed' : messageOf(error);
       return [`${nodeName(node)}: unknown: ${reason}`];
     }
   });
@@ -50,7 +48,7 @@ export async function printCleanupPlans(
   if (unknown.length > 0)
     throw new ShoalError(
       'unavailable',
-      `the dry run is incomplete: ${unknown.length} of ${nodes.length} nodes could not be asked`,
+      `the dry run is incomplete: ${unknown.length} of ${nodes.length} nodes could not be queried`,
     );
 }
 

@@ -1,4 +1,4 @@
-/** The client's program with all its commands. */
+/** Assembles the `shoal` program from all its commands. */
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
@@ -18,6 +18,7 @@ import { addBackupCommands } from './backup.ts';
 import { addComposeCommands } from './compose/compose.ts';
 import { addDockerHints } from './docker-command-hints.ts';
 import { addDoctor } from './doctor.ts';
+import { arrangeHelp } from './help.ts';
 import { addImageCommands } from './image/image.ts';
 import { addNetworkCommands } from './network.ts';
 import { addNodeCommands } from './node.ts';
@@ -33,7 +34,7 @@ import { addVolumeCommands } from './volume/volume.ts';
 
 const usageStatus = 2;
 
-/** The program; parsing a command line runs its command. */
+/** Builds the command tree. Parsing a command line with it runs the command. */
 export function makeProgram(): Command {
   const program = new Command('shoal')
     .description('a Docker Swarm compatible cluster scheduler')
@@ -45,7 +46,7 @@ export function makeProgram(): Command {
   const context: Context = {
     clock: realClock,
     client: () => {
-      // All requests of a command share one client, and with it the connection.
+      // All requests of a command share one client, so that they reuse its connection.
       client ??= clientOf(program.opts<{ host?: string }>().host ?? (process.env.SHOAL_HOST || defaultHost));
       return client;
     },
@@ -83,31 +84,31 @@ export function makeProgram(): Command {
 function clientOf(text: string): ApiClient {
   const host = parseHost(text, process.env.SHOAL_CERT_PATH ?? join(homedir(), '.shoal'));
   const print = (line: string) => void process.stderr.write(`${line}\n`);
-  if (host) return new ApiClient(host, undefined, { clock: realClock, print });
+  if (host) return new ApiClient(host, undefined, { clock: realClock, print }, { checksRelease: true });
   throw new UsageError(`"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT`);
 }
 
-/** Settings of every command: sorted help, errors as exceptions, and a hint at the help after them. */
+/** Applies the settings of every command: help is grouped, errors are thrown, and a hint about --help follows each error. */
 function finish(command: Command): void {
   command
     .exitOverride()
     .configureOutput({ writeErr: (text) => process.stderr.write(visible(text)) })
     .enablePositionalOptions()
-    .configureHelp({ sortOptions: true })
     .showHelpAfterError(`Run "${pathOf(command)} --help" for more information.`);
+  arrangeHelp(command, pathOf(command).split(' ').slice(1).join(' '));
 }
 
 function pathOf(command: Command): string {
   return command.parent ? `${pathOf(command.parent)} ${command.name()}` : command.name();
 }
 
-function allCommands(command: Command): Command[] {
+export function allCommands(command: Command): Command[] {
   return [command, ...command.commands.flatMap(allCommands)];
 }
 
 /** The exit status for an error: 0 when help was requested, 1 when a command failed, 2 for wrong usage. */
 export function exitStatusOf(error: unknown): number {
   if (!(error instanceof CommanderError)) return error instanceof UsageError ? usageStatus : 1;
-  // A noun without a verb prints its help, as in docker, which is no error.
+  // As in docker, a command group without a subcommand prints its help and succeeds.
   return error.exitCode === 0 || error.code === 'commander.help' ? 0 : usageStatus;
 }

@@ -1,11 +1,11 @@
 /**
- * Hints for docker's commands about containers, which belong to the engine, while the cluster has tasks. Each is refused with
- * the nearest command of `shoal`, and with docker's own.
+ * Hints for docker's container commands, which `shoal` lacks because the cluster deals in tasks. Each such command fails with a
+ * message that names the closest `shoal` command and the `docker` command.
  */
 import type { Command } from 'commander';
 import { UsageError } from '../usage-error.ts';
 
-/** Docker's command → the nearest one of ours, and what it does. */
+/** Maps each docker command to the closest `shoal` command and its description. */
 const nearest: Readonly<Record<string, string>> = {
   ps: '"shoal service ps SERVICE", "shoal stack ps STACK" and "shoal node ps NODE" list tasks',
   logs: '"shoal service logs SERVICE" shows the logs of tasks on all nodes',
@@ -17,7 +17,7 @@ export function addDockerHints(program: Command): void {
   addHints(program, nearest, (word) => `"docker ${word}" is for this node's containers`);
 }
 
-/** Adds commands that are refused with their hint and with what docker's command is for. No help lists them. */
+/** Adds hidden commands that only fail with a hint and a description of docker's command. */
 export function addHints(
   parent: Command,
   hints: Readonly<Record<string, string>>,
@@ -27,7 +27,7 @@ export function addHints(
     parent
       .command(word, { hidden: true })
       .description(ours)
-      // Without it, --help is answered by the hint too.
+      // With the help option off, --help prints the hint too.
       .helpOption(false)
       .argument('[words...]')
       .allowUnknownOption()

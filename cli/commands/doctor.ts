@@ -2,14 +2,14 @@
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
-import type { Info, ListedNode, NetworkResource } from '../../proto/api/docker.ts';
+import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { ListedImage } from '../../proto/api/images.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { type ExaminedUser, pausedUpdate, sharedProblems } from '../../proto/problems/shared-rules.ts';
-import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
+import { counted } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { type Finding, findingText } from '../diagnosis/finding.ts';
@@ -24,7 +24,7 @@ const fixPollMs = 1_000;
 
 interface Report {
   readonly findings: readonly Finding[];
-  /** What was examined, and what could not be. */
+  /** Describes what was checked. `note` says what could not be checked. */
   readonly scope: string;
   readonly note: string | undefined;
 }
@@ -54,7 +54,7 @@ async function reportOf(client: ApiClient): Promise<Report> {
   try {
     return await clusterReportOf(client, info);
   } catch (error) {
-    // A manager at a new address does not hear the leader, so it can report only about itself.
+    // A manager whose address has changed receives nothing from the leader, so it can report only about itself.
     const findings = ownAddressFindings([], (await info)?.Swarm);
     if (findings.length === 0) throw error;
     return { findings, scope: 'on this node', note: `the cluster was not checked: ${messageOf(error)}` };
@@ -66,69 +66,35 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
     client.get<ListedNode[]>('/nodes'),
     client.get<Service[]>('/services'),
     client.get<HostChecks>('/swarm/checks').catch(messageOf),
-    client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(undefinedIfMissing),
+    client.get<ListedImage[]>('/swarm/images', { copies: 'true' }),
     asked,
   ]);
-  // After the tests of the hosts, which can take a while.
-  const listed = await client.get<Problem[]>('/swarm/problems').catch(undefinedIfMissing);
-  const problems = listed ?? (await problemsOfOlderDaemon(client, nodes, services, info));
-  const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
-  const notes = [
-    !listed && 'the tasks of services are not checked through shoald 0.2.0',
-    uncheckedNote(nodes),
-  ];
+  // Fetch the problems after the host checks, which can take a while.
+  const problems = await client.get<Problem[]>('/swarm/problems');
   return {
     findings: [
       ...ownAddressFindings(nodes, info?.Swarm),
       ...examine(problems, nodes, checks),
-      ...imageFindings(images ?? []),
+      ...imageFindings(images),
     ],
-    scope: `on ${counted(nodes, 'node')} and in ${counted(services, 'service')}`,
-    note: notes.filter(Boolean).join('\n') || undefined,
+    scope: `on ${counted(nodes.length, 'node')} and in ${counted(services.length, 'service')}`,
+    note: uncheckedNote(nodes),
   };
-}
-
-async function problemsOfOlderDaemon(
-  client: ApiClient,
-  nodes: readonly ListedNode[],
-  services: readonly Service[],
-  info: Info | undefined,
-): Promise<Problem[]> {
-  // Only admins may list them.
-  const users = await client.get<ExaminedUser[]>('/users').catch(() => []);
-  const networks = (await client.get<NetworkResource[]>('/networks'))
-    .filter(({ Scope }) => Scope === 'swarm')
-    .map(({ Id, Name, Ingress, IPAM }) => ({
-      ID: Id,
-      Name,
-      isIngress: Ingress === true,
-      configs: IPAM?.Config ?? [],
-    }));
-  return [
-    ...sharedProblems({ nodes, networks, users }, Date.parse(info?.SystemTime ?? '') || 0),
-    ...services.flatMap((service) => pausedUpdate(service) ?? []),
-  ];
-}
-
-/** For routes that older daemons lack. They refuse an unknown route when the user is no admin. */
-function undefinedIfMissing(error: unknown): undefined {
-  if (isShoalError(error, 'not-found') || isShoalError(error, 'permission-denied')) return undefined;
-  throw error;
 }
 
 function pathOf({ nodeId, action }: NonNullable<Finding['fix']>): string {
   return `/nodes/${nodeId}/${action}`;
 }
 
-/** Applies the safe fixes, and reports what is left. */
+/** Applies the safe fixes, and reports the remaining problems. */
 async function repair(context: Context, before: Report): Promise<Report> {
   if (!before.findings.some(({ fix }) => fix)) {
-    if (before.findings.length > 0) printNote('none of this is safe to fix automatically');
+    if (before.findings.length > 0) printNote('none of these problems is safe to fix automatically');
     return before;
   }
   const { clock } = context;
   const client = context.client();
-  // Nodes take a few seconds to renew a certificate, and to report a disk that has room again.
+  // Nodes take a few seconds to renew a certificate or to report freed disk space.
   const awaited = new Set<string>();
   for (const { where, fix } of before.findings) {
     if (!fix) continue;
@@ -151,7 +117,7 @@ async function repair(context: Context, before: Report): Promise<Report> {
   for (;;) {
     if (awaited.size > 0) await delay(clock, fixPollMs);
     const after = await reportOf(client);
-    // A node reports the result in a new session, and can't be checked while it opens that.
+    // After a fix, a node opens a new session and can't be checked meanwhile, so wait for new findings to disappear.
     const isNew = ({ where, kind }: Finding) =>
       awaited.size > 0 && !before.findings.some((one) => one.where === where && one.kind === kind);
     const isWaiting = after.findings.some((one) => (one.fix && awaited.has(pathOf(one.fix))) || isNew(one));

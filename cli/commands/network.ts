@@ -1,11 +1,11 @@
-/** shoal network: networks of the cluster and of the engine, their endpoints, and traces of connections. */
+/** shoal network: manages cluster and engine networks, shows their endpoints, and traces connections. */
 
 import { type Command, Option } from 'commander';
 import type { NetworkResource } from '../../proto/api/docker.ts';
 import type { NetworkTrace, TraceStep } from '../../proto/api/network-trace.ts';
 import type { NetworkDifference, NetworkEndpoints } from '../../proto/api/networks.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Context, collect, filterQuery, listOptions } from '../client/command-context.ts';
+import { type Context, collect, filterQuery, listCommand } from '../client/command-context.ts';
 import { parseLabels } from '../flags/value-parsers.ts';
 import { typed } from '../output/go-value.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';
@@ -22,7 +22,7 @@ import {
 } from '../output/output.ts';
 import { naturalOrder } from '../output/value-text.ts';
 import { refuseFlags } from '../usage-error.ts';
-import { addRemove } from './secret-config.ts';
+import { addRemove } from './removal.ts';
 
 interface NetworkFlags {
   driver: string;
@@ -37,7 +37,6 @@ interface NetworkFlags {
   opt?: string[];
 }
 
-/** Adds the noun network. */
 export function addNetworkCommands(program: Command, context: Context): void {
   const network = program.command('network').description('manage networks');
   const create = network
@@ -63,8 +62,7 @@ export function addNetworkCommands(program: Command, context: Context): void {
       print(Id);
     });
   refuseFlags(create, refusedNetworkFlags);
-  listOptions(network.command('ls').alias('list').description('list networks'))
-    .option('-f, --filter <filter>', 'filter by id, name, driver, label or scope (key=value)', collect)
+  listCommand(network, 'list networks', { filters: 'id, name, driver, label or scope' })
     .option('--no-trunc', 'do not truncate output')
     .action(async (flags: ListOptions & { filter?: string[]; trunc?: boolean }) => {
       const found = await context
@@ -96,7 +94,7 @@ function networkColumns(hasFullIds: boolean): Column<NetworkResource>[] {
   ];
 }
 
-/** Docker's flags for networks of the engine, and for its own address management. */
+/** Docker's flags for engine-local networks and for Docker's own address management. */
 const refusedNetworkFlags = [
   '--aux-address <address>',
   '--config-from <network>',
@@ -141,7 +139,7 @@ function addNetworkInspect(network: Command, context: Context): void {
   );
 }
 
-/** The managers know no endpoints of the engine's own networks. Without a leader, the network is shown without endpoints. */
+/** Managers don't know the endpoints of engine-local networks. Without a leader, any network is shown without endpoints. */
 async function inspectedNetwork(context: Context, name: string): Promise<InspectedNetwork> {
   const client = context.client();
   const network = await client.get<InspectedNetwork>(`/networks/${encodeURIComponent(name)}`);
@@ -215,7 +213,7 @@ function prettyNetwork(network: InspectedNetwork): string {
     ...(Nodes === undefined
       ? []
       : [
-          Nodes.length === 0 ? 'Nodes: none has an address on it' : 'Nodes:',
+          Nodes.length === 0 ? 'Nodes: no node has an address on this network' : 'Nodes:',
           ...table(Nodes, nodeColumns),
           Services.length === 0 ? 'Services: none' : 'Services:',
           ...table(Services, serviceColumns),
@@ -276,20 +274,20 @@ function addTrace(network: Command, context: Context): void {
 
 type TraceFlags = Pick<ListOptions, 'format'> & { ipv6?: boolean };
 
-/** The request for a trace. Throws 'invalid-argument'. */
+/** Builds the API request for a trace. Throws 'invalid-argument'. */
 function traceRequest(from: string, to: string | undefined): { path: string; asked: Record<string, string> } {
   if (to !== undefined) return { path: `/tasks/${encodeURIComponent(from)}/trace`, asked: { to } };
   const [, node, port] = /^([^:]+):([^:]+)$/.exec(from) ?? [];
   if (node === undefined || port === undefined) {
     throw new ShoalError(
       'invalid-argument',
-      `"${from}" is not a node and a published port: write for example h1:8080, or a task and what it connects to: web.1 db:5432`,
+      `"${from}" is not a node and a published port: write NODE:PORT (h1:8080), or a task and its destination (web.1 db:5432)`,
     );
   }
   return { path: `/nodes/${encodeURIComponent(node)}/trace`, asked: { port } };
 }
 
-/** A trace as text: each step with its node, indented below the path that it belongs to. */
+/** Formats a trace as text. Each step is shown with its node, indented below its path. */
 function traceText({ From, To, Steps, Ways }: NetworkTrace): string {
   const line = (depth: number) => (step: TraceStep) =>
     `${'  '.repeat(depth)}${step.Breaks ? '✘' : '·'} ${step.Node === '' ? '' : `${step.Node}: `}${step.Text}`;

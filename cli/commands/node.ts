@@ -1,4 +1,4 @@
-/** shoal node: the machines of the cluster. */
+/** shoal node: manages the cluster's nodes. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
@@ -19,19 +19,27 @@ import type { NodeSpec, TLSInfo } from '../../proto/objects/objects.ts';
 import { routeLabel } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { type Context, collect, filterQuery, forEach, listOptions } from '../client/command-context.ts';
-import { parseChoice, parseLabels } from '../flags/value-parsers.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
+import { capital } from '../../proto/syntax/wording.ts';
+import {
+  type Context,
+  collect,
+  filterQuery,
+  forEach,
+  listCommand,
+  removeCommand,
+} from '../client/command-context.ts';
+import { parseAvailability, parseChoice, parseLabels } from '../flags/value-parsers.ts';
 import { dockerNode } from '../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../output/task-table.ts';
-import { binarySize, capital, naturalOrder } from '../output/value-text.ts';
+import { naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
 import { noteVolumesLeft, warnOfWaitingServices } from './volume/volume-notes.ts';
 
-/** Adds the noun with its verbs. */
 export function addNodeCommands(program: Command, context: Context): void {
   const node = program.command('node').description('manage nodes');
   addList(node, context);
@@ -40,16 +48,13 @@ export function addNodeCommands(program: Command, context: Context): void {
   addUpdate(node, context);
   addRoles(node, context);
   addDrain(node, context);
-  node
-    .command('rm')
-    .alias('remove')
-    .description('remove nodes that have left or are down')
+  removeCommand(node, 'remove nodes that have left or are down')
     .argument('<node...>')
-    .option('-f, --force', 'force remove a node that is not down')
+    .option('-f, --force', 'remove a node even if it is not down')
     .action((nodes: string[], flags: { force?: boolean }) =>
       forEach(nodes, async (name) => {
         const client = context.client();
-        // The removal reports a name that is not found.
+        // An unknown name is ignored here, because the removal request reports it.
         const found = await client.get<ListedNode>(nodePath(name)).catch(() => undefined);
         await client.delete(nodePath(name), flags.force ? { force: 'true' } : {});
         print(name);
@@ -63,9 +68,8 @@ function nodePath(name: string): string {
 }
 
 function addList(node: Command, context: Context): void {
-  listOptions(node.command('ls').alias('list').description('list nodes'))
-    .option('-f, --filter <filter>', 'filter by id, label, name, role or membership (key=value)', collect)
-    .action(async (flags: ListOptions & { filter?: string[] }) => {
+  listCommand(node, 'list nodes', { filters: 'id, label, name, role or membership' }).action(
+    async (flags: ListOptions & { filter?: string[] }) => {
       const client = context.client();
       const nodes = await client.get<ListedNode[]>('/nodes', { filters: filterQuery(flags.filter) });
       const { Swarm } = await client.get<Info>('/info');
@@ -75,10 +79,11 @@ function addList(node: Command, context: Context): void {
       printList(nodes, columns(Swarm), (row) => row.ID, flags);
       if (!flags.quiet && !flags.format)
         printWarnings(nodes.flatMap((node) => [...clockWarning(node), ...managerWarning(node)]));
-    });
+    },
+  );
 }
 
-/** Whether the node's certificate is from the cluster's present root. */
+/** Describes whether the node's certificate was issued by the cluster's current root. */
 function tlsStatus(node: TLSInfo | undefined, cluster: TLSInfo | undefined): string {
   if (!node?.TrustRoot || !cluster?.TrustRoot) return 'Unknown';
   return isDeepStrictEqual(node, cluster) ? 'Ready' : 'Needs Rotation';
@@ -112,7 +117,7 @@ function columns({ NodeID: selfId, Cluster }: SwarmInfo): Column<ListedNode>[] {
     {
       heading: 'ENGINE VERSION',
       field: 'EngineVersion',
-      // A node is up even when its engine does not answer; docker has no term for that.
+      // A node whose engine doesn't respond still counts as up, and docker has no status for that case.
       value: (row) =>
         row.Description.Engine?.Labels?.[engineUnavailableLabel] === undefined
           ? (row.Description.Engine?.EngineVersion ?? '')
@@ -129,13 +134,13 @@ function columns({ NodeID: selfId, Cluster }: SwarmInfo): Column<ListedNode>[] {
   ];
 }
 
-/** Empty for stock engines. Of ours only 0.1.0 does not name its version. */
+/** Returns the node's Shoal version, which is empty for stock engines. Node records stored by 0.1.0 have no version label. */
 function shoalVersion({ Description: { Engine } }: ListedNode): string {
   const isOurs = Engine?.Labels?.[engineIdLabel] !== undefined;
   return Engine?.Labels?.[daemonVersionLabel] ?? (isOurs ? '0.1.0' : '');
 }
 
-/** Certificates, logs and schedules depend on the managers' clocks. */
+/** Warns about clock skew, because certificates, logs and schedules depend on the managers' clocks. */
 function clockWarning({ ClockAheadMs, Description: { Hostname } }: ListedNode): string[] {
   if (ClockAheadMs === undefined) return [];
   const difference = `${formatDurationMs(Math.abs(ClockAheadMs))} ${ClockAheadMs > 0 ? 'ahead of' : 'behind'}`;
@@ -205,7 +210,7 @@ function pretty(node: ListedNode): string {
   ].join('\n');
 }
 
-/** The node's support for networks between hosts, with its limits and problems; nothing for a stock engine. */
+/** Describes the node's support for overlay networks, with its limits and problems. Returns no lines for a stock engine. */
 function networkLines({ Description, Problems = [] }: ListedNode): string[] {
   const labels = Description.Engine.Labels ?? {};
   const missing = labels[dataPlaneMissingLabel];
@@ -242,7 +247,7 @@ function addTasks(node: Command, context: Context): void {
     node
       .command('ps')
       .description('list tasks running on one or more nodes')
-      .argument('[node...]', 'default: self'),
+      .argument('[node...]', 'node IDs or names (default: this node)'),
   ).action(async (names: string[], flags: TaskListFlags) => {
     const client = context.client();
     const wanted = names.length > 0 ? names : ['self'];
@@ -270,8 +275,6 @@ interface UpdateFlags {
   readonly labelRm?: string[];
 }
 
-const availabilities = ['active', 'pause', 'drain'] as const;
-
 function addUpdate(node: Command, context: Context): void {
   node
     .command('update')
@@ -286,7 +289,7 @@ function addUpdate(node: Command, context: Context): void {
       const labels = parseLabels(flags.labelAdd ?? []);
       if (routeLabel in labels || !['true', 'false'].includes(labels[servesRoutesLabel] ?? 'true'))
         printNote(
-          `Only ${servesRoutesLabel}=true and ${servesRoutesLabel}=false choose the nodes that serve routes.`,
+          `Only the labels ${servesRoutesLabel}=true and ${servesRoutesLabel}=false affect which nodes serve routes.`,
         );
       if (flags.availability === 'drain') {
         const client = context.client();
@@ -307,9 +310,7 @@ function updatedSpec(spec: NodeSpec, name: string, flags: UpdateFlags): NodeSpec
   return {
     ...spec,
     Labels,
-    ...(availability === undefined
-      ? {}
-      : { Availability: parseChoice(availability, '--availability', availabilities) }),
+    ...(availability === undefined ? {} : { Availability: parseAvailability(availability) }),
     ...(role === undefined ? {} : { Role: parseChoice(role, '--role', ['worker', 'manager'] as const) }),
   };
 }
@@ -352,24 +353,24 @@ function addRoles(node: Command, context: Context): void {
   }
 }
 
-/** The leader delays a demotion only while it can fetch layers from that manager which no other one has. */
+/** Warns that a demotion may be delayed. The leader delays it only while it can still fetch layers that no other manager has. */
 async function noteLayers(context: Context, name: string): Promise<void> {
   const client = context.client();
-  // Older managers keep no images, and the demoted one may have stopped answering.
+  // The demoted manager may be the one that the client talks to, and may have stopped answering.
   const node = await client.get<ListedNode>(nodePath(name)).catch(() => undefined);
   if (node?.ManagerStatus?.Reachability !== 'reachable') return;
   const images = await client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(() => []);
   const single = images.find(({ Copies }) => Copies?.Complete === 1 && Copies.Incomplete > 0);
   if (single)
     printNote(
-      `Only one manager has all layers of image ${single.Name}. If that is ${name}, it stays a manager until another one has fetched them.`,
+      `Only one manager has all layers of image ${single.Name}. If that manager is ${name}, it stays a manager until another manager has fetched the layers.`,
     );
 }
 
 async function replaceManager(context: Context, names: readonly string[], manager: string): Promise<void> {
   const [name, ...more] = names;
   if (name === undefined || more.length > 0) {
-    throw new UsageError('--demote replaces one manager by one node: name one node to promote');
+    throw new UsageError('--demote replaces one manager with one node: name one node to promote');
   }
   await context.client().post(`${nodePath(name)}/promote`, undefined, { demote: manager });
   print(`Node ${name} will replace manager ${manager} as soon as it has caught up.`);

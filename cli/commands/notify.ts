@@ -1,7 +1,6 @@
-/** shoal notify: the webhooks that are told when problems begin and end. */
+/** shoal notify: manages the webhooks that are called when problems begin and end. */
 
 import { type Command, Option } from 'commander';
-import { lacksRoute } from '../../proto/api/http-errors.ts';
 import {
   type ListedWebhook,
   type TestedWebhook,
@@ -10,11 +9,12 @@ import {
   webhookFormats,
 } from '../../proto/api/notifications.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { type Context, forEach, listOptions } from '../client/command-context.ts';
+import { type Context, listCommand, removeCommand } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
 import { ago, naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
+import { removeAll } from './removal.ts';
 
 const path = '/swarm/webhooks';
 
@@ -28,40 +28,26 @@ export function addNotifyCommands(program: Command, context: Context): void {
     .addOption(
       new Option(
         '--format <format>',
-        'format of the messages (default: json, unless the host is of Slack or ntfy)',
+        'format of the messages (default: slack or ntfy for the URLs of these services, otherwise json)',
       ).choices(webhookFormats),
     )
     .action(async (url: string, flags: { name?: string; format?: WebhookFormat }) => {
       const URL = url === '-' ? await askSecret('URL: ', 'no URL was given on standard input') : url;
       const body: WebhookRequest = { URL, Name: flags.name, Format: flags.format };
-      const { Name, Format } = await context
-        .client()
-        .post<ListedWebhook>(path, body)
-        .catch(explainOlderDaemon);
+      const { Name, Format } = await context.client().post<ListedWebhook>(path, body);
       print(Name);
       printNote(`Messages have the format ${Format}. To send one now: shoal notify test ${Name}`);
     });
-  listOptions(notify.command('ls').alias('list').description('list webhooks and their last results')).action(
+  listCommand(notify, 'list webhooks and their last results', { quiet: 'names' }).action(
     async (flags: ListOptions) => {
-      const webhooks = await context.client().get<ListedWebhook[]>(path).catch(explainOlderDaemon);
+      const webhooks = await context.client().get<ListedWebhook[]>(path);
       webhooks.sort((a, b) => naturalOrder(a.Name, b.Name));
       printList(webhooks, columns(context.clock.now()), (row) => row.Name, flags);
     },
   );
-  notify
-    .command('rm')
-    .alias('remove')
-    .description('remove one or more webhooks')
+  removeCommand(notify, 'remove one or more webhooks')
     .argument('<name...>')
-    .action((names: string[]) =>
-      forEach(names.map(checkedName), async (name) => {
-        await context
-          .client()
-          .delete(`${path}/${encodeURIComponent(name)}`)
-          .catch(explainOlderDaemon);
-        print(name);
-      }),
-    );
+    .action((names: string[]) => removeAll(context, path, names.map(checkedName)));
   notify
     .command('test')
     .description('send a test message to one webhook or to all')
@@ -70,10 +56,7 @@ export function addNotifyCommands(program: Command, context: Context): void {
 }
 
 async function test(context: Context, name: string | undefined): Promise<void> {
-  const results = await context
-    .client()
-    .post<TestedWebhook[]>(`${path}/test`, undefined, { name })
-    .catch(explainOlderDaemon);
+  const results = await context.client().post<TestedWebhook[]>(`${path}/test`, undefined, { name });
   for (const { Name, Origin, IsDelivered, Answer } of results)
     print(`${Name} (${Origin}): ${IsDelivered ? 'delivered' : 'failed'}: ${Answer}`);
   const failed = results.filter(({ IsDelivered }) => !IsDelivered).map(({ Name }) => Name);
@@ -81,19 +64,11 @@ async function test(context: Context, name: string | undefined): Promise<void> {
     throw new ShoalError('unavailable', `the test message was not delivered to ${failed.join(', ')}`);
 }
 
-/** A URL in place of a name would be repeated in the error and in the audit log. */
+/** If the user passes a secret URL as the name, it would appear in the error and in the audit log. */
 function checkedName(name: string): string {
   if (name.includes('/'))
     throw new UsageError('give the name of the webhook, not its URL: "shoal notify ls" lists the names');
   return name;
-}
-
-function explainOlderDaemon(error: unknown): never {
-  if (!lacksRoute(error)) throw error;
-  throw new ShoalError(
-    'not-supported',
-    'this daemon sends no notifications: upgrade all managers to Shoal 0.3.0 or newer (docs/upgrade.md)',
-  );
 }
 
 function columns(nowMs: number): Column<ListedWebhook>[] {

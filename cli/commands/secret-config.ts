@@ -1,20 +1,28 @@
-/** shoal secret and config: files for the containers of services. */
+/** shoal secret and shoal config: manage the files that are mounted into services' containers. */
 
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { Secret } from '../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Context, collect, filterQuery, forEach, listOptions } from '../client/command-context.ts';
+import {
+  type Context,
+  collect,
+  filterQuery,
+  listCommand,
+  type WaitFlags,
+  waitOptions,
+} from '../client/command-context.ts';
 import { parseLabels } from '../flags/value-parsers.ts';
 import { dockerConfig, dockerSecret } from '../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';
 import { type Column, type ListOptions, labelsColumn, print, printList } from '../output/output.ts';
 import { ago, naturalOrder } from '../output/value-text.ts';
 import { refuseFlags } from '../usage-error.ts';
-import { type WaitFlags, waitForConvergence, waitOptions } from './service/service-edit.ts';
+import { addRemove } from './removal.ts';
+import { waitForConvergence } from './service/service-edit.ts';
 
-/** Adds the nouns secret and config, which have the same verbs. */
+/** Adds the command group `secret` or `config`. Both have the same subcommands. */
 export function addSecretConfigCommands(program: Command, context: Context, kind: 'secret' | 'config'): void {
   const noun = program.command(kind).description(`manage ${kind}s`);
   const create = noun
@@ -35,19 +43,19 @@ export function addSecretConfigCommands(program: Command, context: Context, kind
       print((await context.client().post<{ ID: string }>(`/${kind}s/create`, spec)).ID);
     });
   if (kind === 'secret') refuseFlags(create, ['-d, --driver <driver>']);
-  listOptions(noun.command('ls').alias('list').description(`list ${kind}s`))
-    .option('-f, --filter <filter>', 'filter by id, name or label (key=value)', collect)
-    .action(async (flags: ListOptions & { filter?: string[] }) => {
+  listCommand(noun, `list ${kind}s`, { filters: 'id, name or label' }).action(
+    async (flags: ListOptions & { filter?: string[] }) => {
       const found = await context.client().get<Secret[]>(`/${kind}s`, { filters: filterQuery(flags.filter) });
       found.sort((a, b) => naturalOrder(a.Spec.Name, b.Spec.Name));
       printList(found, fileColumns(kind, context.clock.now()), (row) => row.ID, flags);
-    });
+    },
+  );
   addInspect(noun, context, kind);
   addVersions(noun, context, kind);
   addRemove(noun, context, `/${kind}s`);
 }
 
-/** The answer to a new version of a config or secret. */
+/** The API's response after a new version of a config or secret is created. */
 interface VersionAnswer {
   ID: string;
   Services: { ID: string; Name: string; Rotation: 'restart' | 'signal' | 'none' | 'next-run' }[];
@@ -56,11 +64,11 @@ interface VersionAnswer {
 const rotationWords: Record<VersionAnswer['Services'][number]['Rotation'], string> = {
   restart: 'its tasks are replaced in a rolling update',
   signal: 'its running tasks get the new files and a signal',
-  none: 'keeps its version (shoal.rotate=none)',
-  'next-run': 'a job: its next run gets the new version',
+  none: 'it keeps its version (shoal.rotate=none)',
+  'next-run': 'it is a job, and its next run gets the new version',
 };
 
-/** `update`, a new version from a file, and `rollback`, the version before. */
+/** Adds `update`, which creates a new version from a file, and `rollback`, which restores the previous version. */
 function addVersions(noun: Command, context: Context, kind: 'secret' | 'config'): void {
   const change = async (name: string, verb: 'versions' | 'rollback', body: unknown, flags: WaitFlags) => {
     const path = `/${kind}s/${encodeURIComponent(name)}/${verb}`;
@@ -145,18 +153,4 @@ function addInspect(noun: Command, context: Context, kind: 'secret' | 'config'):
       summary: kind === 'secret' ? dockerSecret : dockerConfig,
     }),
   );
-}
-
-export function addRemove(noun: Command, context: Context, path: string): void {
-  noun
-    .command('rm')
-    .alias('remove')
-    .description(`remove one or more ${noun.name()}s`)
-    .argument('<name...>')
-    .action((names: string[]) =>
-      forEach(names, async (name) => {
-        await context.client().delete(`${path}/${encodeURIComponent(name)}`);
-        print(name);
-      }),
-    );
 }

@@ -18,7 +18,7 @@ import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import type { Context } from '../client/command-context.ts';
+import { type Context, type WaitFlags, waitOptions } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
 import {
@@ -28,13 +28,18 @@ import {
   readRouteSettings,
   requireRoutes,
 } from '../flags/route-flags.ts';
-import { parseBoolean, parseChoice, parseCount, parseDuration } from '../flags/value-parsers.ts';
+import {
+  parseAvailability,
+  parseBoolean,
+  parseChoice,
+  parseCount,
+  parseDuration,
+} from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printCleanupPlans } from './cleanup-plan.ts';
 import { printWarnings } from './service/service-edit.ts';
 
-/** Adds the noun with its verbs. */
 export function addSwarmCommands(program: Command, context: Context): void {
   const swarm = program.command('swarm').description('manage the cluster');
   addInit(swarm, context);
@@ -69,7 +74,7 @@ function addInit(swarm: Command, context: Context): void {
     .description('create a cluster with this node as its first manager')
     .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
     .option('--listen-addr <address>', "listen address (default: the daemon's --listen-addr)")
-    .option('--availability <availability>', 'availability: active, pause or drain', 'active')
+    .option('--availability <availability>', 'availability of the node: active, pause or drain', 'active')
     .option('--autolock', 'enable manager autolocking (an unlock key is required to start a stopped manager)')
     .option(
       '--force-new-cluster',
@@ -121,7 +126,7 @@ function settingOptions(command: Command): Command {
     .option('--max-snapshots <count>', 'number of additional Raft snapshots to retain');
 }
 
-/** Collects an option whose values may also be one word, separated by commas. */
+/** Collects a repeatable option that also accepts comma-separated values. */
 function collectCommas(value: string, previous: string[] | undefined): string[] {
   return [...(previous ?? []), ...value.split(',')];
 }
@@ -139,13 +144,13 @@ function initBody(flags: InitFlags) {
     ...(flags.dataPathPort ? { DataPathPort: parseCount(flags.dataPathPort, '--data-path-port') } : {}),
     ForceNewCluster: flags.forceNewCluster ?? false,
     AutoLockManagers: autolock,
-    Availability: parseChoice(flags.availability, '--availability', ['active', 'pause', 'drain'] as const),
+    Availability: parseAvailability(flags.availability),
     Spec: { EncryptionConfig: { AutoLockManagers: autolock }, ...specOf(flags) },
   };
 }
 
-/** The parts of a cluster's spec that flags set. */
-function specOf(flags: Partial<InitFlags>) {
+/** Converts the flags to the matching parts of a cluster's spec. */
+function specOf(flags: Omit<Partial<InitFlags>, 'autolock'>) {
   const raft = {
     ...(flags.snapshotInterval
       ? { SnapshotInterval: parseCount(flags.snapshotInterval, '--snapshot-interval') }
@@ -194,17 +199,13 @@ function addJoin(swarm: Command, context: Context): void {
     .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
     .option('--listen-addr <address>', 'listen address, used if the node is a manager')
     .option('--data-path-addr <address>', 'address or interface to use for data path traffic')
-    .option('--availability <availability>', 'availability: active, pause or drain', 'active')
+    .option('--availability <availability>', 'availability of the node: active, pause or drain', 'active')
     .action(async (address: string, flags: { token: string } & InitFlags) => {
       const client = context.client();
       await client.post('/swarm/join', {
         RemoteAddrs: [/:\d+$/.test(address) ? address : `${address}:2377`],
         JoinToken: flags.token,
-        Availability: parseChoice(flags.availability, '--availability', [
-          'active',
-          'pause',
-          'drain',
-        ] as const),
+        Availability: parseAvailability(flags.availability),
         ...(flags.advertiseAddr ? { AdvertiseAddr: flags.advertiseAddr } : {}),
         ...(flags.listenAddr ? { ListenAddr: flags.listenAddr } : {}),
         ...(flags.dataPathAddr ? { DataPathAddr: flags.dataPathAddr } : {}),
@@ -337,17 +338,9 @@ interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags {
 
 async function update(context: Context, flags: UpdateFlags): Promise<void> {
   if (flags.dryRun) return printCleanupPlans(context, flags);
-  const autolock = flags.autolock === undefined ? undefined : readAutolock(String(flags.autolock));
-  const {
-    autolock: _asked,
-    allowPrivileges,
-    returnWithin,
-    maxReplicas,
-    restartGrace,
-    cleanupAfter,
-    cleanupMinFree,
-    ...settings
-  } = flags;
+  const autolock =
+    flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');
+  const { allowPrivileges, returnWithin, maxReplicas, restartGrace, cleanupAfter, cleanupMinFree } = flags;
   const labels = {
     ...(allowPrivileges !== undefined && { [allowLabel]: allowPrivileges }),
     ...(returnWithin !== undefined && { [returnWithinLabel]: returnWithin }),
@@ -357,8 +350,8 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
     ...backupLabelsOf(flags),
   };
-  const changes = specOf(settings);
-  const routeSettings = readRouteSettings(settings);
+  const changes = specOf(flags);
+  const routeSettings = readRouteSettings(flags);
   if (routeSettings) await requireRoutes(context.client());
   await updateSwarm(context, (spec) => ({
     ...spec,
@@ -370,14 +363,9 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     ...(autolock === undefined ? {} : { EncryptionConfig: { AutoLockManagers: autolock } }),
   }));
   print('Swarm updated.');
-  if (routeSettings)
-    print(agreementNote(settings, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
+  if (routeSettings) print(agreementNote(flags, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
   if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
   if (autolock) await printUnlockKey(context);
-}
-
-function readAutolock(text: string): boolean {
-  return parseBoolean(text, '--autolock');
 }
 
 async function printUnlockKey(context: Context): Promise<void> {
@@ -417,13 +405,10 @@ function addUnlock(swarm: Command, context: Context): void {
 }
 
 function addCa(swarm: Command, context: Context): void {
-  const command = swarm
-    .command('ca')
+  const command = waitOptions(swarm.command('ca'), 'the root rotation to converge')
     .description("print or rotate the cluster's root certificate")
     .option('--rotate', 'create a new root certificate; every node gets a new certificate')
     .option('--cert-expiry <duration>', 'validity period for node certificates (with --rotate)')
-    .option('-d, --detach', 'exit immediately instead of waiting for the root rotation to converge')
-    .option('-q, --quiet', 'suppress progress output')
     .action(async (flags: CaFlags) => {
       if (!flags.rotate && (flags.certExpiry !== undefined || flags.detach || flags.quiet))
         throw new UsageError('--cert-expiry, --detach and --quiet need --rotate');
@@ -433,11 +418,9 @@ function addCa(swarm: Command, context: Context): void {
   refuseFlags(command, ['--ca-cert <file>', '--ca-key <file>', '--external-ca <specification>']);
 }
 
-interface CaFlags {
+interface CaFlags extends WaitFlags {
   readonly rotate?: boolean;
   readonly certExpiry?: string;
-  readonly detach?: boolean;
-  readonly quiet?: boolean;
 }
 
 async function rotateRoot(context: Context, flags: CaFlags): Promise<void> {
@@ -451,7 +434,7 @@ async function rotateRoot(context: Context, flags: CaFlags): Promise<void> {
 
 const rotationPollMs = 300;
 
-/** Waits until every node has a certificate of the new root, and prints how many have one. */
+/** Waits until every node has a certificate from the new root, and prints how many nodes are done. */
 async function waitForRotation(context: Context, quiet: boolean): Promise<void> {
   const client = context.client();
   let printed = '';

@@ -13,12 +13,12 @@ import {
 } from '../../proto/routes/settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
 import { clientApiVersion, withShoalCommands } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { parseTemplate } from '../output/go-template.ts';
 import { typed } from '../output/go-value.ts';
 import { print, printLines, printNote } from '../output/output.ts';
-import { binarySize } from '../output/value-text.ts';
 
 interface Version {
   readonly Version: string;
@@ -35,7 +35,6 @@ interface Flags {
 
 const formatHelp = 'output format: json, or a Go template';
 
-/** Adds the two commands. */
 export function addSystemCommands(program: Command, context: Context): void {
   program
     .command('version')
@@ -55,17 +54,17 @@ export function addSystemCommands(program: Command, context: Context): void {
     .action(async (flags: Flags) => {
       const info = await context.client().get<Info>('/info');
       const ClientInfo = { Debug: false, ...clientVersion(), Plugins: [], Warnings: null };
-      // Templates print exactly what docker prints, which lacks the feature version.
+      // The feature version is dropped, so that templates print exactly what docker prints.
       const { FeatureVersion: _version, ...Cluster } = info.Swarm.Cluster ?? {};
       const Swarm = info.Swarm.Cluster ? { ...info.Swarm, Cluster } : info.Swarm;
       printFormatted('Info', { ...info, Swarm, ClientInfo }, flags, () => infoLines(info).join('\n'));
-      for (const warning of info.Warnings ?? []) printNote(`WARNING: ${warning}`);
+      for (const warning of info.Warnings ?? []) printNote(warning.replace(/^(WARNING: )?/, 'WARNING: '));
     });
 }
 
 const architectures: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386' };
 
-/** This program, with the fields that docker has for its client. */
+/** Describes this program's version with the same fields as docker's client. */
 function clientVersion() {
   return {
     Version: packageVersion(),
@@ -78,13 +77,13 @@ function clientVersion() {
   };
 }
 
-/** `type`: the type of go-types.ts that templates see. */
+/** `type` names the type in go-types.ts that templates see. */
 function printFormatted(type: string, value: unknown, { format }: Flags, text: () => string): void {
   if (format === undefined) print(text());
   else printLines([parseTemplate(format === 'json' ? '{{json .}}' : format)(typed(type, value))]);
 }
 
-/** Returns an error instead of throwing it: the client's version is printed without a daemon too. */
+/** Fetches the daemon's version. Errors are returned, so that the client's version can be printed even without a daemon. */
 async function askVersion(context: Context): Promise<Version | ShoalError> {
   try {
     return await context.client().get<Version>('/version');
@@ -115,7 +114,7 @@ function versionLines(client: { Version: string; NodeVersion: string }, server: 
 function infoLines(info: Info): string[] {
   const { Swarm } = info;
   const isManager = Swarm.ControlAvailable;
-  // Lines for what a container engine does not report are left out.
+  // Omits the line when the container engine doesn't report the value.
   const optional = (heading: string, value: string | number | undefined): string[] =>
     value === undefined || value === '' ? [] : [`${heading}: ${value}`];
   return [

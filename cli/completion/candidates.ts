@@ -1,4 +1,4 @@
-/** What can follow in a command line of `shoal`: commands, flags, or the names of objects. Pure. */
+/** Computes the completions for a `shoal` command line: commands, flags, or the names of objects. Pure. */
 import type { Command, Option } from 'commander';
 
 /** A kind of object whose names the daemon knows. */
@@ -7,7 +7,7 @@ export type NamedKind = 'services' | 'nodes' | 'stacks' | 'secrets' | 'configs' 
 export type Completion =
   | { readonly kind: 'words'; readonly words: readonly string[] }
   | { readonly kind: 'names'; readonly of: NamedKind }
-  /** A path, which the shell completes itself, or something that can't be known. */
+  /** No candidates: the word is a path, which the shell completes itself, or can't be predicted. */
   | { readonly kind: 'none' };
 
 const none: Completion = { kind: 'none' };
@@ -25,7 +25,7 @@ const kindOfNoun: Readonly<Record<string, NamedKind>> = {
   network: 'networks',
 };
 
-/** What can stand in place of the last of `words`, the words after the program's name. */
+/** Returns the completions for the last of `words`, which are the words after the program's name. */
 export function complete(program: Command, words: readonly string[]): Completion {
   const before = words.slice(0, -1);
   const last = words.at(-1) ?? '';
@@ -33,7 +33,7 @@ export function complete(program: Command, words: readonly string[]): Completion
   let operands = 0;
   for (let at = 0; at < before.length; at += 1) {
     const word = before[at]!;
-    // What follows belongs to a program in a task.
+    // The words after `--` are the command line of a program that runs in a task.
     if (word === '--') return none;
     if (word.startsWith('-')) {
       const option = optionOf(command, word);
@@ -86,7 +86,7 @@ function namesOf(command: Command): string[] {
     .map((one) => one.name());
 }
 
-/** What the operand at a position names; the last argument of a command may be repeated. */
+/** Returns the completion for the argument at `position`. A command's last argument may be repeated. */
 function operandAt(command: Command, position: number): Completion {
   const known = command.registeredArguments;
   const argument = known[position] ?? (known.at(-1)?.variadic ? known.at(-1) : undefined);
@@ -94,7 +94,7 @@ function operandAt(command: Command, position: number): Completion {
   if (argument.argChoices) return { kind: 'words', words: argument.argChoices };
   if (argument.name() === 'role') return { kind: 'words', words: ['worker', 'manager'] };
   const noun = command.parent?.name() ?? '';
-  // The services of a project have other names than in the cluster.
+  // A project's services have different names in the cluster, so the daemon's names don't apply.
   if (noun === 'compose') return none;
   const isNew = command.name() === 'create';
   const kind = kindOfArgument[argument.name()] ?? (argument.name() === 'name' ? kindOfNoun[noun] : undefined);

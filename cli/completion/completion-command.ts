@@ -1,6 +1,6 @@
 /**
- * shoal completion: prints a shell's script, which calls the hidden command `__complete` with the words of a command
- * line. That prints a line for each word that can follow, and nothing when the daemon doesn't answer.
+ * shoal completion: prints a completion script for a shell. The script passes the command line to the hidden command
+ * `__complete`, which prints one candidate on each line, or nothing when the daemon doesn't answer.
  */
 import { Argument, type Command } from 'commander';
 import type { ApiClient } from '../client/api-client.ts';

@@ -1,9 +1,9 @@
-/** The scripts with which shells ask `shoal __complete` what can follow. Pure data. */
+/** The shell scripts that get completions from `shoal __complete`. Pure data. */
 
 export const shells = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof shells)[number];
 
-/** The script of each shell, with the line that loads it into the present one. */
+/** The completion script for each shell, with the command that loads it into a running shell. */
 export const scripts: Readonly<Record<Shell, string>> = {
   bash: `# Completion of shoal for bash: source <(shoal completion bash)
 _shoal() {

@@ -1,7 +1,7 @@
-/** The command lines of the programs that shoald starts and that keep running while it restarts. */
+/** Builds the command lines of the helper programs that shoald starts, which keep running while shoald restarts. */
 import { fileURLToPath } from 'node:url';
 
-/** A small young generation suffices for them and leaves memory to tasks. Node does not start with an unknown option. */
+/** A small V8 young generation is enough for these programs and leaves memory for tasks. Node refuses to start with an unknown option. */
 const youngGenerationOption = '--max-semi-space-size';
 const isSupported = process.allowedNodeEnvironmentFlags.has(youngGenerationOption);
 

@@ -1,4 +1,4 @@
-/** The identity and initial state of a cluster's first manager: of a new cluster, or of the one in a backup. */
+/** Creates the identity and initial state of a cluster's first manager, for a new cluster or from a backup. */
 import { readHost } from '../../agent/network/host/host-listing.ts';
 import { Kernel } from '../../agent/network/kernel/kernel.ts';
 import type { RestoreRequest, SwarmInitRequest } from '../../manager/api/api-host.ts';
@@ -7,25 +7,20 @@ import { bootstrapCluster } from '../../manager/ca/bootstrap.ts';
 import type { ManagerStart } from '../../manager/server.ts';
 import { openBackup } from '../../proto/backup/backup-file.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
-import type { Clock, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 
 export interface ClusterStart {
   readonly identity: NodeIdentity;
   readonly start: Extract<ManagerStart, { readonly kind: 'bootstrap' | 'restore' }>;
 }
 
-interface Context {
-  readonly clock: Clock;
-  readonly random: Random;
-}
-
-/** For a new cluster with the settings of `request`. */
+/** Prepares a new cluster with the settings of `request`. */
 export async function startNewCluster(
   request: SwarmInitRequest,
   advertiseAddress: string,
-  { clock, random }: Context,
+  { clock, random }: Omit<Runtime, 'log'>,
 ): Promise<ClusterStart> {
-  // A host without the program `ip` gets no ingress bridge either.
+  // Ignore errors: a host that lacks the `ip` program can't have an ingress bridge anyway.
   const host = await readHost(new Kernel()).catch(() => undefined);
   const { identity, changes, cluster } = await bootstrapCluster({
     hostNetworks: host?.networks,
@@ -44,10 +39,10 @@ export async function startNewCluster(
   return { identity, start: { kind: 'bootstrap', changes, unlockKey: cluster.Private.UnlockKey } };
 }
 
-/** For the cluster in a backup; throws the errors of openBackup and planRestore. */
+/** Prepares the cluster from a backup. Throws the errors of openBackup and planRestore. */
 export async function startRestoredCluster(
   request: RestoreRequest,
-  { clock, random }: Context,
+  { clock, random }: Omit<Runtime, 'log'>,
 ): Promise<ClusterStart> {
   const plan = await planRestore(await openBackup(request.file, request.key), {
     now: clock.now(),

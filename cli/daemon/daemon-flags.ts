@@ -12,12 +12,15 @@ import { packageVersion } from '../../proto/runtime/version.ts';
 import { defaultHost } from '../client/api-client.ts';
 import { collect } from '../client/command-context.ts';
 import { parseGenericResource } from '../flags/value-parsers.ts';
-import { proxyAdvice, proxyFlags } from '../proxy-settings.ts';
+import { proxyAdvice, proxyFlags, proxyKeys } from '../proxy-settings.ts';
 import { UsageError } from '../usage-error.ts';
-import { auditTargetOf } from './audit/audit-output.ts';
+import { parseAuditTarget } from './audit/audit-output.ts';
 import { type LogLevel, logLevels } from './log.ts';
-import { type LogFormat, logFormats } from './service/log-lines.ts';
-import { defaultSettingsPath, settingWords } from './settings-file.ts';
+import { type LogFormat, logFormats } from './log-lines.ts';
+
+const defaultSettingsPath = '/etc/shoal/shoald.json';
+/** Flags that make no sense in the settings file. */
+const onlyFlags = new Set(['--help', '--version', '--config-file', '--check-config']);
 
 /** The flags of shoald's command line. */
 export interface Flags {
@@ -43,7 +46,7 @@ export interface Flags {
   checkConfig?: boolean;
 }
 
-/** The daemon's command, to be parsed by readFlags. */
+/** Defines the daemon's command line, which readFlags parses. */
 export function makeProgram(): Command {
   return new Command('shoald')
     .description('the Shoal daemon, which runs on every worker and manager node')
@@ -112,8 +115,8 @@ export function makeProgram(): Command {
 }
 
 /**
- * The flags of a command line, and those of the settings file that it does not have. Throws UsageError, or commander's
- * own error for help and unknown flags.
+ * Parses a command line, and fills in missing flags from the settings file. Throws UsageError, or commander's own error for help
+ * and unknown flags.
  */
 export function readFlags(words: readonly string[], program: Command = makeProgram()): Flags {
   const proxyFlag = proxyFlags.find((flag) => words.some((word) => word.split('=')[0] === `--${flag}`));
@@ -127,7 +130,7 @@ export function readFlags(words: readonly string[], program: Command = makeProgr
   return flags;
 }
 
-/** Sets the flags in the file at `path` that are not on the command line. */
+/** Applies the settings file at `path` to the flags that were not given on the command line. */
 function addSettings(program: Command, path: string): void {
   let text: string;
   try {
@@ -152,12 +155,12 @@ function addSettings(program: Command, path: string): void {
   }
 }
 
-/** Where the API is to listen. */
+/** Returns the addresses on which the API listens. */
 export function hostsOf(flags: Flags): readonly string[] {
   return flags.host ?? [defaultHost];
 }
 
-/** See daemonPortsLabel. The cluster's port is left out, because managers have it in their address. */
+/** Returns the ports for daemonPortsLabel. The cluster port is omitted, because it is part of a manager's address. */
 export function daemonPortsOf(flags: Flags): number[] {
   const addresses = [
     ...hostsOf(flags).filter((host) => host.startsWith('tcp://')),
@@ -170,8 +173,8 @@ export function daemonPortsOf(flags: Flags): number[] {
     .filter((port) => port > 0 && !usualHostPorts.includes(port));
 }
 
-/** The node's generic resources. Throws UsageError for a malformed one, and for a kind that is both counted and named. */
-export function genericResourcesOf(flags: Flags): GenericResource[] {
+/** Parses the node's generic resources. Throws UsageError for a malformed value, or a kind that has both an amount and ids. */
+export function parseGenericResources(flags: Flags): GenericResource[] {
   const found = new Map<string, GenericResource>();
   const counted = new Map<string, boolean>();
   for (const text of (flags.nodeGenericResource ?? []).flatMap((one) => one.split(','))) {
@@ -190,8 +193,8 @@ export function genericResourcesOf(flags: Flags): GenericResource[] {
   return [...found.values()];
 }
 
-/** The contents of the certificate files for a tcp:// host; empty without such files. Throws UsageError when one is missing. */
-export function tlsOf(flags: Flags): { tls: TlsMaterial } | Record<string, never> {
+/** Reads the TLS files for a tcp:// host, or returns {} if none were given. Throws UsageError when a file is missing. */
+export function readTlsFiles(flags: Flags): { tls: TlsMaterial } | Record<string, never> {
   const { tlscacert, tlscert, tlskey } = flags;
   if (!tlscacert && !tlscert && !tlskey) return {};
   if (!tlscert || !tlskey)
@@ -229,8 +232,8 @@ function checkFlags(flags: Flags, hosts: readonly string[]): void {
     throw new UsageError(
       `--name "${flags.name}": use up to 63 letters, digits, dots, dashes and underscores, starting with a letter or digit`,
     );
-  genericResourcesOf(flags);
-  if (flags.auditLog) auditTargetOf(flags.auditLog);
+  parseGenericResources(flags);
+  if (flags.auditLog) parseAuditTarget(flags.auditLog);
   if (flags.dataDir === '') throw new UsageError('--data-dir is empty');
 }
 
@@ -240,4 +243,41 @@ function checkAddress(text: string, flag: string, least = 1): void {
   const isPort = port === undefined || (port >= least && port <= 65_535);
   if (match && isPort && match[1] !== '') return;
   throw new UsageError(`${flag} "${text}" is not an address: write HOST or HOST:PORT`);
+}
+
+/**
+ * Converts the settings file, which has the flags as JSON (`{"log-level": "warn"}`), to words of a command line.
+ * Throws UsageError with the file's path and the key.
+ */
+function settingWords(text: string, path: string, program: Command): string[] {
+  const settings = parse(text, path);
+  const known = program.options.flatMap(({ long }) =>
+    long && !onlyFlags.has(long) ? [long.slice('--'.length)] : [],
+  );
+  return Object.entries(settings).flatMap(([key, value]) => {
+    if (proxyKeys.includes(key)) throw new UsageError(`${path}: "${key}" ${proxyAdvice}`);
+    if (!known.includes(key)) {
+      throw new UsageError(
+        `${path}: "${key}" is not a setting of shoald; the settings are ${known.join(', ')}`,
+      );
+    }
+    const values = Array.isArray(value) ? value : [value];
+    return values.map((one) => {
+      if (typeof one === 'string' || typeof one === 'number') return `--${key}=${one}`;
+      throw new UsageError(`${path}: "${key}" must be a string or a list of strings, as for --${key}`);
+    });
+  });
+}
+
+function parse(text: string, path: string): Record<string, unknown> {
+  let settings: unknown;
+  try {
+    settings = JSON.parse(text);
+  } catch (error) {
+    throw new UsageError(`${path} is not valid JSON: ${messageOf(error)}`);
+  }
+  if (typeof settings === 'object' && settings !== null && !Array.isArray(settings)) {
+    return settings as Record<string, unknown>;
+  }
+  throw new UsageError(`${path} must contain one object, such as {"log-level": "warn"}`);
 }

@@ -2,30 +2,27 @@
 import type { AgentOptions } from '../../agent/agent.ts';
 import type { Engine } from '../../agent/engine/engine.ts';
 import type { GenericResource } from '../../proto/objects/objects.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { HostNetwork } from './network-capabilities.ts';
 
-export interface DaemonOptions {
+export interface DaemonOptions extends Runtime {
   readonly dataDir: string;
   /** Directory on a tmpfs for secrets of this daemon's tasks. */
   readonly runDir: string;
   readonly listenAddress: string;
-  /** Undefined: chosen when the node joins or creates a cluster. */
+  /** If undefined, the address is chosen when the node joins or creates a cluster. */
   readonly advertiseAddress: string | undefined;
-  /** HOST:PORT, or empty for none; undefined: the advertised host with the port of gossip-relay.ts. */
+  /** HOST:PORT, or empty to disable gossip. Defaults to the advertised host with the port from gossip-relay.ts. */
   readonly gossipAddress?: string | undefined;
   readonly hostname: AgentOptions['hostname'];
   readonly genericResources?: readonly GenericResource[];
-  /** See daemonPortsLabel. */
+  /** The ports on which the daemon itself listens; see daemonPortsLabel. */
   readonly daemonPorts?: readonly number[];
   readonly engine: Engine;
-  /** The host's network, for networks between hosts; undefined: none. */
+  /** The host's support for overlay networks. Absent when the node can't use them. */
   readonly hostNetwork?: HostNetwork;
-  /** For tasks that mount the engine's socket; undefined: they get that one. */
+  /** The socket for tasks that mount the engine's socket. If undefined, those tasks get the engine's own socket. */
   readonly dockerSocket?: AgentOptions['dockerSocket'];
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  /** Called after an error that the daemon can't recover from: the process should end with its message. */
+  /** Called after an unrecoverable error. The process should exit with the error's message. */
   readonly onFatal: (error: unknown) => void;
 }

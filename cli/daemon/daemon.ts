@@ -1,8 +1,8 @@
 /**
- * The daemon of a node: which cluster it is part of.
+ * A node's daemon, which manages the node's membership in a cluster.
  *
- * In: options; requests to init, join, leave and unlock. Out: the ApiHost that the HTTP API uses. What runs while the
- * node is part of a cluster is in member/.
+ * In: options; requests to init, join, leave and unlock. Out: the ApiHost that the HTTP API uses. What runs while the node is
+ * part of a cluster is in member/.
  */
 
 import { mkdirSync, rmSync } from 'node:fs';
@@ -28,21 +28,20 @@ import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.
 import { type Clock, delay, type Log, type Random } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { NodeAddresses } from './addresses/node-addresses.ts';
-import { sourceAddressTowards } from './addresses/route-source.ts';
 import { type ClusterStart, startNewCluster, startRestoredCluster } from './cluster-bootstrap.ts';
 import type { DaemonOptions } from './daemon-options.ts';
 import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from './directory/left-swarms.ts';
 import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
 import {
   checkKeyFile,
-  directoriesOf,
   refuseNewerState,
   removeLog,
   requireNoLog,
   requireOtherManagers,
+  statePaths,
 } from './directory/stored-state.ts';
 import { watchUnusedBlobs } from './directory/unused-blobs.ts';
-import { withPort } from './host-addresses.ts';
+import { sourceAddressTowards, withPort } from './host-addresses.ts';
 import { depart, departureOf, leavesAsManager } from './leave-cluster.ts';
 import { findManagers, hasLostManagers } from './manager-discovery.ts';
 import { type LocalNode, resumeManager, startManager } from './member/local-manager.ts';
@@ -52,15 +51,18 @@ import {
   type MembershipState,
   managerOf,
   membershipOf,
-  metricsOf,
+  metricsSource,
   requireManager,
   requireOutside,
   stateAfter,
-  unreadinessOf,
+  whyNotReady,
 } from './membership-state.ts';
-import { waitForFirstNode, waitForSession } from './session-wait.ts';
 import { forgetNodeId } from './stale-containers.ts';
 
+const joinWaitMs = 20_000;
+/** `swarm init` succeeds after this time even without an agent session, because a hanging engine must not prevent creating the cluster. */
+const initWaitMs = 2_000;
+const pollMs = 50;
 const pendingPollMs = 50;
 
 export class Daemon implements ApiHost {
@@ -73,7 +75,7 @@ export class Daemon implements ApiHost {
   readonly #identity: AgentIdentity;
   readonly #addresses: NodeAddresses;
   #state: MembershipState = { kind: 'none' };
-  /** The daemon stops or leaves its cluster: its role no longer changes. */
+  /** True while the daemon is stopping or leaving its cluster. The node's role no longer changes then. */
   #isEnding = false;
 
   constructor(options: DaemonOptions) {
@@ -81,17 +83,14 @@ export class Daemon implements ApiHost {
     this.random = options.random;
     this.log = options.log;
     this.#addresses = new NodeAddresses(options);
-    const { clock, random, log } = options;
     this.#identity = new AgentIdentity({
-      directory: directoriesOf(options.dataDir).certificates,
-      clock,
-      random,
-      log,
+      ...options,
+      directory: statePaths(options.dataDir).certificates,
       version: this.version,
       managers: () => knownManagers(this.#state),
       issueToSelf: async () => managerOf(this.#state)?.issueToSelf(),
       onRejected: (error) => void this.#onRefused(error),
-      // When this fails too, the state says why.
+      // If this attempt fails too, the membership state records the reason.
       onValidAgain: () => void this.#runningManager().catch(() => undefined),
     });
     this.#identity.onChange((held) => {
@@ -99,7 +98,7 @@ export class Daemon implements ApiHost {
       this.#member?.pursueRole();
     });
     const certificate = () => this.#identity.current()?.certificate;
-    this.metrics = metricsOf(() => this.#state, certificate, clock);
+    this.metrics = metricsSource(() => this.#state, certificate, options.clock);
     const parts = { identity: this.#identity, addresses: this.#addresses, metrics: this.metrics };
     this.#node = { ...options, ...parts, held: () => this.#requireIdentity() };
   }
@@ -118,21 +117,21 @@ export class Daemon implements ApiHost {
     await this.#resumeFromDisk();
   }
 
-  /** Resumes from the data directory. When that fails, the state says why. */
+  /** Resumes from the data directory. On failure, the membership state records the reason. */
   async #resumeFromDisk(): Promise<void> {
     const { dataDir } = this.#node;
     try {
       await refuseNewerState(dataDir);
       await this.#addresses.load();
       const held = await this.#identity.load().catch(async (error) => {
-        // Otherwise a damaged key file would be found only when someone tries to unlock the manager.
+        // Check the key file now, or damage to it would be found only when someone tries to unlock the manager.
         if (isShoalError(error, 'locked')) await checkKeyFile(dataDir, this.clock);
         throw error;
       });
       if (held) await this.#resume();
       else requireNoLog(dataDir);
     } catch (error) {
-      // The remedy for damaged certificates is to leave, for which the daemon must run.
+      // Keep running when certificates are damaged, because the remedy, `swarm leave`, needs a running daemon.
       if (!isShoalError(error) || (error.code === 'corrupted' && error.details.reason !== 'certificates'))
         throw error;
       this.#state = stateAfter(error, this.#identity.current());
@@ -140,7 +139,7 @@ export class Daemon implements ApiHost {
     }
   }
 
-  /** Stops agent and manager; containers keep running. `end`: see Agent.stop. */
+  /** Stops the agent and the manager. Containers keep running. See Agent.stop for `end`. */
   async stop(end?: Parameters<Agent['stop']>[0]): Promise<void> {
     this.#isEnding = true;
     this.#identity.stop();
@@ -151,7 +150,7 @@ export class Daemon implements ApiHost {
     return membershipOf(this.#state, () => this.#requireIdentity().certificate.nodeId as NodeId);
   }
 
-  unreadiness = () => unreadinessOf(this.#state);
+  unreadiness = () => whyNotReady(this.#state);
   advertiseAddress = (): string => this.#addresses.advertisedHost;
   addressWarning = () => (this.unreadiness() === undefined ? undefined : this.#addresses.warning);
 
@@ -179,7 +178,10 @@ export class Daemon implements ApiHost {
     return this.#startCluster(request, () => startRestoredCluster(request, this));
   }
 
-  /** Makes this node the first manager of the cluster that `make` returns; returns its id. After a failure it is in no cluster. */
+  /**
+   * Makes this node the first manager of the cluster that `make` returns, and returns the node's id. After a failure the node is
+   * in no cluster.
+   */
   async #startCluster(
     addresses: SwarmInitRequest | RestoreRequest,
     make: (settings: NodeSettings) => Promise<ClusterStart>,
@@ -202,7 +204,7 @@ export class Daemon implements ApiHost {
     }
   }
 
-  /** Joins the cluster of the token, in the role of the token. */
+  /** Joins the cluster that issued the token, with the role that the token grants. */
   async join(request: SwarmJoinRequest): Promise<void> {
     const remotes = request.RemoteAddrs.map((address) => withPort(address, 'RemoteAddrs'));
     const { JoinToken: token, Availability: availability } = request;
@@ -216,7 +218,7 @@ export class Daemon implements ApiHost {
     let agent: Agent | undefined;
     try {
       await this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
-      await storeFirstManagers(directoriesOf(this.#node.dataDir).agent, remotes);
+      await storeFirstManagers(statePaths(this.#node.dataDir).agent, remotes);
       const held = await this.#identity.obtain({ token, addresses: remotes, availability });
       const isManager = held.certificate.role === 'manager';
       const manager = isManager ? await startManager(this.#node, { kind: 'join', remotes }) : undefined;
@@ -246,7 +248,7 @@ export class Daemon implements ApiHost {
     }
   }
 
-  /** Returns to a swarm that this node left by force, with the state kept as `name`; the newest for an empty name. */
+  /** Returns to a swarm that this node left by force, using the saved state `name`. An empty name selects the newest saved state. */
   async undoLeave(name: string): Promise<void> {
     requireOutside(this.#state);
     this.#state = { kind: 'pending' };
@@ -261,7 +263,7 @@ export class Daemon implements ApiHost {
     if (now.kind !== 'error') return;
     throw new ShoalError(
       'failed-precondition',
-      `the state of this node’s swarm is restored, but the node could not start with it: ${now.message}`,
+      `the state of this node’s swarm was restored, but the node could not start with it: ${now.message}`,
     );
   }
 
@@ -288,7 +290,7 @@ export class Daemon implements ApiHost {
     (await this.#becomeMember(manager, [])).pursueRole();
   }
 
-  /** The managers refuse this node: its state says so until someone makes it leave and join again. */
+  /** Handles the managers' refusal of this node. The membership state shows the error until the node leaves and joins again. */
   async #onRefused(error: ShoalError): Promise<void> {
     const member = this.#member;
     if (!member || this.#isEnding) return;
@@ -297,16 +299,17 @@ export class Daemon implements ApiHost {
     await member.stop();
   }
 
-  /** Continues as the only manager, from its disk, at the addresses that `request` names or else at its previous ones. */
+  /** Restarts from disk as the cluster's only manager. Uses the addresses in `request`, or else the previous addresses. */
   async #forceNewCluster(request: SwarmInitRequest): Promise<string> {
     const settings = namesAddress(request) ? this.#addresses.choose(request) : this.#addresses.current;
     const manager = await this.#runningManager();
     manager.refuseWithoutState();
-    const unlockKey = manager.store.cluster()?.Private.UnlockKey;
     const held = this.#requireIdentity();
     const member = this.#member;
     this.#state = { kind: 'pending' };
     await member?.stop();
+    // Use the key that encrypts the disk. After a restart without a quorum, the store may have an older key.
+    const unlockKey = manager.sealedUnder();
     let alone: ManagerServer;
     try {
       await this.#addresses.save(settings);
@@ -321,7 +324,7 @@ export class Daemon implements ApiHost {
     return held.certificate.nodeId;
   }
 
-  /** This node's manager. A node that failed to start is started once more; its disk does not change. */
+  /** Returns this node's manager. If the node had failed to start, this tries once more without changing its disk. */
   async #runningManager(): Promise<Manager> {
     const state = this.#state;
     if (state.kind === 'error' && state.held) {
@@ -341,7 +344,7 @@ export class Daemon implements ApiHost {
       remotes,
       isActive: () => this.#state === member && !this.#isEnding,
       onDuplicate: (error) => {
-        // A copy must not renew the node's certificate, and must not take the node over when the original restarts.
+        // A cloned host must not renew the node's certificate, and must not take the node over when the original restarts.
         this.#identity.stop();
         void this.#onRefused(error);
       },
@@ -351,7 +354,7 @@ export class Daemon implements ApiHost {
     return member;
   }
 
-  /** Makes the node part of no cluster and clears its disk. With `isKept`, its state is moved to the kept ones first. */
+  /** Resets the node to having no cluster, and clears its disk. With `isKept`, the state is first set aside for `leave --undo`. */
   async #clearMembership(isKept = false): Promise<LeftSwarm | undefined> {
     const { dataDir, runDir } = this.#node;
     const wasMember = this.#state.kind === 'member';
@@ -364,12 +367,12 @@ export class Daemon implements ApiHost {
       throw error;
     }
     this.#state = { kind: 'none' };
-    // First: at the next start, a log without an identity would be taken for a lost certificate, which is an error.
+    // Remove the log first. At the next start, a log without an identity would be reported as a lost certificate.
     removeLog(dataDir);
     await this.#identity.clear();
-    rmSync(directoriesOf(dataDir).agent, { recursive: true, force: true });
+    rmSync(statePaths(dataDir).agent, { recursive: true, force: true });
     this.#addresses.clear();
-    // When the agent did not run, its containers remain: the stored id lets the next start remove them.
+    // If the agent wasn't running, its containers remain. The stored node id lets the next start remove them.
     if (wasMember) forgetNodeId(runDir);
     await endHaproxy(runDir, this.clock);
     return kept;
@@ -380,4 +383,27 @@ export class Daemon implements ApiHost {
     if (held) return held;
     throw new ShoalError('internal', 'this node has no identity');
   }
+}
+
+/** Resolves when the agent has a session with the managers. Throws 'timeout' with Docker's message if that takes too long. */
+async function waitForSession(agent: Pick<Agent, 'session'>, clock: Clock): Promise<void> {
+  if (await sessionWithin(joinWaitMs, agent, clock)) return;
+  throw new ShoalError(
+    'timeout',
+    'Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.',
+  );
+}
+
+/** Resolves when the first node of a new cluster has its session, or after a short time without one. */
+async function waitForFirstNode(agent: Pick<Agent, 'session'>, clock: Clock): Promise<void> {
+  await sessionWithin(initWaitMs, agent, clock);
+}
+
+async function sessionWithin(boundMs: number, agent: Pick<Agent, 'session'>, clock: Clock): Promise<boolean> {
+  const end = clock.monotonicMs() + boundMs;
+  while (agent.session.kind !== 'established') {
+    if (clock.monotonicMs() > end) return false;
+    await delay(clock, pollMs);
+  }
+  return true;
 }

@@ -1,11 +1,13 @@
-/** Addresses: parsed, looked up by the name of an interface, and guessed when none was given. */
+/** Parses addresses, looks them up by interface name, and guesses the advertised address when none was given. */
+
+import { createSocket } from 'node:dgram';
 import { isIP } from 'node:net';
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
 const defaultClusterPort = 2377;
 
-/** `host:port` of `text`, with `fallback` for a port where none is given. `what` names the flag in errors. */
+/** Returns `text` as `host:port`, using `fallback` when it has no port. `what` names the flag in errors. */
 export function withPort(text: string, what: string, fallback = defaultClusterPort): string {
   const match = /^(\[[0-9a-fA-F:.]+\]|[^:\s]+)(?::(\d{1,5}))?$/.exec(text);
   const port = Number(match?.[2] ?? fallback);
@@ -16,8 +18,8 @@ export function withPort(text: string, what: string, fallback = defaultClusterPo
 }
 
 /**
- * `text` (HOST or HOST:PORT) with the address of the network interface in place of its name, where the host is
- * one. Throws when that interface has several IPv4 addresses, or none, as Docker does.
+ * If the host in `text` (HOST or HOST:PORT) is the name of a network interface, replaces it with the interface's address. Like
+ * Docker, throws unless the interface has exactly one IPv4 address.
  */
 export function ofInterface(
   text: string,
@@ -64,13 +66,13 @@ export function isAbsentAddress(host: string): boolean {
 }
 
 /**
- * The address at which other nodes reach this one: the one it listens on if that is specific, else `routeSource`, its
- * address towards the managers, else the only address of this machine. Throws 'invalid-argument' when there are several,
- * as Docker does.
+ * Guesses the address at which other nodes reach this node. It uses the listen address unless that is a wildcard, then
+ * `sourceAddress`, then the machine's only address. Like Docker, throws 'invalid-argument' when the machine has several
+ * addresses.
  */
-export function guessAdvertiseAddress(listenAddress: string, routeSource?: string): string {
+export function guessAdvertiseAddress(listenAddress: string, sourceAddress?: string): string {
   if (!isWildcard(hostOf(listenAddress))) return listenAddress;
-  if (routeSource !== undefined) return `${routeSource}:${portOf(listenAddress)}`;
+  if (sourceAddress !== undefined) return `${sourceAddress}:${portOf(listenAddress)}`;
   const own = Object.entries(networkInterfaces()).flatMap(([name, infos]) =>
     (infos ?? []).filter(isUsable).map((info) => ({ name, address: info.address })),
   );
@@ -93,4 +95,29 @@ export function guessAdvertiseAddress(listenAddress: string, routeSource?: strin
 
 function isUsable(info: NetworkInterfaceInfo): boolean {
   return !info.internal && info.family === 'IPv4';
+}
+
+/**
+ * Returns this host's source address for the first of `remotes` (host:port) that has an IPv4 route, or undefined if none has.
+ * Loopback addresses don't count, because other hosts can't reach them.
+ */
+export async function sourceAddressTowards(remotes: readonly string[]): Promise<string | undefined> {
+  for (const remote of remotes) {
+    const source = await sourceOf(remote);
+    if (source !== undefined && !isLoopback(source)) return source;
+  }
+  return undefined;
+}
+
+/** Connecting a UDP socket chooses the route and sends nothing. */
+function sourceOf(remote: string): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const socket = createSocket('udp4');
+    const finish = (error?: Error): void => {
+      resolve(error ? undefined : socket.address().address);
+      socket.close();
+    };
+    socket.once('error', finish);
+    socket.connect(portOf(remote), hostOf(remote), finish);
+  });
 }

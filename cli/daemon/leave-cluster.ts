@@ -1,18 +1,18 @@
-/** How a node leaves its swarm: when a manager needs --force, how it leaves the Raft group, and the answer to the user. */
+/** Handles `swarm leave`: decides when a manager needs --force, removes it from the Raft group, and builds the response. */
 import type { Departure } from '../../manager/api/api-host.ts';
 import type { ManagerServer } from '../../manager/server.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import type { LeftSwarm } from './directory/left-swarms.ts';
-import { holdsLog, otherManagersOf } from './directory/stored-state.ts';
+import { holdsLog, readOtherManagers } from './directory/stored-state.ts';
 import type { MembershipState } from './membership-state.ts';
 
 const notRemovedWarning =
   'the other managers could not be notified, and still count this node as a member: remove it there with `shoal node demote` and `shoal node rm`';
 
 /**
- * Whether the node leaves as a manager, whose state may be the last copy of its swarm's. Throws 'unavailable' if so and
- * `force` is not set.
+ * Whether the node leaves as a manager, whose disk may hold the last copy of the swarm's state. Throws 'unavailable' for a
+ * manager unless `force` is set.
  */
 export function leavesAsManager(state: MembershipState, dataDir: string, force: boolean): boolean {
   if (!managesSwarm(state, dataDir)) return false;
@@ -20,7 +20,7 @@ export function leavesAsManager(state: MembershipState, dataDir: string, force: 
   const why = state.kind === 'error' ? `, and could not start: ${state.message}` : '';
   throw new ShoalError(
     'unavailable',
-    `This node is a manager${why}. Its state may be the last copy of the swarm's. To leave anyway, use \`--force\`: the state is then kept for 7 days.`,
+    `This node is a manager${why}. Its state may be the last copy of the swarm's state. To leave anyway, use \`--force\`: the state is then kept for 7 days.`,
   );
 }
 
@@ -31,11 +31,11 @@ function managesSwarm(state: MembershipState, dataDir: string): boolean {
 }
 
 interface Left {
-  /** What the user still has to do. */
+  /** Warnings about steps that the user still has to take. */
   readonly warnings: readonly string[];
-  /** Addresses of the other managers of a manager's swarm. */
+  /** If the node was a manager, the addresses of the swarm's other managers. */
   readonly others: readonly string[];
-  /** The host is a copy of a node that stays in the swarm. */
+  /** Set when this host is a clone of a node that stays in the swarm. */
   readonly isDuplicate?: true;
 }
 
@@ -47,14 +47,14 @@ export async function depart(
   log: Log,
 ): Promise<Left> {
   if (state.kind !== 'member') {
-    // The member that the other managers count is the original, which must stay.
+    // This host is a clone. The Raft member belongs to the original host and must not be removed.
     if (state.kind === 'error' && state.isDuplicate) return { warnings: [], others: [], isDuplicate: true };
-    const others = isManager ? await otherManagersOf(dataDir, nodeIdOf(state)) : [];
+    const others = isManager ? await readOtherManagers(dataDir, nodeIdOf(state)) : [];
     return { warnings: others.length > 0 ? [notRemovedWarning] : [], others };
   }
   const { agent, manager } = state;
   const group = manager ? await leaveGroup(manager, log) : { warnings: [], others: [] };
-  // A manager announces nothing, because `leave --undo` continues with its state.
+  // A manager's agent doesn't announce its departure, because `leave --undo` may bring the node back.
   const warnings = await agent.leave(manager === undefined);
   await manager?.stop({ orderly: false });
   return { ...group, warnings: [...group.warnings, ...warnings] };
@@ -79,12 +79,15 @@ async function leaveGroup(server: ManagerServer, log: Log): Promise<Left> {
   }
 }
 
-/** The answer for a node that has left. `kept`: its state if it was a manager. */
+/** Builds the response for a node that has left. `kept` is the node's saved state if it was a manager. */
 export function departureOf({ warnings, others, isDuplicate }: Left, kept: LeftSwarm | undefined): Departure {
   if (!kept) return { warnings };
   const where = `Its state is kept in ${kept.path} until ${new Date(kept.untilMs).toISOString().slice(0, 10)}.`;
   if (isDuplicate)
-    return { warnings, note: `This host was a copy of a manager, which stays in its swarm. ${where}` };
+    return {
+      warnings,
+      note: `This host was a copy of a manager. The original manager stays in its swarm. ${where}`,
+    };
   const note =
     others.length === 0
       ? `This node was the last manager of its swarm. ${where} To bring the swarm back, run: shoal swarm leave --undo ${kept.name}`

@@ -1,13 +1,13 @@
 /** The daemon's log. */
 import { type Logger, pino } from 'pino';
 import type { Log } from '../../proto/runtime/runtime.ts';
-import { formatRecord, type LogFormat } from './service/log-lines.ts';
+import { formatRecord, type LogFormat } from './log-lines.ts';
 import { writesToJournal } from './service/systemd.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type LogLevel = (typeof logLevels)[number];
 
-/** A log of one line for each record on standard error. The format `auto` is text in the journal, and JSON everywhere else. */
+/** Creates a log that writes one line per record to standard error. The format `auto` is text in the journal, and JSON everywhere else. */
 export function realLog(level: LogLevel, wanted: LogFormat): Log {
   const isJournal = writesToJournal();
   const automatic = isJournal ? 'text' : 'json';

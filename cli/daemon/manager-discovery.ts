@@ -1,9 +1,10 @@
 /**
- * Lets a worker find its managers when their addresses have changed, for example after a restore: `swarm join` with a
- * token of its own cluster names one. The node keeps its identity, its tasks and their containers.
+ * Lets a worker find its managers after their addresses have changed, for example after a restore. The user runs `swarm join`
+ * with a manager's new address and a token of the worker's own cluster. The node keeps its identity, its tasks and their
+ * containers.
  *
- * The token is of the worker's own cluster if it names the root certificate that the worker trusts. That root may have been
- * rotated since: the managers' certificates are then valid under the old root too, and the managers send the new one.
+ * The token belongs to the worker's own cluster if it names the root certificate that the worker trusts. If that root has been
+ * rotated since, the managers' certificates are still valid under the old root, and the managers send the new root.
  */
 import type { Agent } from '../../agent/agent.ts';
 import type { TLSInfo } from '../../proto/objects/objects.ts';
@@ -15,7 +16,7 @@ import type { Member } from './member/member.ts';
 import type { MembershipState } from './membership-state.ts';
 
 const searchTimeoutMs = 20_000;
-/** For a token of a root that the node does not trust, which is most likely another cluster's. */
+/** The timeout for a token whose root the node doesn't trust. Such a token most likely belongs to another cluster. */
 const otherRootTimeoutMs = 5_000;
 const nextAddressMs = 1_000;
 const pollMs = 50;
@@ -23,7 +24,7 @@ const pollMs = 50;
 export interface ManagerHints {
   readonly addresses: readonly string[];
   readonly token: string;
-  /** What the node trusts now. */
+  /** Returns the root certificates that the node currently trusts. */
   readonly trusted: () => TLSInfo | undefined;
 }
 
@@ -67,6 +68,6 @@ export async function findManagers(
   }
   throw new ShoalError(
     'already-in-swarm',
-    `This node is already part of a swarm, whose managers do not answer, and the token is for a root certificate that the node does not trust. To join another swarm, or its own after the restore of a backup with an older root, run \`shoal swarm leave --force\`, then join again; its tasks are then replaced. (${addresses.join(', ')}: ${reason})`,
+    `This node is already part of a swarm, whose managers do not answer, and the token is for a root certificate that the node does not trust. To join another swarm, or to rejoin this swarm after a backup with an older root was restored, run \`shoal swarm leave --force\`, then join again; the node's tasks are then replaced. (${addresses.join(', ')}: ${reason})`,
   );
 }

@@ -1,4 +1,4 @@
-/** The daemon's membership in a cluster, and how the API shows it. */
+/** The daemon's cluster membership state, and its representation in the API. */
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import type { Membership } from '../../manager/api/api-host.ts';
 import type { Manager } from '../../manager/manager.ts';
@@ -20,7 +20,7 @@ export type MembershipState =
       readonly kind: 'error';
       readonly held: HeldIdentity | undefined;
       readonly message: string;
-      /** Another host runs as this node. */
+      /** Whether another host is running with this node's identity. */
       readonly isDuplicate?: boolean;
     };
 
@@ -53,8 +53,8 @@ export function membershipOf(state: MembershipState, nodeId: () => NodeId): Memb
   }
 }
 
-/** The node's metrics. Each scrape reads the membership of that moment. */
-export function metricsOf(
+/** Returns the source of the node's metrics. Each scrape reads the current membership state. */
+export function metricsSource(
   state: () => MembershipState,
   certificate: () => NodeCertificate | undefined,
   clock: Clock,
@@ -74,8 +74,8 @@ export function metricsOf(
   return createMetrics(source, clock);
 }
 
-/** Why the node can't do its work in the cluster at present; undefined while it can. */
-export function unreadinessOf(state: MembershipState): string | undefined {
+/** Returns the reason why the node is not ready to work in the cluster, or undefined when it is ready. */
+export function whyNotReady(state: MembershipState): string | undefined {
   switch (state.kind) {
     case 'none':
       return 'this node is not in a swarm: run "shoal swarm init" or "shoal swarm join"';
@@ -101,14 +101,15 @@ export function unreadinessOf(state: MembershipState): string | undefined {
 export function stateAfter(error: unknown, held: HeldIdentity | undefined): MembershipState {
   if (!isShoalError(error, 'locked'))
     return { kind: 'error', held, message: messageOf(error), isDuplicate: isDuplicateNode(error) };
-  // The error names the node when its key is sealed. Earlier versions sealed the log alone; the certificate names it then.
+  // When the node's key is encrypted, the error has the node's id. Earlier versions encrypted only the log, so the id then comes
+  // from the certificate.
   const nodeId = (error.details.nodeId ?? held?.certificate.nodeId ?? '') as NodeId;
   return { kind: 'locked', nodeId };
 }
 
 /**
- * Throws when the node is part of a cluster. A node that failed to start is: its disk may hold the last copy of the
- * cluster's state.
+ * Throws when the node is part of a cluster. A node that failed to start counts as a member, because its disk may hold the last
+ * copy of the cluster's state.
  */
 export function requireOutside(state: MembershipState): void {
   const leave = 'Use "docker swarm leave" to leave this swarm and join another one.';
@@ -120,7 +121,7 @@ export function requireOutside(state: MembershipState): void {
     case 'error':
       throw new ShoalError(
         'already-in-swarm',
-        `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to discard its state of that swarm.`,
+        `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to discard the node's state for that swarm.`,
       );
     case 'pending':
     case 'member':
@@ -130,7 +131,7 @@ export function requireOutside(state: MembershipState): void {
   }
 }
 
-/** The manager of a node that can recover a cluster; throws 'locked', 'not-a-manager'. */
+/** Returns the manager of a node that can recover a cluster. Throws 'locked' or 'not-a-manager'. */
 export function requireManager(state: MembershipState): Manager {
   const manager = managerOf(state);
   if (manager) return manager;

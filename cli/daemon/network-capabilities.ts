@@ -1,9 +1,8 @@
-/** Which networks between hosts this host's kernel supports: tested once, when the daemon starts. */
+/** Tests which overlay network features the kernel supports. The test runs once, when the daemon starts. */
 
 import { isAbsolute, join } from 'node:path';
 import type { AgentOptions } from '../../agent/agent.ts';
-import type { NetworkLack } from '../../agent/network/capability-probe.ts';
-import { probeDataPlane } from '../../agent/network/capability-probe.ts';
+import { type NetworkLack, probeDataPlane } from '../../agent/network/capability-probe.ts';
 import { Kernel } from '../../agent/network/kernel/kernel.ts';
 import { probeEncryption } from '../../agent/network/overlay/wireguard-keys.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
@@ -24,7 +23,7 @@ export type HostNetwork = Pick<AgentOptions, 'dataPlaneMissing' | 'proxy' | 'net
 const proxyLimits =
   "ports published in ingress mode are served by a TCP proxy in shoald: UDP is not supported, tasks see a node's address instead of the client's, connections close when shoald exits, and networks do not reach other hosts";
 
-/** Tests the kernel. Logs the reason for what it lacks. */
+/** Tests the kernel, and logs the reason for each missing feature. */
 export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetwork> {
   if (flags.engine === 'simulated') return {};
   if (flags.dataPlane === 'off' || flags.dataPlane === 'proxy') {
@@ -41,12 +40,12 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   const kernel = new Kernel();
   const probe = await probeDataPlane(kernel);
   if (probe.kind === 'impossible') {
-    log.warn({ reason: probe.reason }, 'this node has no networks between hosts');
-    // Another daemon has the published ports, too.
+    log.warn({ reason: probe.reason }, 'this node has no overlay networks');
+    // If another daemon owns the data plane, it also owns the published ports, so no proxy is started.
     return withoutDataPlane(probe, probe.cause !== 'other-daemon');
   }
   const { limits, rules } = probe;
-  if (limits !== undefined) log.warn({ reason: limits }, 'this node’s networks between hosts have limits');
+  if (limits !== undefined) log.warn({ reason: limits }, 'this node’s overlay networks have limits');
   const encryption = await probeEncryption(kernel);
   const cause = limits === undefined ? undefined : rules.lacksBridgeFilter ? 'br_netfilter' : 'ct-timeouts';
   const plane = { kernel, limits, rules, namesProgram, haproxy: haproxyOptions() };
@@ -65,13 +64,16 @@ function haproxyOptions() {
   return { programs, httpPort, httpsPort, addresses: ['0.0.0.0', '::'] };
 }
 
-/** `hasProxy`: a proxy answers published ports. */
+/** `hasProxy` says whether a proxy serves the published ports. */
 function withoutDataPlane({ cause, reason }: NetworkLack, hasProxy: boolean): HostNetwork {
   const proxy = hasProxy ? { proxy: { limits: proxyLimits } } : {};
   return { dataPlaneMissing: reason, networkCauses: { dataPlane: cause }, ...proxy };
 }
 
-/** The agent's options for these networks. `dataPathAddress`: source of vxlan packets; undefined: the host chooses. */
+/**
+ * Returns the agent's network options. `dataPathAddress` is the source of vxlan packets. If it is undefined, the host chooses the
+ * source.
+ */
 export function agentNetwork(network: HostNetwork | undefined, dataPathAddress: string | undefined) {
   const { dataPlane, ...rest } = network ?? {};
   return dataPlane ? { ...rest, dataPlane: { ...dataPlane, local: dataPathAddress ?? '' } } : rest;

@@ -1,7 +1,7 @@
 /**
- * Removes containers that this daemon started under another node id. Removing a data directory by hand (to recover from
- * a damaged log) removes the node's identity too, and its containers would run on beside their replacements. The run
- * directory is a different one, so the node's id is stored there.
+ * Removes containers that this daemon started under another node id. Deleting a data directory by hand, to recover from a damaged
+ * log, also deletes the node's identity. The old containers would then keep running beside their replacements. The node's id is
+ * therefore stored in the run directory, which survives that deletion.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -44,7 +44,10 @@ export async function removeStaleContainers(
   }
 }
 
-/** Called when the node has left its cluster and removed its containers. Removes the directory too if it is empty. */
+/**
+ * Deletes the stored node id after the node has left its cluster and removed its containers. Also removes the run directory if it
+ * is empty.
+ */
 export function forgetNodeId(runDir: string): void {
   if (!existsSync(runDir)) return;
   rmSync(join(runDir, idFile), { force: true });

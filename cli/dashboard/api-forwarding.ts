@@ -1,4 +1,4 @@
-/** Passes a browser's requests on to the daemon, over the client's own kind of connection. */
+/** Forwards a browser's requests to the daemon, over the same kind of connection that the client uses. */
 
 import type { IncomingMessage, RequestOptions, ServerResponse } from 'node:http';
 import { type Duplex, pipeline } from 'node:stream';
@@ -6,7 +6,7 @@ import { errorCodeHeader } from '../../proto/api/http-errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { refuse, refuseUpgrade } from './browser-requests.ts';
 
-/** The session's cookie stays here. */
+/** Only these headers are forwarded, so the session cookie never reaches the daemon. */
 const forwardedHeaders = /^(content-(type|length)|transfer-encoding|sec-websocket-.*)$/;
 
 function optionsOf({ method, headers }: IncomingMessage, path: string, more = {}): RequestOptions {

@@ -1,14 +1,14 @@
-/** Checks and responses that both servers of the dashboard share. */
+/** Checks and responses shared by the dashboard's two servers, in the client and in the daemon. */
 import { type IncomingHttpHeaders, type ServerResponse, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { isFromOtherSite } from '../../proto/api/request-origin.ts';
 
-/** The page calls the API with a version in each path. */
+/** Whether a path belongs to the API. The page starts every API path with a version. */
 export function isApiPath(path: string): boolean {
   return /^\/v\d+\.\d+\//.test(path);
 }
 
-/** Why a request is refused if another site made the browser send it. */
+/** Returns the reason for refusing a cross-site request, or undefined for other requests. */
 export function originFault(headers: IncomingHttpHeaders, scheme: 'http' | 'https'): string | undefined {
   if (!isFromOtherSite(headers, scheme)) return undefined;
   return 'the dashboard accepts requests from its own page only';

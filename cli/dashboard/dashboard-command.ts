@@ -1,8 +1,6 @@
-/** shoal dashboard */
+/** shoal dashboard: serves the dashboard from the client and opens it in a browser. */
 import { spawn } from 'node:child_process';
 import type { Command } from 'commander';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { print, printNote } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
@@ -17,7 +15,8 @@ export function addDashboardCommand(program: Command, context: Context): void {
       if (!/^\d+$/.test(port) || Number(port) > 65_535)
         throw new UsageError(`--port "${port}" is not a port: write a number up to 65535`);
       const client = context.client();
-      await checkDaemon(client);
+      // Send one request first, so that errors appear in the terminal instead of later in the page.
+      (await client.open('GET', '/swarm/overview')).destroy();
       const { LocalServer } = await import('./local-server.ts');
       const server = new LocalServer(client);
       await server.listen(Number(port));
@@ -29,20 +28,7 @@ export function addDashboardCommand(program: Command, context: Context): void {
     });
 }
 
-/** Throws what the page would only show later. */
-async function checkDaemon(client: ApiClient): Promise<void> {
-  try {
-    (await client.open('GET', '/swarm/overview')).destroy();
-  } catch (error) {
-    if (!isShoalError(error, 'not-found')) throw error;
-    throw new ShoalError(
-      'not-supported',
-      'this daemon is too old for the dashboard: upgrade it, or select another manager with -H',
-    );
-  }
-}
-
-/** The command that opens a link; empty when there is none. */
+/** Returns the command that opens a link in a browser, or an empty list when there is no such command. */
 export function browserCommand(
   platform: string,
   { BROWSER, DISPLAY, WAYLAND_DISPLAY }: NodeJS.ProcessEnv,
@@ -51,7 +37,7 @@ export function browserCommand(
   // Unlike `start`, this needs no shell, which would interpret characters of the link.
   if (platform === 'win32') return ['rundll32', 'url.dll,FileProtocolHandler'];
   if (platform === 'darwin') return ['open'];
-  // Without a display, xdg-open would use up the link in a text browser.
+  // Without a display, xdg-open would consume the one-time link in a text browser.
   return DISPLAY || WAYLAND_DISPLAY ? ['xdg-open'] : [];
 }
 

@@ -6,20 +6,20 @@ import type { AddressInfo, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
+import { isOwnUser } from '../client/socket-owner.ts';
 import { realRandom } from '../runtime.ts';
 import { forwardRequest, forwardWebSocket } from './api-forwarding.ts';
 import { isApiPath, originFault, protect, refuse, refuseUpgrade } from './browser-requests.ts';
-import { isOwnUser } from './local-user.ts';
 import { loadPage } from './page-files.ts';
 
 const noSession =
-  'This browser has no session, and a link works only once. Press Enter where "shoal dashboard" runs to get a new link.';
+  'This browser has no session, and a link works only once. To get a new link, press Enter in the terminal that runs "shoal dashboard".';
 
 export class LocalServer {
   readonly #client: ApiClient;
   readonly #servePage = loadPage();
   readonly #cookie = `shoal=${newSecret()}`;
-  /** Browsers send a cookie to every port of a host. A secret path keeps it from the servers of other local users. */
+  /** Browsers send cookies to every port of a host, so a secret cookie path hides the session from other local users' servers. */
   readonly #base = `/${newSecret()}`;
   readonly #isOwnUser = new WeakMap<Socket, boolean>();
   #login: string | undefined;
@@ -29,7 +29,7 @@ export class LocalServer {
     this.#client = client;
   }
 
-  /** Port 0 is any free one. */
+  /** Port 0 selects any free port. */
   async listen(port: number): Promise<void> {
     const server = createServer((request, response) => {
       this.#respond(request, response).catch((error) => refuse(response, 500, messageOf(error)));
@@ -47,7 +47,7 @@ export class LocalServer {
     this.#host = new URL(`http://127.0.0.1:${(server.address() as AddressInfo).port}`).host;
   }
 
-  /** A link that works once. It replaces an unused one. */
+  /** Creates a one-time link. Any earlier unused link becomes invalid. */
   newLink(): string {
     this.#login = `/?token=${newSecret()}`;
     return `http://${this.#host}${this.#login}`;
@@ -59,7 +59,7 @@ export class LocalServer {
     if (fault) return refuse(response, 403, fault);
     if (this.#login && isSame(request.url ?? '', this.#login)) {
       this.#login = undefined;
-      // Lax, so that the link also works from a terminal inside a web page.
+      // SameSite is Lax, so that the link also works from a terminal inside a web page.
       const cookie = `${this.#cookie}; Path=${this.#base}/; HttpOnly; SameSite=Lax`;
       response.writeHead(303, { 'Set-Cookie': cookie, Location: `${this.#base}/` }).end();
       return;
@@ -81,15 +81,16 @@ export class LocalServer {
   }
 
   async #callerFault({ headers, socket }: IncomingMessage): Promise<string | undefined> {
-    // Another site can make its own name resolve to the loopback address.
+    // Check the Host header, because another site can make its own name resolve to the loopback address (DNS rebinding).
     if (headers.host !== this.#host) return `the dashboard is served as http://${this.#host} only`;
+    // Check who connects, because other local users can read the link in the browser's command line.
     if (!this.#isOwnUser.has(socket)) this.#isOwnUser.set(socket, await isOwnUser(socket));
     return this.#isOwnUser.get(socket)
       ? undefined
       : 'this dashboard belongs to another user of this machine; run "shoal dashboard" yourself';
   }
 
-  /** The request's target below the base path; undefined without the session's cookie. */
+  /** Returns the request's path below the base path, or undefined when the request lacks the session cookie. */
   #sessionPath({ url = '', headers }: IncomingMessage): string | undefined {
     const hasCookie = headers.cookie?.split(/; */).some((cookie) => isSame(cookie, this.#cookie));
     return hasCookie && url.startsWith(`${this.#base}/`) ? url.slice(this.#base.length) : undefined;

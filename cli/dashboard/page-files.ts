@@ -1,4 +1,4 @@
-/** The files of the page, as the build bundled them. */
+/** Serves the dashboard's static files, as the build bundled them. */
 import { readdirSync, readFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { extname } from 'node:path';
@@ -14,11 +14,11 @@ const types: Readonly<Record<string, string>> = {
   '.svg': 'image/svg+xml',
 };
 
-/** The terminal needs inline styles. */
+/** The policy allows inline styles, because the terminal needs them. */
 const policy =
   "default-src 'self'; style-src 'self' 'unsafe-inline'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/** Reads all files, so that no path of a request reaches the disk. Returns the function that serves them. */
+/** Reads all files in advance, so that a request's path is never used on the disk. Returns the function that serves the files. */
 export function loadPage(): (target: string, request: IncomingMessage, response: ServerResponse) => void {
   const files = new Map(
     readdirSync(pageFolder).map((name) => {

@@ -2,7 +2,7 @@
 
 import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
 import { adviceOf, remedyLine } from '../../proto/problems/remedies.ts';
-import { spanOf } from '../../proto/problems/shared-rules.ts';
+import { spanOf } from '../../proto/syntax/duration.ts';
 
 export interface Finding {
   /** A node's name, `service NAME`, `volume NAME`, `user NAME`, or `cluster`. */
@@ -10,13 +10,13 @@ export interface Finding {
   readonly what: string;
   /** The best remedy comes first. */
   readonly advice: readonly Remedy[];
-  /** The same remedies as text, one a line. */
+  /** The same remedies as text, one on each line. */
   readonly remedy: string;
   readonly kind?: ProblemKind;
-  /** Tests of hosts don't know when a fault began. */
+  /** When the fault began. Absent for host checks, which can't know that. */
   readonly since?: string;
   readonly planned?: true;
-  /** What `--fix` does about it. */
+  /** What `--fix` does about the finding. */
   readonly fix?: NonNullable<Problem['Fix']>;
 }
 

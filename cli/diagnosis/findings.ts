@@ -1,16 +1,16 @@
-/** Puts the cluster's problems and the results of the hosts' tests together. Pure. */
+/** Combines the cluster's problems with the results of the host checks. Pure. */
 
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
-import { someOf } from '../../proto/problems/problem.ts';
+import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, findingOf, remedies } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
 import { movedManagerFindings } from './machine-findings.ts';
 
-/** `checks`: what was measured on the hosts, or why nothing was. */
+/** `checks` has the measurements from the hosts, or the reason why there are none. */
 export function examine(
   problems: readonly Problem[],
   nodes: readonly ListedNode[],
@@ -20,11 +20,11 @@ export function examine(
   const measured = hasFailed ? [failureFinding(checks)] : hostFindings(nodes, checks);
   const listed = problems.map(findingOf);
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
-  // The managers' clocks are stored as differences to the leader's, whose own may be the wrong one.
+  // Prefer measured clocks. Stored clock problems are differences to the leader's clock, which may itself be wrong.
   const hasClocks = measured.some(({ kind }) => kind === 'clock');
   return [
     ...nodes.flatMap((node) => movedManagerFindings(node, hasFailed ? [] : checks.BlockedPorts)),
-    // A measurement of the same fault is more exact.
+    // Drop a listed problem when the same fault was measured, because the measurement is more exact.
     ...listed.filter((one) => !measured.some(isSame(one)) && !(hasClocks && one.kind === 'clock')),
     ...measured.map((one) => {
       const since = listed.find(isSame(one))?.since;
@@ -33,28 +33,18 @@ export function examine(
   ];
 }
 
-/** Whether it makes `shoal doctor` exit with 1. Scripts wait with that for a node that restarts. */
+/** Whether the finding makes `shoal doctor` exit with 1. Scripts rely on that status to wait for a restarting node. */
 export function needsAttention({ planned, where }: Finding): boolean {
   return !planned || !where.startsWith('service ');
 }
 
-/** Says which nodes can't check their hosts; undefined when all can. */
+/** Returns a note on the nodes that don't support host checks, or undefined when all nodes do. */
 export function uncheckedNote(nodes: readonly ListedNode[]): string | undefined {
-  const has = ({ Description }: ListedNode, capability: AgentCapability) =>
-    hasCapability(Description.Engine.Labels ?? {}, capability);
-  const note = (what: string, unable: readonly ListedNode[]) =>
-    unable.length === 0 ? [] : [`${what}: ${someOf(unable.map(nodeName))}`];
-  const notes = [
-    ...note(
-      'UDP ports, clocks and disks are not checked on stock engines and older versions of shoald',
-      nodes.filter((node) => !has(node, 'maintenance')),
-    ),
-    ...note(
-      'DNS queries and connections from tasks are not tested on nodes with shoald 0.2.0',
-      nodes.filter((node) => has(node, 'maintenance') && !has(node, 'network-probes')),
-    ),
-  ];
-  return notes.join('\n') || undefined;
+  const unable = nodes.filter(
+    ({ Description }) => !hasCapability(Description.Engine.Labels ?? {}, 'maintenance'),
+  );
+  if (unable.length === 0) return undefined;
+  return `UDP ports, clocks and disks are not checked on stock engines and older versions of shoald: ${shortList(unable.map(nodeName))}`;
 }
 
 function failureFinding(reason: string): Finding {
@@ -63,7 +53,7 @@ function failureFinding(reason: string): Finding {
     where: 'cluster',
     what,
     ...remedies({
-      Text: 'run shoal doctor with access to all stacks, when all managers are up and upgraded',
+      Text: 'once all managers are up and upgraded, run shoal doctor as a user with access to all stacks',
     }),
   };
 }

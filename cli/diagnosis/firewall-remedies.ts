@@ -1,19 +1,19 @@
-/** Which part of a host's firewall explains a failure, and the command that opens it. Pure. */
+/** Finds the part of a host's firewall that explains a failure, and the command that lets the traffic through. Pure. */
 
 import type { DroppingChain, FailedProbe, HostFirewall, PortPath } from '../../proto/objects/host-checks.ts';
 import { dnsServerPort } from '../../proto/options/ports.ts';
 
 export interface Cause {
-  /** Completes "because …". */
+  /** A clause that is printed after "because". */
   readonly reason: string;
   readonly command: string;
   /** How to keep the command's effect after a reboot. */
   readonly permanently?: string;
 }
 
-const inNftablesConf = 'add the same to /etc/nftables.conf, so that it survives a reboot';
+const inNftablesConf = 'add the same rule to /etc/nftables.conf, so that it survives a reboot';
 
-/** The command that lets `sources`, or without them everyone, reach a port of the host, for the firewall that the host has. */
+/** Returns the command that opens a port in the host's firewall, for `sources` or by default for everyone. */
 export function openPortCommand(
   firewall: HostFirewall | undefined,
   { Address, Port, Protocol }: Pick<PortPath, 'Address' | 'Port' | 'Protocol'>,
@@ -42,7 +42,7 @@ export function openPortCommand(
   );
 }
 
-/** What in the firewall of one of the two nodes can have stopped the probe. */
+/** Returns the firewall settings on one of the probe's two nodes that could have blocked the probe. */
 export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined, vxlanPort: number): Cause[] {
   if (!firewall) return [];
   const isDns = probe.Kind === 'dns';
@@ -54,7 +54,7 @@ export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined,
     ...(isTunnelled ? tunnelCauses(firewall, vxlanPort) : []),
   ];
   if (causes.length > 0 || !firewall.HasUfw || !isDns) return causes;
-  // shoald opens this port in iptables itself, so this helps only where its chain does not stay in place.
+  // shoald opens this port in iptables itself, so this command helps only if something removes shoald's chain.
   const command = `ufw allow in on shoal+ to any port ${dnsServerPort}`;
   return [{ reason: 'ufw probably drops the queries', command }];
 }
@@ -89,7 +89,7 @@ function tunnelCauses(firewall: HostFirewall, vxlanPort: number): Cause[] {
 }
 
 function forwardCauses(firewall: HostFirewall): Cause[] {
-  // Shoal's own table keeps the networks apart, whatever these rules accept.
+  // These broad rules are safe, because Shoal's own table still isolates the networks from each other.
   const rules = ['iifname "shoal*" accept', 'oifname "shoal*" accept'];
   const otherInterface = /(?<!!) -[io] (?!shoal)/;
   return [
@@ -101,7 +101,7 @@ function forwardCauses(firewall: HostFirewall): Cause[] {
       .map(({ Rule }) => ({
         reason: `the iptables rule "${Rule}" also matches traffic within the cluster’s networks`,
         command: 'iptables -I DOCKER-USER -i shoal+ -o shoal+ -j RETURN',
-        permanently: 'add the same to the script or file that sets the rules of DOCKER-USER',
+        permanently: 'add the same rule to the script or file that sets the rules of DOCKER-USER',
       })),
   ];
 }

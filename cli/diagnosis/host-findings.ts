@@ -1,13 +1,12 @@
-/** Judges what was measured on the hosts: ports, clocks, disks and certificates. Pure. */
+/** Turns the measurements of ports, clocks, disks and certificates on the hosts into findings. Pure. */
 
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import { pruneRemedy } from '../../proto/problems/node-problems.ts';
-import { someOf } from '../../proto/problems/problem.ts';
-import { readOnly } from '../../proto/problems/remedies.ts';
-import { expiryOf, spanOf } from '../../proto/problems/shared-rules.ts';
+import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { expiryOf, spanOf } from '../../proto/syntax/duration.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, remedies } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
 import { probeFindings } from './probe-findings.ts';
@@ -15,7 +14,7 @@ import { probeFindings } from './probe-findings.ts';
 const dayMs = 24 * 3_600_000;
 const toleratedSkewMs = 1_000;
 const fullShare = 0.85;
-/** Nodes have renewed their certificates by 80 % of their lifetime. */
+/** Nodes normally renew their certificates before 80 % of the lifetime has passed. */
 const overdueShare = 0.85;
 const rootWarningMs = 180 * dayMs;
 
@@ -56,13 +55,13 @@ function errorFindings(where: string, host: HostCheck): Finding[] {
   return [{ where, what: `its host could not be checked: ${host.Error}`, ...remedies(remedy) }];
 }
 
-/** One finding for each port of a node. */
+/** Returns one finding for each blocked port of a node. */
 function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<string, string>): Finding[] {
   const groups = groupBy(BlockedPorts, ({ To, Port, Protocol }) => `${To} ${Port} ${Protocol}`);
   return [...groups.values()].map((paths) => {
     const { To, Address, Port, Protocol, Use } = paths[0]!;
     const where = names.get(To) ?? To;
-    const senders = someOf(paths.map(({ From }) => names.get(From) ?? From));
+    const senders = shortList(paths.map(({ From }) => names.get(From) ?? From));
     const sources = [...new Set(paths.map(({ FromAddress }) => FromAddress))];
     const firewall = Hosts.find(({ NodeID }) => NodeID === To)?.Firewall;
     return {
@@ -87,7 +86,7 @@ function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }
   return [
     {
       where,
-      what: `it serves routes, but ${isByRules ? 'its firewall closes' : 'another node can’t reach'} ${ports}`,
+      what: `it serves routes, but ${isByRules ? 'its firewall blocks' : 'another node can’t reach'} ${ports}`,
       ...remedies(
         { Text: `to open ${ports}`, Command: commands.join(' && '), Host: where },
         { Text: 'allow it permanently in the firewalls of this host and of your provider' },
@@ -98,7 +97,10 @@ function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }
 
 type ClockReading = NonNullable<HostCheck['Clock']>;
 
-/** The median, so that a leader with a wrong clock is reported instead of all others. Of two, the one closer to the leader's. */
+/**
+ * Returns the median clock, so that a leader with a wrong clock is reported instead of all other nodes. If there are two medians,
+ * the reading closer to the leader's clock wins.
+ */
 function referenceClock(hosts: readonly HostCheck[]): ClockReading | undefined {
   const clocks = hosts.flatMap(({ Clock }) => Clock ?? []).sort((a, b) => a.AheadMs - b.AheadMs);
   const middle = clocks.slice(Math.floor((clocks.length - 1) / 2), Math.floor(clocks.length / 2) + 1);
@@ -129,7 +131,7 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
   const percent = Math.ceil(share * 100);
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
   const du = `du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
-  const search = readOnly('to see what fills it', du, where);
+  const search = readOnly('to see what uses the disk', du, where);
   if (!HasImages) return [{ where, what, kind: 'disk-full', ...remedies(search) }];
   const policy = {
     Text: 'to remove unused images and stopped containers from now on',
@@ -144,7 +146,7 @@ function unmeasuredDiskFindings(where: string, { UnmeasuredDisk: path }: HostChe
   const what = `--cleanup-min-free has no effect: shoald can’t measure the disk of ${path}`;
   const mount = { Text: `if shoald runs in a container on ${where}, start it with: -v ${path}:${path}:ro` };
   const Command = 'shoal swarm update --cleanup-after 168h --cleanup-min-free 0%';
-  return [{ where, what, ...remedies(mount, { Text: 'otherwise remove by age', Command }) }];
+  return [{ where, what, ...remedies(mount, { Text: 'otherwise clean up by age only', Command }) }];
 }
 
 function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {
@@ -158,7 +160,9 @@ function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs
       {
         where,
         what,
-        ...remedies({ Text: 'start the node, which then renews it; if it is refused, join it again' }),
+        ...remedies({
+          Text: 'start the node, which renews the certificate; if the renewal is refused, join the node again',
+        }),
       },
     ];
   }

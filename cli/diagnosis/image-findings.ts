@@ -1,7 +1,7 @@
-/** Images of the cluster whose layers no manager has, or only one of several. Pure. */
+/** Finds cluster images whose layers are on no manager, or on only one of several managers. Pure. */
 import type { ListedImage } from '../../proto/api/images.ts';
 import { pushAgain } from '../../proto/images/manifest.ts';
-import { someOf } from '../../proto/problems/problem.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, remedies } from './finding.ts';
 
 /** Images that only a rollback needs are left out, because nobody can build them again. */
@@ -11,7 +11,7 @@ export function imageFindings(images: readonly ListedImage[]): Finding[] {
     const { Complete, Incomplete, Unknown } = Copies;
     const where = `image ${Name} (${Digest.slice(7, 19)})`;
     if (Complete === 0) {
-      const consequence = Services.length > 0 ? `, so ${someOf(Services)} can't start on other nodes` : '';
+      const consequence = Services.length > 0 ? `, so ${shortList(Services)} can't start on other nodes` : '';
       const what = `no manager ${Unknown > 0 ? 'that answers ' : ''}has all its layers${consequence}`;
       const update = `if the image has changed since, also run \`shoal service update --image ${Name} ${Services[0]}\``;
       return [
@@ -24,7 +24,7 @@ export function imageFindings(images: readonly ListedImage[]): Finding[] {
     }
     if (Complete > 1 || Incomplete === 0) return [];
     const Text =
-      'a new manager needs some time to fetch them; otherwise look for a full disk in the log of shoald on the other managers';
+      'a new manager needs some time to fetch the layers; if this persists, check shoald’s log on the other managers for a full disk';
     return [{ where, what: 'only one manager has all its layers', ...remedies({ Text }) }];
   });
 }

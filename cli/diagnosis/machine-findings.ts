@@ -1,4 +1,4 @@
-/** Finds machines that got another address. Pure. */
+/** Finds machines whose address has changed. Pure. */
 
 import { isIP } from 'node:net';
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
@@ -9,7 +9,7 @@ import { type Finding, remedies } from './finding.ts';
 export function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
   const { Status, ManagerStatus } = node;
   if (ManagerStatus === undefined || Status.State !== 'ready') return [];
-  // A moved manager counts as reachable while the leader receives its requests for votes.
+  // A manager with a new address still counts as reachable while the leader receives its vote requests.
   const isBlocked = blockedPorts.some(({ To, Use }) => To === node.ID && Use === 'cluster');
   if (ManagerStatus.Reachability === 'reachable' && !isBlocked) return [];
   const advertised = ManagerStatus.Addr.replace(/:\d+$/, '');
@@ -26,14 +26,14 @@ export function movedManagerFindings(node: ListedNode, blockedPorts: readonly Po
   ];
 }
 
-/** The finding of a manager that does not have its advertised address. It explains most others, so it comes first. */
+/** Reports a manager whose host lacks its advertised address. This finding explains most other findings, so it comes first. */
 export function ownAddressFindings(
   nodes: readonly ListedNode[],
-  asked: Pick<SwarmInfo, 'NodeID' | 'AddressWarning'> | undefined,
+  asked: Pick<SwarmInfo, 'NodeID' | 'AddressWarning' | 'AddressProblem'> | undefined,
 ): Finding[] {
   if (!asked?.AddressWarning) return [];
   const node = nodes.find(({ ID }) => ID === asked.NodeID);
-  const [what = '', ...steps] = asked.AddressWarning.split('. ');
+  const { Cause: what = asked.AddressWarning, Remedies: steps = [] } = asked.AddressProblem ?? {};
   return [
     { where: node ? nodeName(node) : 'this node', what, ...remedies(...steps.map((Text) => ({ Text }))) },
   ];

@@ -1,12 +1,12 @@
-/** Judges the DNS queries and connections that were sent from tasks, and names the cause of each failure. Pure. */
+/** Evaluates the test DNS queries and connections that were sent from tasks, and finds the cause of each failure. Pure. */
 import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { someOf } from '../../proto/problems/problem.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
+import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, remedies } from './finding.ts';
 import { type Cause, causesOf } from './firewall-remedies.ts';
 
-/** Failed probes with one cause on one node. */
+/** A group of probes that failed for the same cause on the same node. */
 interface Group {
   readonly nodeId: NodeId;
   readonly cause: Cause | undefined;
@@ -30,7 +30,7 @@ function groupsOf({ FailedProbes = [], BlockedPorts, Hosts, DataPathPort = 0 }: 
   const firewalls = new Map(Hosts.map(({ NodeID, Firewall }) => [NodeID, Firewall]));
   const groups = new Map<string, Group>();
   for (const probe of FailedProbes) {
-    // A closed port has a finding of its own.
+    // Skip probes that a blocked port explains, because the port has its own finding.
     if (BlockedPorts.some((path) => explains(path, probe))) continue;
     const causes = [...new Set([probe.From, probe.To])].flatMap((nodeId) =>
       causesOf(probe, firewalls.get(nodeId), DataPathPort).map((cause) => ({ nodeId, cause })),
@@ -55,7 +55,7 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
   const symptoms = symptomsOf(nodeId, probes, nameOf).join('; ');
   if (cause) {
     const advice = [
-      { Text: 'to let them pass', Command: cause.command, Host: where },
+      { Text: 'to allow this traffic', Command: cause.command, Host: where },
       ...(cause.permanently ? [{ Text: cause.permanently }] : []),
     ];
     return { where, what: `${symptoms}, because ${cause.reason}`, ...remedies(...advice) };
@@ -64,7 +64,10 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
     probes[0]?.Kind === 'dns'
       ? 'look for errors of shoal-names, and for a rule that drops packets from the interfaces shoal*'
       : 'look for errors, and for a rule that drops forwarded packets of the interfaces shoal* on the nodes named; for example';
-  const compare = readOnly('to compare its kernel with what it should have', `shoal network diff ${where}`);
+  const compare = readOnly(
+    'to compare its network configuration with the desired state',
+    `shoal network diff ${where}`,
+  );
   return {
     where,
     what: symptoms,
@@ -73,12 +76,12 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
 }
 
 function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: NameOf): string[] {
-  const list = (names: readonly string[]) => someOf([...new Set(names)].sort());
+  const list = (names: readonly string[]) => shortList([...new Set(names)].sort());
   const symptom = (kind: FailedProbe['Kind'], words: (failed: FailedProbe[]) => string) => {
     const failed = probes.filter(({ Kind }) => Kind === kind);
     if (failed.length === 0) return [];
     const networks = failed.map(({ Network }) => Network);
-    return [`${words(failed)} (network${new Set(networks).size > 1 ? 's' : ''} ${list(networks)})`];
+    return [`${words(failed)} (${plural(new Set(networks).size, 'network')} ${list(networks)})`];
   };
   const others = (failed: FailedProbe[]) =>
     list(failed.map(({ From, To }) => nameOf(From === nodeId ? To : From)));
@@ -94,11 +97,11 @@ function natFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Fin
   return [
     {
       where,
-      what: `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${someOf(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
+      what: `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${shortList(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
       ...remedies(
         { Text: 'to create them again', Command: 'systemctl restart docker', Host: where },
         {
-          Text: 'to prevent it, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
+          Text: 'to prevent this, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
         },
       ),
     },

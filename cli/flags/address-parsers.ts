@@ -1,9 +1,9 @@
-/** Parses the addresses and names of `--dns`, `--dns-search` and `--host`, and writes them in one form. Pure. */
+/** Parses and normalizes the addresses and names of `--dns`, `--dns-search` and `--host`. Pure. */
 import { UsageError } from '../usage-error.ts';
 
 const ipv4 = /^(?:(?:25[0-5]|2[0-4]\d|1?\d?\d)(?:\.(?!$)|$)){4}$/;
 
-/** An IP address in its usual form, so that the same one is found again; undefined for anything else. */
+/** Returns an IP address in its canonical form, so that equal addresses compare equal. Returns undefined for other text. */
 export function normalAddress(text: string): string | undefined {
   if (ipv4.test(text)) return text;
   if (!text.includes(':')) return undefined;
@@ -23,7 +23,7 @@ export function parseNameserver(text: string): string {
 
 const domainForm = /^(?=.*[a-z])[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*\.?$/i;
 
-/** A search domain; `.` alone turns the search off. */
+/** Parses a DNS search domain. A single `.` disables the search. */
 export function parseSearchDomain(text: string): string {
   const domain = text.trim();
   if (domain === '.') return domain;
@@ -31,7 +31,7 @@ export function parseSearchDomain(text: string): string {
   throw new UsageError(`--dns-search "${text}" is not a domain, e.g. example.com`);
 }
 
-/** `NAME:ADDRESS` or `NAME=ADDRESS` as the line of /etc/hosts that the API takes: "address name". */
+/** Converts `NAME:ADDRESS` or `NAME=ADDRESS` to the API's format, a line of /etc/hosts: "address name". */
 export function parseHostLine(text: string): string {
   const [, name, given = ''] = /^([^:=]+)[:=](.+)$/.exec(text) ?? [];
   const address = given === 'host-gateway' ? given : normalAddress(given.replace(/^\[(.+)\]$/, '$1'));
@@ -39,7 +39,7 @@ export function parseHostLine(text: string): string {
   throw new UsageError(`--host "${text}": write NAME:ADDRESS, e.g. db:10.0.0.5`);
 }
 
-/** The lines of /etc/hosts without a name, which `NAME:ADDRESS` removes only from the lines of that address. */
+/** Removes a name from the lines of /etc/hosts. `NAME:ADDRESS` removes the name only from the lines with that address. */
 export function withoutHost(lines: readonly string[], text: string): string[] {
   const [, name, address = ''] = /^([^:=]*)(?:[:=](.*))?$/.exec(text) ?? [];
   return lines.flatMap((line) => {

@@ -36,9 +36,9 @@ export function addBackupFlags(command: Command): void {
     )
     .option(
       '--backup-check <schedule>',
-      `cron schedule for checks of all repositories, made by their next backup (default ${defaultCheckSchedule})`,
+      `cron schedule for checks of the repositories; a check that is due runs with the next backup (default ${defaultCheckSchedule})`,
     )
-    .option('--backup-timezone <name>', 'time zone of these schedules (default UTC)')
+    .option('--backup-timezone <name>', 'time zone of --backup-schedule and --backup-check (default UTC)')
     .option(
       '--backup-keep <rules>',
       `which backups of the cluster's own state are kept (default ${defaultRetentionText})`,
@@ -49,7 +49,7 @@ export function backupLabelsOf(flags: BackupFlags): Record<string, string> {
   const { target, secret, schedule, timezone, keep, check } = backupSettingLabels;
   const values = {
     [target]: flags.backupTarget,
-    // Removing the target removes what depends on it.
+    // Removing the backup target also removes the settings that depend on it.
     [secret]: flags.backupSecret ?? (flags.backupTarget === '' ? '' : undefined),
     [schedule]: flags.backupSchedule ?? (flags.backupTarget === '' ? '' : undefined),
     [timezone]: flags.backupTimezone,

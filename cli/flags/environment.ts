@@ -7,8 +7,8 @@ import { UsageError } from '../usage-error.ts';
 type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * The variables of an `--env-file` as KEY=value; a KEY alone is left out when it has no value here. Throws UsageError when the
- * file can't be read.
+ * Reads an `--env-file` into KEY=value entries. A bare KEY is dropped when it has no value in this environment. Throws UsageError
+ * when the file can't be read.
  */
 export function readEnvFile(path: string): string[] {
   return parseEnvFile(path, readFile(path))
@@ -25,8 +25,8 @@ function readFile(path: string): Uint8Array {
 }
 
 /**
- * `KEY=value` unchanged; a `KEY` alone gets its value from the environment. Without one there it stays alone, which removes the
- * image's variable. Throws UsageError without a name.
+ * Returns `KEY=value` unchanged, and completes a bare `KEY` from the environment. If the environment lacks it, `KEY` stays bare,
+ * which unsets the image's variable. Throws UsageError when the name is empty.
  */
 export function envEntry(text: string, environment: Environment): string {
   if (/^\s*(?:=|$)/.test(text))

@@ -84,7 +84,7 @@ const aliases: Record<string, string> = {
   ro: 'readonly',
 };
 
-/** A mount of `type=volume,source=data,target=/data,readonly`. */
+/** Parses a mount such as `type=volume,source=data,target=/data,readonly`. */
 export function parseMount(text: string): Mount {
   const what = `--mount ${text}`;
   const mount: Mount = { Type: 'volume', Target: '' };

@@ -15,8 +15,8 @@ const keyOf = (port: PortConfig): string =>
   `${port.TargetPort}/${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? ''}`;
 
 /**
- * Adds ports, each in place of the one with the same numbers. As with the docker CLI, a port that is given without an
- * address keeps the addresses that it has, so only 0.0.0.0 makes it public.
+ * Adds ports, replacing any port with the same numbers. As with the docker CLI, a port that is given without an address keeps its
+ * current addresses, so only 0.0.0.0 makes it public.
  */
 export function withPublished(spec: ServiceSpec, values: readonly string[]): ServiceSpec {
   const given = groupBy(values.flatMap(parsePublish), keyOf);
@@ -40,8 +40,8 @@ export function withoutPublished(spec: ServiceSpec, values: readonly string[]): 
 }
 
 /**
- * What tells the ports that `--publish-rm value` removes. A target port alone means its ports in host mode, too. With an
- * address, a port stays on its other addresses.
+ * Returns a predicate for the ports that `--publish-rm value` removes. A bare target port also matches ports in host mode. If
+ * `value` has an address, the port stays published on its other addresses.
  */
 function portFilter(value: string): (port: AddressedPort) => boolean {
   const named = parsePublish(value);

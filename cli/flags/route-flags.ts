@@ -1,7 +1,7 @@
-/** The flags for routes: those of services, and those of `swarm init` and `swarm update`. Each sets a label. */
+/** The route flags of services, `swarm init` and `swarm update`. Each flag sets a label. */
 import type { Command } from 'commander';
 import type { Labels, ServiceSpec } from '../../proto/objects/objects.ts';
-import { optionLabel } from '../../proto/options/service-options.ts';
+import { describeOption } from '../../proto/options/service-options.ts';
 import {
   formatRoutes,
   parseRoute,
@@ -25,27 +25,28 @@ import {
   trustedProxiesLabel,
   withoutEmptyRouteSettings,
 } from '../../proto/routes/settings.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { collect } from '../client/command-context.ts';
 import { readTextFile } from '../client/text-files.ts';
 import { UsageError } from '../usage-error.ts';
+import { withLabel } from './service-flags.ts';
 import { type ListFlag, mergedAt } from './service-list-flags.ts';
-import { withLabel } from './service-option-flags.ts';
 
-const certificateLabel = optionLabel('route.certificate');
+const routeOption = describeOption('route');
+const certificateOption = describeOption('route.certificate');
+const certificateLabel = certificateOption.label;
 
 export const routeFlag: ListFlag = {
   name: 'route',
-  argument: '<host[/path]=port>',
-  description: 'routes, which send HTTP and HTTPS requests for a host name to a port of the tasks',
+  argument: routeOption.argument,
+  description: routeOption.help,
   removes: 'host[/path]',
   add(spec, values) {
     const added = parseAll(values, '--route', parseRoute);
     return withRoutes(spec, mergedAt(routesOf(spec.Labels), added, routeName, '--route'));
   },
   remove(spec, values) {
-    // The port may be there, as it is in the label.
+    // The value may include `=PORT`, as the label does.
     const gone = parseAll(values, '--route-rm', (text) => parseRouteName(text.split('=')[0]!)).map(routeName);
     const left = routesOf(spec.Labels).filter((route) => !gone.includes(routeName(route)));
     return left.length === routesOf(spec.Labels).length ? spec : withRoutes(spec, left);
@@ -70,14 +71,11 @@ function withRoutes(spec: ServiceSpec, routes: readonly Route[]): ServiceSpec {
 }
 
 export function addCertificateFlag(command: Command): void {
-  command.option(
-    '--route-certificate <secret>',
-    'secrets with your own certificates and their keys for the routes, in PEM format (empty: none)',
-    collect,
-  );
+  const { flag, argument, help } = certificateOption;
+  command.option(`${flag} ${argument}`, `${help} (empty: none)`, collect);
 }
 
-/** `secrets` replace those that the service names. They are also removed with its last route. */
+/** Replaces the service's certificate secrets with `secrets`. Removing the service's last route also removes these secrets. */
 export function withCertificates(
   before: ServiceSpec | undefined,
   spec: ServiceSpec,
@@ -88,15 +86,10 @@ export function withCertificates(
   return hasLostRoutes ? withLabel(spec, certificateLabel, '') : spec;
 }
 
-/** An older daemon would store the cluster's labels and do nothing. */
+/** Requires a daemon that supports routes. Docker's own daemon would store the route labels and ignore them. */
 export async function requireRoutes(client: ApiClient): Promise<void> {
-  const { Components } = await client.get<{ Components?: { Name: string; Version: string }[] }>('/version');
-  const version = Components?.find(({ Name }) => Name === 'Shoal')?.Version;
-  if (version !== undefined && !/^0\.[0-2]\./.test(version)) return;
-  throw new ShoalError(
-    'not-supported',
-    `routes need Shoal 0.3.0 or newer, and this daemon is ${version ? `Shoal ${version}` : 'not Shoal'}: upgrade all managers (docs/upgrade.md)`,
-  );
+  const { Components } = await client.get<{ Components?: { Name: string }[] }>('/version');
+  if (!Components?.some(({ Name }) => Name === 'Shoal')) throw client.notShoalError();
 }
 
 export interface RouteSettingFlags {
@@ -117,7 +110,7 @@ export function addRouteSettingFlags(command: Command): Command {
     .option('--acme-directory <url>', "ACME directory of the certificate authority (empty: Let's Encrypt)")
     .option(
       '--acme-ca <file>',
-      "CA certificates that verify the ACME directory's own HTTPS (empty: the public ones)",
+      'CA certificates to trust when connecting to the ACME directory (empty: the public CAs)',
     )
     .option(
       '--route-trusted-proxies <list>',
@@ -125,10 +118,10 @@ export function addRouteSettingFlags(command: Command): Command {
     );
 }
 
-/** The labels that the flags set, given those of the cluster. An empty value removes its label. */
+/** Takes the cluster's current labels and returns the labels that the flags set. An empty value removes its label. */
 export type RouteSettings = (present: Labels) => Labels;
 
-/** Undefined without any of the flags. Reads the file, and throws for invalid values. */
+/** Returns undefined when no route flag was given. Reads the file that a flag names, and throws for invalid values. */
 export function readRouteSettings(flags: RouteSettingFlags): RouteSettings | undefined {
   const values = [
     ['--acme-email', acmeEmailLabel, flags.acmeEmail],
@@ -151,7 +144,7 @@ export function readRouteSettings(flags: RouteSettingFlags): RouteSettings | und
   });
 }
 
-/** What the flags have done to the orders of certificates. `labels`: those of the cluster afterwards. */
+/** Describes how the flags affect the ordering of certificates. `labels` are the cluster's labels after the change. */
 export function agreementNote(flags: RouteSettingFlags, labels: Labels): string {
   const directory = acmeDirectoryOf(labels);
   const isLetsEncrypt = directory === defaultAcmeDirectory;

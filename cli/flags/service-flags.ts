@@ -12,6 +12,7 @@ import type {
   TaskSpec,
   UpdateConfig,
 } from '../../proto/objects/objects.ts';
+import { optionDescriptions } from '../../proto/options/service-options.ts';
 import { UsageError } from '../usage-error.ts';
 import {
   parseBytes,
@@ -26,7 +27,7 @@ import {
 
 /** A flag with one value, the same for create and update. */
 export interface ScalarFlag {
-  /** As commander writes it, e.g. `--hostname <name>`. */
+  /** The flag in commander's notation, e.g. `--hostname <name>`. */
   readonly flags: string;
   readonly description: string;
   readonly apply: (spec: ServiceSpec, value: string, what: string) => ServiceSpec;
@@ -39,62 +40,60 @@ interface SwitchFlag {
   readonly apply: (spec: ServiceSpec, on: boolean) => ServiceSpec;
 }
 
-/** A spec with its container changed. */
 export function withContainer(spec: ServiceSpec, change: Partial<ContainerSpec>): ServiceSpec {
   const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, ...change };
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } };
 }
 
-/** A spec with its task template changed. */
 export function withTask(spec: ServiceSpec, change: Partial<TaskSpec>): ServiceSpec {
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ...change } };
 }
 
+/** Sets a label of the spec. An empty value removes the label. */
+export function withLabel(spec: ServiceSpec, label: string, value: string): ServiceSpec {
+  const { [label]: _before, ...Labels } = spec.Labels ?? {};
+  return { ...spec, Labels: value === '' ? Labels : { ...Labels, [label]: value } };
+}
+
 function withLimits(spec: ServiceSpec, change: Partial<ResourceLimits>): ServiceSpec {
-  const { Resources = {} } = spec.TaskTemplate;
-  return withTask(spec, { Resources: { ...Resources, Limits: { ...Resources.Limits, ...change } } });
+  return withResources(spec, { Limits: { ...spec.TaskTemplate.Resources?.Limits, ...change } });
 }
 
 function withResources(spec: ServiceSpec, change: NonNullable<TaskSpec['Resources']>): ServiceSpec {
   return withTask(spec, { Resources: { ...spec.TaskTemplate.Resources, ...change } });
 }
 
-/** A spec with its reservations changed. */
 export function withReservations(spec: ServiceSpec, change: Partial<ResourceReservations>): ServiceSpec {
-  const { Resources = {} } = spec.TaskTemplate;
-  return withTask(spec, {
-    Resources: { ...Resources, Reservations: { ...Resources.Reservations, ...change } },
-  });
+  return withResources(spec, { Reservations: { ...spec.TaskTemplate.Resources?.Reservations, ...change } });
 }
 
 function withRestart(spec: ServiceSpec, change: Partial<RestartPolicy>): ServiceSpec {
   return withTask(spec, { RestartPolicy: { ...spec.TaskTemplate.RestartPolicy, ...change } });
 }
 
-/** A spec with its placement changed. */
 export function withPlacement(spec: ServiceSpec, change: Partial<Placement>): ServiceSpec {
   return withTask(spec, { Placement: { ...spec.TaskTemplate.Placement, ...change } });
 }
 
-/** Each of the flags turns the check on again. */
+/** Any health flag turns a disabled health check on again. */
 function withHealth(spec: ServiceSpec, change: Partial<HealthConfig>): ServiceSpec {
   return withContainer(spec, { Healthcheck: { ...withoutNone(spec), ...change } });
 }
 
-/** An empty command is none: the image's own is used. */
+/** An empty command selects the image's own health command. */
 function withHealthCommand(spec: ServiceSpec, command: string): ServiceSpec {
   if (command !== '') return withHealth(spec, { Test: ['CMD-SHELL', command] });
   const { Test: _, ...rest } = spec.TaskTemplate.ContainerSpec.Healthcheck ?? {};
   return withContainer(spec, { Healthcheck: rest });
 }
 
-/** A health check without the test that disables it. */
+/** Returns the health check without the test `NONE`, which disables it. */
 function withoutNone(spec: ServiceSpec): HealthConfig {
   const { Test, ...rest } = spec.TaskTemplate.ContainerSpec.Healthcheck ?? {};
   return Test && Test[0] !== 'NONE' ? { Test, ...rest } : rest;
 }
 
-/** A count of a flag for which docker allows a sign. */
+/** Parses a count for a flag whose value docker accepts with a sign. */
 function parseSigned(text: string, what: string): number {
   return parseCount(text.replace(/^\+/, ''), what);
 }
@@ -321,6 +320,15 @@ const restartFlags: ScalarFlag[] = [
   },
 ];
 
+/** Each of these flags sets a label, which the managers check. The flags for routes are lists (route-flags.ts). */
+const optionFlags: ScalarFlag[] = optionDescriptions
+  .filter(({ flag }) => flag !== null && !flag.startsWith('--route'))
+  .map(({ label, flag, argument, help, defaultText }) => ({
+    flags: `${flag} ${argument}`,
+    description: defaultText === undefined ? help : `${help} (default ${defaultText})`,
+    apply: (spec, value) => withLabel(spec, label, value),
+  }));
+
 /** The flags with one value that `create` and `update` share. */
 export const scalarFlags: readonly ScalarFlag[] = [
   {
@@ -342,7 +350,7 @@ export const scalarFlags: readonly ScalarFlag[] = [
   {
     flags: '--log-driver <driver>',
     description: 'logging driver for the service',
-    // The options of another driver would keep the containers from starting.
+    // Drop the old log options, because options of another driver would keep the containers from starting.
     apply: (spec, value) => (value === '' ? spec : withTask(spec, { LogDriver: { Name: value } })),
   },
   {
@@ -356,6 +364,7 @@ export const scalarFlags: readonly ScalarFlag[] = [
       },
     }),
   },
+  ...optionFlags,
 ];
 
 /** The switches that `create` and `update` share. */
@@ -382,5 +391,5 @@ export const switchFlags: readonly SwitchFlag[] = [
   },
 ];
 
-/** Docker's flags that both commands refuse by name. */
+/** Docker flags that `create` and `update` recognize but refuse as unsupported. */
 export const refusedFlags: readonly string[] = ['--credential-spec <spec>'];

@@ -1,6 +1,6 @@
 /**
- * The flags of `service create` and `service update` that may be given several times, as data: how values
- * are added to a spec (`--NAME`, `--NAME-add`) and removed from it (`--NAME-rm`).
+ * Defines the repeatable flags of `service create` and `service update`. Each definition says how values are added to a spec
+ * (`--NAME`, `--NAME-add`) and removed from it (`--NAME-rm`).
  */
 
 import { posix } from 'node:path';
@@ -27,26 +27,26 @@ type Change = (
   client: () => ApiClient,
 ) => ServiceSpec | Promise<ServiceSpec>;
 
-/** A value that may be given several times. */
+/** A flag that may be given several times. */
 export interface ListFlag {
-  /** The create flag without dashes. */
+  /** The flag's name in `service create`, without dashes. */
   readonly name: string;
   /** The short form of the create flag, such as `-e`. */
   readonly short?: string;
   readonly argument: string;
   readonly description: string;
-  /** What `--NAME-rm` takes. */
+  /** The argument that `--NAME-rm` accepts. */
   readonly removes: string;
   readonly add: Change;
   readonly remove: Change;
 }
 
-/** A map without some keys. */
+/** Returns a copy of `map` without `keys`. */
 function without(map: Record<string, string> | undefined, keys: readonly string[]): Record<string, string> {
   return Object.fromEntries(Object.entries(map ?? {}).filter(([key]) => !keys.includes(key)));
 }
 
-/** Adds entries to a list, each in place of the one with the same key. */
+/** Adds entries to a list, replacing any entry with the same key. */
 export function merged<T>(
   list: readonly T[] | undefined,
   added: readonly T[],
@@ -56,7 +56,7 @@ export function merged<T>(
   return [...(list ?? []).filter((item) => !last.has(keyOf(item))), ...last.values()];
 }
 
-/** As merged, for entries that have a place of their own. Throws UsageError when two different ones are given for one place. */
+/** Like `merged`, for entries that each occupy one target. Throws UsageError when two different entries are given for the same target. */
 export function mergedAt<T>(
   list: readonly T[] | undefined,
   added: readonly T[],
@@ -72,8 +72,8 @@ export function mergedAt<T>(
 }
 
 /**
- * A list of texts somewhere in a container's spec. `read` turns a flag's value into an entry; entries with the same `meaning`
- * are the same.
+ * Defines a flag for a list of strings in a container's spec. `read` turns a flag's value into an entry. Entries with the same
+ * `meaning` count as equal.
  */
 function textList(
   flag: Pick<ListFlag, 'name' | 'short' | 'argument' | 'description' | 'removes'>,
@@ -98,7 +98,7 @@ function textList(
   };
 }
 
-/** The name of `NAME=value`. */
+/** Returns the NAME part of `NAME=value`. */
 export const envKey = (entry: string): string => entry.split('=')[0]!;
 
 const labelFlags: ListFlag[] = [
@@ -163,7 +163,7 @@ const kindOf = (resource: GenericResource): string =>
     ? `${resource.NamedResourceSpec.Kind}=${resource.NamedResourceSpec.Value}`
     : (resource.DiscreteResourceSpec?.Kind ?? '');
 
-/** Spaces around the operator mean nothing. */
+/** Normalizes a constraint, in which spaces around the operator are insignificant. */
 const constraintMeaning = (text: string): string => text.trim().replace(/\s*([!=]=)\s*/, '$1');
 
 const placementFlags: ListFlag[] = [
@@ -225,7 +225,7 @@ function resourcesOf(spec: ServiceSpec): GenericResource[] {
   return spec.TaskTemplate.Resources?.Reservations?.GenericResources ?? [];
 }
 
-/** `/data/` and `/data` are the same place. */
+/** Normalizes a path, so that `/data/` and `/data` compare equal. */
 const placeOf = (path: string): string => posix.normalize(`${path}/`);
 const targetOf = ({ Target }: Mount): string => placeOf(Target);
 
@@ -284,7 +284,7 @@ const containerListFlags: ListFlag[] = [
     argument: '<name:address>',
     description: 'custom host-to-IP mappings (host:ip)',
     removes: 'name[:address]',
-    // Of several lines for a name the first counts, so present ones keep their places.
+    // The first line for a name wins in /etc/hosts, so existing lines keep their positions.
     add: (spec, values) =>
       withContainer(spec, {
         Hosts: [...new Set([...(spec.TaskTemplate.ContainerSpec.Hosts ?? []), ...values.map(parseHostLine)])],
@@ -327,7 +327,7 @@ const containerListFlags: ListFlag[] = [
   },
 ];
 
-/** A service reserves an amount; the scheduler chooses the pieces. */
+/** A service reserves only an amount of a resource. The scheduler chooses the individual units. */
 function reservedResource(text: string): GenericResource {
   const resource = parseGenericResource(text);
   if (!resource.NamedResourceSpec) return resource;
@@ -344,20 +344,20 @@ export const listFlags: readonly ListFlag[] = [
   ...containerListFlags,
 ];
 
-/** `NET_ADMIN` and `CAP_NET_ADMIN` are the same, as is any case. */
+/** Normalizes a capability's name. Case and the prefix `CAP_` don't matter. */
 function capability(text: string): string {
   const name = text.trim().toUpperCase();
   return name === 'ALL' || name === 'RESET' || name.startsWith('CAP_') ? name : `CAP_${name}`;
 }
 
-/** A list of capabilities with more; `RESET` among these empties it first, and `ALL` stands for every other. */
+/** Adds capabilities to a list. `RESET` empties the list first, and `ALL` replaces all other capabilities. */
 function withMore(list: readonly string[], added: readonly string[]): string[] {
   const before = added.includes('RESET') ? [] : list;
   const all = new Set([...before, ...added.filter((one) => one !== 'RESET')]);
   return all.has('ALL') ? ['ALL'] : [...all].sort();
 }
 
-/** Applies `--cap-add` and `--cap-drop`. Each also removes a capability from the list of the other. */
+/** Applies `--cap-add` and `--cap-drop`. Each flag also removes its capabilities from the opposite list. */
 export function withCapabilities(
   spec: ServiceSpec,
   added: readonly string[],

@@ -1,4 +1,4 @@
-/** List flags whose values name other objects, which are looked up: secrets, configs, networks. */
+/** Repeatable flags whose values refer to secrets, configs or networks, which are looked up by name. */
 import type { ConfigReference, FileTarget, SecretReference } from '../../proto/objects/objects.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { printNote } from '../output/output.ts';
@@ -24,7 +24,7 @@ const targetOf = (reference: SecretReference | ConfigReference): string => refer
 
 async function networkId(client: ApiClient, name: string): Promise<string> {
   if (name === '') throw new UsageError('--network: the name is empty');
-  // A network of the cluster, or one of the engine's that services may use.
+  // This finds a cluster network, or an engine network that services may use.
   return (await client.get<{ Id: string }>(`/networks/${encodeURIComponent(name)}`, { scope: 'swarm' })).Id;
 }
 
@@ -38,7 +38,7 @@ function noteIgnored(network: string): void {
     );
 }
 
-/** --secret, --config and --network. */
+/** The definitions of --secret, --config and --network. */
 export const referenceFlags: readonly ListFlag[] = [
   {
     name: 'secret',

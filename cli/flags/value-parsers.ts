@@ -13,7 +13,7 @@ function refuse(message: string): UsageError {
   return new UsageError(message);
 }
 
-/** What `read` returns for `text`. Its 'invalid-argument' becomes a UsageError that begins with `what`, the flag. */
+/** Calls `read` with `text`. An 'invalid-argument' error becomes a UsageError that begins with the flag's name, `what`. */
 function readFlag<T>(text: string, what: string, read: (text: string) => T): T {
   try {
     return read(text);
@@ -23,12 +23,12 @@ function readFlag<T>(text: string, what: string, read: (text: string) => T): T {
   }
 }
 
-/** Nanoseconds of a duration such as `1m30s` or `500ms`. */
+/** Parses a duration such as `1m30s` or `500ms` to nanoseconds. */
 export function parseDuration(text: string, what: string): number {
   return readFlag(text.replace(/^\+(?=[\d.])/, ''), what, readDuration);
 }
 
-/** Bytes of a size such as `512M`, `1.5g`, `1e9` or `1_048_576`; also `512Mi`, which Docker refuses. */
+/** Parses a size such as `512M`, `1.5g`, `1e9` or `1_048_576` to bytes. Unlike Docker, it also accepts `512Mi`. */
 export function parseBytes(text: string, what: string): number {
   const plain = text
     .replace(/(?<=\d)_(?=\d)/g, '')
@@ -37,21 +37,18 @@ export function parseBytes(text: string, what: string): number {
   return readFlag(plain, what, readBytes);
 }
 
-/** 10⁻⁹ cores of a number such as `0.5` or `1/2`. */
+/** Parses a CPU count such as `0.5` or `1/2` to units of 10⁻⁹ cores. */
 export function parseCpus(text: string, what: string): number {
   const plain = text.replace(/^0x[\da-f]+$/i, (number) => String(Number(number)));
   return readFlag(plain, what, readCpus);
 }
 
-/** Words of a command line, with quotes and backslashes as a POSIX shell reads them. */
+/** Splits a command line into words, handling quotes and backslashes like a POSIX shell. */
 export function parseWords(text: string, what: string): string[] {
   return readFlag(text, what, splitWords);
 }
 
-/**
- * A whole number that is not negative: `10`, `1_000`, `0x10` or `0b11`. Docker reads `010` as octal, which is 8; here it is
- * ten, as it was written.
- */
+/** Parses a non-negative integer: `10`, `1_000`, `0x10` or `0b11`. `010` is ten here, although Docker reads it as octal. */
 export function parseCount(text: string, what: string): number {
   const isNumber = /^(?:\d+(?:_\d+)*|0x[\da-f]+|0b[01]+|0o[0-7]+)$/i.test(text);
   if (!isNumber) throw refuse(`${what}: "${text}" is not a whole number`);
@@ -66,7 +63,7 @@ export function parseRatio(text: string, what: string): number {
   return ratio;
 }
 
-/** One of `choices`; undefined, which is the default, for an empty text. */
+/** Parses one of `choices`. An empty text returns undefined, which selects the default. */
 export function parseChoiceOrDefault<T extends string>(
   text: string,
   what: string,
@@ -75,19 +72,19 @@ export function parseChoiceOrDefault<T extends string>(
   return text === '' ? undefined : parseChoice(text, what, choices);
 }
 
-/** One of `choices`. */
+/** Parses a value that must be one of `choices`. */
 export function parseChoice<T extends string>(text: string, what: string, choices: readonly T[]): T {
   const choice = choices.find((candidate) => candidate === text);
   if (choice === undefined) throw refuse(`${what}: "${text}" is not one of ${choices.join(', ')}`);
   return choice;
 }
 
-/** `key=value` pairs as an object; a pair without = has an empty value. */
+/** Converts `key=value` pairs to an object. A pair without = gets an empty value. */
 export function parseLabels(pairs: readonly string[]): Record<string, string> {
   return Object.fromEntries(pairs.map(splitLabel));
 }
 
-/** As parseLabels. Throws UsageError for a pair without a name, as from an empty variable. */
+/** Like parseLabels, but throws UsageError for a pair without a name, which an empty shell variable can produce. */
 export function parseNamed(pairs: readonly string[], what: string): Record<string, string> {
   const unnamed = pairs.find((pair) => /^\s*(?:=|$)/.test(pair));
   if (unnamed !== undefined) throw refuse(`${what} "${unnamed}": the name is missing; write NAME=VALUE`);
@@ -98,7 +95,7 @@ type Field = readonly [key: string, value: string];
 
 const fieldForm = /(?:"(?:[^"]|"")*"|[^",])+/g;
 
-/** Fields of `a=1,b=2,flag` in order; quotes around a field, as CSV has them, keep commas in it. */
+/** Splits `a=1,b=2,flag` into its fields, in order. As in CSV, a quoted field may contain commas. */
 export function parseFields(text: string): Field[] {
   if (text.replace(fieldForm, '').includes('"')) throw refuse(`"${text}": a quote is not closed`);
   const fields = text.match(fieldForm) ?? [];
@@ -116,7 +113,7 @@ export function parseBoolean(text: string, what: string): boolean {
   throw refuse(`${what}: "${text}" is not true or false`);
 }
 
-/** A whole number, in the forms of parseCount. */
+/** Parses an integer in any of the notations that parseCount accepts. */
 export function parseInteger(text: string, what: string): number {
   const [, sign, digits = ''] = /^([+-]?)(.*)$/s.exec(text)!;
   const count = parseCount(digits, what);
@@ -134,7 +131,7 @@ function parsePort(text: string, what: string): number {
   return port;
 }
 
-/** Ports of `[127.0.0.1:]8080:80[/udp]`, `80`, ranges of both, or `mode=host,target=80,published=8080,protocol=tcp,host_ip=::1`. */
+/** Parses `[127.0.0.1:]8080:80[/udp]`, `80`, either form with ranges, or `mode=host,target=80,published=8080,protocol=tcp,host_ip=::1`. */
 export function parsePublish(text: string): AddressedPort[] {
   if (text.includes('=')) return [parseLongPublish(text, `--publish ${text}`)];
   return readFlag(text.replace(/(?<=\d)\/$/, ''), '--publish', (short) => parsePorts(short, mostPorts));
@@ -145,7 +142,7 @@ function parseLongPublish(text: string, what: string): AddressedPort {
   for (const [field, given] of parseFields(text)) {
     const value = given.toLowerCase();
     if (field === 'target') port.TargetPort = parsePort(value, what);
-    // 0 is any free port, as without the field.
+    // `published=0` means any free port, the same as omitting the field.
     else if (field === 'published' && Number(value) === 0 && value !== '') delete port.PublishedPort;
     else if (field === 'published') port.PublishedPort = parsePort(value, what);
     else if (field === 'protocol') port.Protocol = parseChoice(value, what, ['tcp', 'udp', 'sctp'] as const);
@@ -157,10 +154,10 @@ function parseLongPublish(text: string, what: string): AddressedPort {
   return port;
 }
 
-/** Fields of a container's network that docker accepts for services, too, where they have no effect. */
+/** Network fields for containers, which docker also accepts for services but ignores. */
 export const ignoredNetworkFields = ['ip', 'ip6', 'mac-address', 'link-local-ip', 'gw-priority'];
 
-/** A network of `name`, or `name=NAME,alias=ALIAS`. Target is a name or an id, which the daemon resolves. */
+/** Parses `name` or `name=NAME,alias=ALIAS`. The result's Target is a name or an id, which the daemon resolves. */
 export function parseNetwork(text: string): NetworkAttachmentConfig {
   if (!text.includes('=')) return { Target: text };
   const network: NetworkAttachmentConfig = { Target: '' };
@@ -174,7 +171,7 @@ export function parseNetwork(text: string): NetworkAttachmentConfig {
   return network;
 }
 
-/** A secret or config of `name`, or `source=NAME,target=FILE,uid=0,gid=0,mode=0444`. */
+/** Parses a reference to a secret or config: `name`, or `source=NAME,target=FILE,uid=0,gid=0,mode=0444`. */
 export function parseFileReference(text: string, what: string): { source: string; File: FileTarget } {
   if (!text.includes('=') && !text.includes(',')) return { source: text, File: fileTarget(text) };
   let source = '';
@@ -185,7 +182,7 @@ export function parseFileReference(text: string, what: string): { source: string
     else if (field === 'uid') File.UID = value;
     else if (field === 'gid') File.GID = value;
     else if (field === 'mode') {
-      // Docker reads a mode without a leading 0 as a decimal number, which nobody means.
+      // Docker reads a mode without a leading 0 as a decimal number, which users never intend.
       if (!/^0?o?[0-7]{3,4}$/.test(value))
         throw refuse(`${what} ${text}: mode "${value}" is not octal, e.g. 0440`);
       File.Mode = Number.parseInt(value.replace('o', ''), 8);
@@ -200,13 +197,13 @@ function fileTarget(Name: string): FileTarget {
   return { Name, UID: '0', GID: '0', Mode: 0o444 };
 }
 
-/** The limits that Linux has for a process. */
+/** The names of Linux's per-process resource limits. */
 const ulimits =
   'core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack'.split(
     ' ',
   );
 
-/** A limit of `nofile=1024:2048` or `nofile=1024`: soft, then hard; -1 is unlimited. */
+/** Parses `nofile=1024:2048` (soft, then hard) or `nofile=1024`. -1 means unlimited. */
 export function parseUlimit(text: string): { Name: string; Soft: number; Hard: number } {
   const match = /^([a-z]+)=([+-]?\d+)(?::([+-]?\d+))?$/.exec(text);
   if (!match) throw refuse(`--ulimit "${text}": write NAME=SOFT[:HARD], e.g. nofile=1024:2048`);
@@ -221,7 +218,7 @@ export function parseUlimit(text: string): { Name: string; Soft: number; Hard: n
   return { Name, Soft, Hard };
 }
 
-/** A generic resource of `gpu=2` (an amount) or `gpu=UUID1` (a named one). */
+/** Parses a generic resource: `gpu=2` is an amount, and `gpu=UUID1` is a named resource. */
 export function parseGenericResource(text: string, flag = '--generic-resource'): GenericResource {
   const match = /^([^=]+)=(.+)$/.exec(text);
   if (!match) throw refuse(`${flag} "${text}": write NAME=AMOUNT or NAME=ID`);
@@ -233,11 +230,15 @@ export function parseGenericResource(text: string, flag = '--generic-resource'):
     : { NamedResourceSpec: { Kind, Value: value } };
 }
 
-/** A time, or a duration before now, as the API takes it: seconds since the epoch. */
+/** Parses a time, or a duration before now, to the API's format of seconds since the epoch. */
 export function parseTime(text: string, what: string, nowMs: number): string {
   if (/^\d+$/.test(text)) return text;
   const isTime = /^\d{4}-\d{2}-\d{2}/.test(text);
   const ms = isTime ? Date.parse(text) : nowMs - parseDuration(text, what) / 1e6;
   if (Number.isNaN(ms)) throw new UsageError(`${what} "${text}" is not a time, e.g. 2026-01-02T15:04:05Z`);
   return (ms / 1000).toFixed(3);
+}
+
+export function parseAvailability(text: string) {
+  return parseChoice(text, '--availability', ['active', 'pause', 'drain'] as const);
 }

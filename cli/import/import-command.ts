@@ -7,7 +7,7 @@ import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Context, collect } from '../client/command-context.ts';
 import { print } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
-import { importOf, sharedSubnets, type Untaken } from './import-plan.ts';
+import { planImport, sharedSubnets, type Untaken } from './import-plan.ts';
 import { parseSource, readSwarm } from './swarm-reader.ts';
 
 interface ImportFlags {
@@ -18,7 +18,6 @@ interface ImportFlags {
   dryRun?: boolean;
 }
 
-/** Adds the command. */
 export function addImportCommand(program: Command, context: Context): void {
   program
     .command('import')
@@ -42,7 +41,7 @@ async function run(context: Context, flags: ImportFlags): Promise<void> {
   const source = await readSwarm(parseSource(flags.from, flags.fromCertPath));
   const client = context.client();
   const here = await client.get<{ Spec: { Name: string } }[]>('/secrets');
-  const { body, untaken } = importOf(source, {
+  const { body, untaken } = planImport(source, {
     secrets: new Map((flags.secret ?? []).map(readSecret)),
     secretsHere: new Set(here.map(({ Spec }) => Spec.Name)),
     keepSubnets: flags.keepSubnets ?? false,
@@ -60,7 +59,7 @@ async function run(context: Context, flags: ImportFlags): Promise<void> {
     ...body,
     DryRun,
   } satisfies ImportBody & { DryRun: boolean });
-  for (const line of linesOf(summary, shared ? [...untaken, shared] : untaken, DryRun)) print(line);
+  for (const line of formatSummary(summary, shared ? [...untaken, shared] : untaken, DryRun)) print(line);
 }
 
 function readSecret(given: string): [string, string] {
@@ -74,8 +73,12 @@ function readSecret(given: string): [string, string] {
   }
 }
 
-/** The result as text: + created, = exists already, ~ labelled, ! not imported. */
-export function linesOf(summary: ImportSummary, untaken: readonly Untaken[], isDryRun: boolean): string[] {
+/** Formats the result. The prefixes are + for created, = for already existing, ~ for labelled, and ! for not imported. */
+export function formatSummary(
+  summary: ImportSummary,
+  untaken: readonly Untaken[],
+  isDryRun: boolean,
+): string[] {
   const { created, existing, refused, labelled, absent, stacks, volumes = [] } = summary;
   const changes = created.length + labelled.length;
   return [

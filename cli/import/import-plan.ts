@@ -51,7 +51,7 @@ export interface SourceNode {
   readonly Description: { readonly Hostname: string };
 }
 
-/** Everything that was read. */
+/** All objects that were read from the source swarm. */
 export interface SourceSwarm {
   readonly clusterId: string;
   readonly networks: readonly NetworkResource[];
@@ -65,11 +65,11 @@ export interface SourceSwarm {
 }
 
 export interface ImportChoices {
-  /** Name → content in base64. */
+  /** Maps each secret's name to its content in base64. */
   readonly secrets: ReadonlyMap<string, string>;
   /** Names of secrets that exist in this cluster. */
   readonly secretsHere: ReadonlySet<string>;
-  /** Networks keep their subnets. Otherwise they get new ones, because both clusters may run on the same hosts for a while. */
+  /** Whether networks keep their subnets. By default they get new subnets, because both clusters may run on the same hosts for a while. */
   readonly keepSubnets: boolean;
 }
 
@@ -82,8 +82,8 @@ export interface Untaken {
 const vxlanIds = 'com.docker.network.driver.overlay.vxlanid_list';
 const engineNetworks = new Set(['host', 'none', 'bridge']);
 
-/** The request to the manager, and the objects that it leaves out. */
-export function importOf(
+/** Returns the import request for the manager, and the objects that can't be imported. */
+export function planImport(
   source: SourceSwarm,
   choices: ImportChoices,
 ): { readonly body: ImportBody<Json>; readonly untaken: readonly Untaken[] } {
@@ -118,7 +118,7 @@ function labelled<T extends Named>(spec: T): T & { readonly Labels: Labels } {
 }
 
 function networkOf(network: NetworkResource, { keepSubnets }: ImportChoices, untaken: Untaken[]): Json[] {
-  // Every cluster has its own ingress network, and every node the engine's networks.
+  // Skip these networks, because every cluster has its own ingress network and every engine has its own local networks.
   if (network.Ingress || network.Scope !== 'swarm' || engineNetworks.has(network.Name)) return [];
   if (network.Driver !== 'overlay') {
     untaken.push({
@@ -203,7 +203,7 @@ function serviceOf(
   return [{ ...rest, TaskTemplate: { ...task, ...(Networks.length > 0 ? { Networks } : {}) } }];
 }
 
-/** For each slot of a service with volumes, its newest task that has had a container. */
+/** Returns, for each slot of a service with volumes, the newest task that has had a container. */
 function tasksWithVolumes({ services, tasks, nodes }: SourceSwarm): ImportedTask[] {
   const hostnames = new Map(nodes.map(({ ID, Description }) => [ID, Description.Hostname]));
   const oldestFirst = tasks.toSorted(
@@ -229,8 +229,9 @@ function nodeLabelsOf(nodes: readonly SourceNode[]): Record<string, Labels> {
 }
 
 /**
- * The swarm's networks whose subnets this cluster uses (`used`) or will take from its address pools. A host can't be in
- * both clusters with the same subnet twice: its engine refuses the tasks of the second one. Undefined when there are none.
+ * Describes the swarm's networks whose subnets this cluster uses (`used`) or will allocate from its address pools. On a host that
+ * is in both clusters, the engine refuses the tasks of the second network with the same subnet. Returns undefined when no subnets
+ * collide.
  */
 export function sharedSubnets(
   source: SourceSwarm,
@@ -250,6 +251,6 @@ export function sharedSubnets(
   if (shared.length === 0) return undefined;
   return {
     what: 'subnets',
-    why: `networks ${shared.join(', ')} of the swarm have subnets in the address pool of this cluster (${pools.join(', ')}), so a host can't be in both at the same time; to move hosts one by one, create this cluster with another pool, e.g. shoal swarm init --default-addr-pool 10.128.0.0/16`,
+    why: `networks ${shared.join(', ')} of the swarm have subnets in the address pool of this cluster (${pools.join(', ')}), so a host can't be in the swarm and this cluster at the same time; to move hosts one by one, create this cluster with another pool, e.g. shoal swarm init --default-addr-pool 10.128.0.0/16`,
   };
 }

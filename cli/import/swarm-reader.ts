@@ -6,7 +6,7 @@ import { ApiClient, type Host, parseHost } from '../client/api-client.ts';
 import { UsageError } from '../usage-error.ts';
 import type { SourceSwarm } from './import-plan.ts';
 
-/** The address of an engine. Throws UsageError for anything but unix:// and tcp://. */
+/** Parses the address of the source engine. Throws UsageError for anything but unix:// and tcp://. */
 export function parseSource(text: string, certPath: string | undefined): Host {
   const host = parseHost(text, certPath);
   if (host && host.kind !== 'ssh') return host;
@@ -22,12 +22,12 @@ export function parseSource(text: string, certPath: string | undefined): Host {
 
 /** All objects of the swarm. Throws 'failed-precondition' when the host is not a manager of a Docker Swarm. */
 export async function readSwarm(host: Host): Promise<SourceSwarm> {
-  // Without a version in the path, the engine uses its newest one.
+  // Without a version in the path, the engine uses its newest API version.
   const client = new ApiClient(host, '');
   const { ID: clusterId } = await client.get<{ ID: string }>('/swarm').catch((error: unknown) => {
     throw new ShoalError(
       'failed-precondition',
-      `the host of --from does not answer as a manager of a Docker Swarm: ${messageOf(error)}`,
+      `the --from host does not respond as a Docker Swarm manager: ${messageOf(error)}`,
       { cause: error },
     );
   });
@@ -48,7 +48,7 @@ export async function readSwarm(host: Host): Promise<SourceSwarm> {
   };
 }
 
-/** The swarm's networks, and those of the engine that services refer to by an id which the list leaves out. */
+/** Returns the swarm's networks, plus the engine networks that services refer to by an id that the network list omits. */
 async function networksOf(client: ApiClient, services: SourceSwarm['services']): Promise<NetworkResource[]> {
   const networks = (await client.get<NetworkResource[] | null>('/networks')) ?? [];
   const known = new Set(networks.map(({ Id }) => Id));

@@ -1,9 +1,9 @@
-/** Lines with tabs as columns of docker's tables: cells that stand below each other get the same width. Pure. */
+/** Aligns tab-separated lines like docker's tables: the cells of a column get the same width. Pure. */
 
 const minimumWidth = 10;
 const padding = 3;
 
-/** Characters that take two places on a terminal. */
+/** Characters that are two columns wide on a terminal. */
 const wide =
   /[\u1100-\u115f\u2e80-\u303e\u3041-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6]|[\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/gu;
 
@@ -11,7 +11,7 @@ function widthOf(text: string): number {
   return [...text].length + (text.match(wide)?.length ?? 0);
 }
 
-/** The text with its tabs replaced by spaces. A column ends at the first line that doesn't have it. */
+/** Replaces tabs with padding. A column ends at the first line that has no cell in that column. */
 export function alignColumns(text: string): string {
   const lines = text.split('\n').map((line) => line.split('\t'));
   const widths = lines.map((): number[] => []);

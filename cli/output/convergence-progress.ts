@@ -1,7 +1,7 @@
 /**
- * Waits until a service has converged, and shows its progress: a bar for each task on a terminal, a count elsewhere.
- * Like docker it waits without a limit, and shows meanwhile what prevents tasks from running; it fails when the service
- * can no longer converge. An interrupt ends the waiting, not the service.
+ * Waits until a service has converged, and shows its progress: a bar for each task on a terminal, and otherwise a count. Like
+ * docker, it waits without a time limit. Meanwhile it shows what prevents tasks from running, and it fails when the service can
+ * no longer converge. Ctrl-C stops only the waiting.
  */
 import colors from 'picocolors';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
@@ -20,22 +20,22 @@ import type { ListedTask } from './task-table.ts';
 import { cut } from './value-text.ts';
 
 const pollIntervalMs = 150;
-/** A service has converged when it has been complete for this long. */
+/** A service counts as converged once all its tasks have been in their desired state for this long. */
 const stableMs = 1000;
 const longestBarList = 20;
-/** Long enough for a node's problem with its remedy. */
+/** The length limit for a problem's text. It leaves space for a node's problem together with its remedy. */
 const longestProblem = 600;
 
 export interface ProgressOptions {
   readonly quiet: boolean;
   readonly clock: Clock;
-  /** Where to draw. Bars when it is a terminal. */
+  /** The stream for the progress. A terminal gets progress bars. */
   readonly output: NodeJS.WriteStream;
-  /** The user requested a rollback, so that one is no failure. */
+  /** Whether the user requested a rollback, which then doesn't count as a failure. */
   readonly isRollback?: boolean;
 }
 
-/** Resolves when every task of the service runs its newest revision; rejects with why it does not. */
+/** Resolves when every task of the service runs the newest revision. Rejects with the reason when that can't happen. */
 export async function waitForService(
   client: ApiClient,
   serviceId: string,
@@ -79,7 +79,7 @@ async function requireReachable(
   serviceId: string,
   progress: ServiceProgress,
 ): Promise<void> {
-  // A running task shows the problems of its node, so the list of nodes is rarely needed.
+  // A running task's status reports its node's problems, so fetch the nodes only when a task has an error.
   if (progress.isJob || !progress.slots.some(({ task }) => task?.Status.Err)) return;
   const [service, nodes] = await Promise.all([
     client.get<Service>(`/services/${serviceId}`),
@@ -137,7 +137,7 @@ class Screen {
 
   draw(progress: ServiceProgress): void {
     if (this.#quiet) return;
-    const lines = linesOf(progress);
+    const lines = formatProgress(progress);
     if (this.#output.isTTY) this.#redraw(lines);
     else this.#drawLine(countLine(progress));
   }
@@ -145,7 +145,7 @@ class Screen {
   #redraw(lines: readonly string[]): void {
     const width = this.#output.columns || 80;
     if (this.#drawnLines > 0) this.#output.write(`\x1b[${this.#drawnLines}A`);
-    // A reason that is cut loses the code that ends its colour.
+    // Reset the colour, because truncating a line can cut off the escape code that ends it.
     const drawn = lines.map((line) => `\x1b[2K${cut(line, width)}${colors.reset('')}`);
     this.#output.write(`${drawn.join('\n')}\n\x1b[J`);
     this.#drawnLines = lines.length;
@@ -173,8 +173,8 @@ function countLine(progress: ServiceProgress): string {
   return problem ? `${headOf(progress)} (${cut(problem, longestProblem)})` : headOf(progress);
 }
 
-/** The lines on a terminal: the count and a bar for each slot, or for many slots only the count with a problem. */
-export function linesOf(progress: ServiceProgress): string[] {
+/** Returns the lines for a terminal: the task count and a bar for each slot. With many slots, shows only the count and a problem. */
+export function formatProgress(progress: ServiceProgress): string[] {
   if (progress.slots.length > longestBarList) return [countLine(progress)];
   const width = Math.max(0, ...progress.slots.map((slot) => slot.name.length));
   return [headOf(progress), ...progress.slots.map((slot) => barOf(slot, width))];

@@ -1,24 +1,27 @@
 /**
- * The progress of a service: which of its slots run what they should, what prevents the others, and whether it can
- * still converge. Pure: service, tasks and nodes in, progress out.
+ * Computes a service's progress: which slots run what they should, what blocks the other slots, and whether the service can still
+ * converge. In: the service, its tasks and the nodes. Out: the progress. Pure.
  */
 
 import { blockingProblem, whyUnpublished } from '../../proto/networks/node-problems.ts';
 import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
-import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import { currentTask, isActive, isLive, isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { ListedTask } from './task-table.ts';
 
 /** A slot, or a node of a global service. */
 export interface SlotProgress {
-  /** `1/3`, or a node's name. */
+  /** The slot's display name, such as `1/3`, or a node's name for a global service. */
   readonly name: string;
-  /** Its newest task that is up to date. */
+  /** The slot's current task, considering only tasks that match the service's current spec. */
   readonly task: ListedTask | undefined;
   readonly isDone: boolean;
-  /** Why it does not run, from its newest task or the one before. */
+  /** Why the slot isn't running, according to its newest or its previous task. */
   readonly problem: string | undefined;
 }
 
@@ -28,7 +31,7 @@ export interface ServiceProgress {
   readonly total: number;
   /** Why the service will not converge, such as `update paused: …`. */
   readonly failure: string | undefined;
-  /** An update or a rollback is in progress. */
+  /** Whether an update or a rollback is in progress. */
   readonly isRolling: boolean;
   readonly isJob: boolean;
   /** The rollback that is in progress or completed, with its reason. */
@@ -36,8 +39,8 @@ export interface ServiceProgress {
 }
 
 /**
- * The progress of a service. `current` are its tasks that are up to date, `all` all of them. The slots of a
- * global service are the nodes that can have a task, also those that have none yet.
+ * Computes a service's progress. `current` are the up-to-date tasks, and `all` are all its tasks. The slots of a global service
+ * are the eligible nodes, including nodes without a task yet.
  */
 export function serviceProgress(
   service: Service,
@@ -50,12 +53,12 @@ export function serviceProgress(
   const isPresent = (task: ListedTask) =>
     !service.JobStatus || task.JobIteration?.Index === service.JobStatus.JobIteration.Index;
   const keyOf = (task: ListedTask) => String(task.Slot ?? (ReplicatedJob ? 0 : (task.NodeID ?? '')));
-  const newest = newestBySlot(current.filter(isPresent), keyOf);
-  const history = newestBySlot(
+  const newest = currentBySlot(current.filter(isPresent), keyOf);
+  const history = currentBySlot(
     all.filter((task) => isPresent(task) && errorOf(task) !== undefined),
     keyOf,
   );
-  const failures = newestBySlot(
+  const failures = currentBySlot(
     current.filter((task) => isPresent(task) && hasFailed(task)),
     keyOf,
   );
@@ -79,20 +82,23 @@ export function serviceProgress(
     done: slots.filter((slot) => slot.isDone).length,
     total: slots.length,
     failure: failureOf(service) ?? endFailure(slots),
-    isRolling: isRolling(service),
+    isRolling: isRollingOut(service),
     isJob: service.JobStatus !== undefined,
     rollback: rollbackOf(service),
   };
 }
 
-/** A task keeps its last state while its node is down. Undefined when that node is up, or the task has ended. */
+/**
+ * Explains that a task's node is down, because the task keeps its last state meanwhile. Returns undefined when the node is up or
+ * the task has ended.
+ */
 export function lostReason(task: ListedTask | undefined, nodes: readonly ClusterNode[]): string | undefined {
   const node =
     task && !isTerminal(task.Status.State) ? nodes.find(({ ID }) => ID === task.NodeID) : undefined;
-  return node?.Status.State === 'down' ? `node ${node.Description.Hostname || node.ID} is down` : undefined;
+  return node?.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
 }
 
-/** Why a service whose tasks all run can't be reached, from its nodes' problems; undefined when they report none. */
+/** Returns the node problem that makes a running service unreachable, or undefined when the nodes report no such problem. */
 export function whyUnreachable(
   service: Service,
   progress: ServiceProgress,
@@ -106,8 +112,7 @@ export function whyUnreachable(
     if (!node) continue;
     const attached = (task.NetworksAttachments ?? []).map(({ Network }) => Network.ID);
     const problem = blockingProblem(node, attached);
-    if (problem)
-      return `the tasks are running, but on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
+    if (problem) return `the tasks are running, but on node ${nodeName(node)}, ${problem.Message}`;
   }
   const reason = addressedPorts(service)
     .filter(isIngressPort)
@@ -116,7 +121,7 @@ export function whyUnreachable(
   return reason && `the tasks are running, but ${reason}`;
 }
 
-/** The API leaves out the labels of an engine that has none. */
+/** Fills in empty engine labels, which the API omits. */
 function withEngineLabels(node: ClusterNode): ClusterNode {
   const { Engine } = node.Description;
   return {
@@ -125,39 +130,34 @@ function withEngineLabels(node: ClusterNode): ClusterNode {
   };
 }
 
-/** The newest task of each slot or node. */
-function newestBySlot(
+/** The tasks of each slot or node in order of creation, without the tasks that are to be removed. */
+export function tasksBySlot<Key>(
+  tasks: readonly ListedTask[],
+  keyOf: (task: ListedTask) => Key,
+): Map<Key, ListedTask[]> {
+  const slots = groupBy(
+    tasks.filter(({ DesiredState }) => DesiredState !== 'remove'),
+    keyOf,
+  );
+  for (const slot of slots.values()) slot.sort((a, b) => a.CreatedAt.localeCompare(b.CreatedAt));
+  return slots;
+}
+
+function currentBySlot(
   tasks: readonly ListedTask[],
   keyOf: (task: ListedTask) => string,
 ): Map<string, ListedTask> {
-  const newest = new Map<string, ListedTask>();
-  for (const task of tasks) {
-    if (task.DesiredState === 'remove') continue;
-    const key = keyOf(task);
-    const other = newest.get(key);
-    if (!other || isNewer(task, other)) newest.set(key, task);
-  }
-  return newest;
+  return new Map([...tasksBySlot(tasks, keyOf)].map(([key, slot]) => [key, currentTask(slot)!]));
 }
 
-/** A task that should run comes before one that should not; then the one that was created later. */
-function isNewer(task: ListedTask, other: ListedTask): boolean {
-  if (isWanted(task) !== isWanted(other)) return isWanted(task);
-  return task.CreatedAt > other.CreatedAt;
-}
-
-function isWanted(task: ListedTask): boolean {
-  return task.DesiredState === 'running' || task.DesiredState === 'ready' || task.DesiredState === 'complete';
-}
-
-/** One slot for each replica: those that have tasks, and new numbers for the others. */
+/** Returns a slot number for each replica: the slots that have tasks, and new numbers for the remaining replicas. */
 function slotNumbers(service: Service, newest: ReadonlyMap<string, ListedTask>): string[] {
   const job = service.Spec.Mode.ReplicatedJob;
   if (job) return Array.from({ length: job.TotalCompletions ?? 1 }, (_, slot) => String(slot));
   const replicas = service.Spec.Mode.Replicated?.Replicas ?? 1;
-  const held = [...newest].filter(([, task]) => isWanted(task) || isTerminal(task.Status.State));
-  const live = held.filter(([, task]) => isWanted(task)).map(([key]) => key);
-  const ended = held.filter(([, task]) => !isWanted(task)).map(([key]) => key);
+  const held = [...newest].filter(([, task]) => isActive(task) || isTerminal(task.Status.State));
+  const live = held.filter(([, task]) => isActive(task)).map(([key]) => key);
+  const ended = held.filter(([, task]) => !isActive(task)).map(([key]) => key);
   const keys = new Set([...live, ...ended].slice(0, replicas));
   for (let slot = 1; keys.size < replicas; slot += 1) keys.add(String(slot));
   return [...keys].sort((a, b) => Number(a) - Number(b));
@@ -190,25 +190,21 @@ function withPrivateRole(node: ClusterNode): ClusterNode {
   };
 }
 
-function isLive(task: ListedTask | undefined): boolean {
-  return task !== undefined && isWanted(task) && !isTerminal(task.Status.State);
-}
-
 /** Whether the slot has reached its goal: a running task, or a completed one that is not restarted. */
 function isDoneSlot(service: Service, task: ListedTask): boolean {
   if (service.JobStatus) return task.Status.State === 'complete';
-  if (task.Status.State === 'running') return isWanted(task);
+  if (task.Status.State === 'running') return isActive(task);
   const condition = service.Spec.TaskTemplate.RestartPolicy?.Condition ?? 'any';
   return task.Status.State === 'complete' && condition !== 'any';
 }
 
-/** The slot's task has ended, and its restart policy allows no other. */
+/** Whether the slot's task has ended and the restart policy allows no further task. */
 function hasFailedForGood(slot: SlotProgress): boolean {
   const { task } = slot;
-  return task !== undefined && !slot.isDone && !isWanted(task) && isTerminal(task.Status.State);
+  return task !== undefined && !slot.isDone && !isActive(task) && isTerminal(task.Status.State);
 }
 
-/** The error when no slot can change any more and at least one has failed. */
+/** Returns the error message if no slot can change any more and at least one slot has failed. */
 function endFailure(slots: readonly SlotProgress[]): string | undefined {
   const failed = slots.filter(hasFailedForGood);
   if (failed.length === 0 || !slots.every((slot) => slot.isDone || hasFailedForGood(slot))) return undefined;
@@ -217,7 +213,7 @@ function endFailure(slots: readonly SlotProgress[]): string | undefined {
   return `${count} exited and will not be restarted because of the restart policy: ${reason ?? 'see `shoal service ps`'}`;
 }
 
-/** Whether a task has a node and does not run yet. Its message is its next step then; the previous failure says more. */
+/** Whether a task has a node but isn't running yet. Its message then only names the next step, so the previous failure is more useful. */
 function isStarting(task: ListedTask | undefined): boolean {
   return (
     task !== undefined &&
@@ -232,11 +228,6 @@ function hasFailed(task: ListedTask): boolean {
 
 function errorOf(task: ListedTask): string | undefined {
   return task.Status.Err || undefined;
-}
-
-function isRolling(service: Service): boolean {
-  const state = service.UpdateStatus?.State;
-  return state === 'updating' || state === 'rollback_started';
 }
 
 function rollbackOf(service: Service): ServiceProgress['rollback'] {

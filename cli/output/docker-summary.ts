@@ -1,19 +1,20 @@
 /**
- * Objects as docker prints them for `inspect --format pretty`, to the character, because scripts read that. `--pretty` is for
+ * Prints objects exactly as docker does for `inspect --format pretty`, because scripts parse that output. `--pretty` is for
  * people and shows more. In: an object of the API. Out: its text. Pure.
  */
 import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import type { ClusterNode, Secret, Service, ServiceMode, UpdateConfig } from '../../proto/objects/objects.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
 import { goText, sortedEntries, typed } from './go-value.ts';
-import { ago, binarySize, durationText } from './value-text.ts';
+import { ago, durationText } from './value-text.ts';
 
 type Lines = readonly string[];
 type Texts = Readonly<Record<string, string>>;
 
-/** The lines if there is something to show. */
+/** Returns `lines()` if `has` is truthy, and otherwise no lines. */
 const when = (has: unknown, lines: () => Lines): Lines => (has ? lines() : []);
 
-/** A first letter in capitals, and small ones after it. */
+/** Capitalizes the first letter and lowercases the rest. */
 const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1).toLowerCase();
 
 const time = (text: string): string => sentence(String(typed('time', text)));
@@ -180,7 +181,7 @@ function endpointLines({ Endpoint, Spec }: Service): Lines {
   ]);
   return [
     `Endpoint Mode:\t${Spec.EndpointSpec?.Mode ?? ''}`,
-    // The space is docker's.
+    // docker prints the same trailing space.
     ...when(ports.length > 0, () => ['Ports:', ...ports.slice(0, -1), `${ports.at(-1)} `]),
   ];
 }
@@ -198,7 +199,7 @@ function healthLines({ Spec }: Service): Lines {
   ]);
 }
 
-/** `networks`: names by id. */
+/** `networks` maps network ids to names. */
 export function dockerService(
   service: Service,
   nowMs: number,

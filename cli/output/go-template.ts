@@ -1,6 +1,6 @@
 /**
- * Go templates of `--format`, filled in with any value: text out. The syntax is that of proto/syntax/template-syntax.ts; the
- * functions are Docker's (template-functions.ts). Unlike in a service's templates, a field that does not exist is no error. Pure.
+ * Renders the Go templates of `--format` for any value. proto/syntax/template-syntax.ts defines the syntax, and
+ * template-functions.ts has Docker's functions. Unlike in a service's templates, a missing field is not an error. Pure.
  */
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Dialect, fillTemplate } from '../../proto/syntax/template-filling.ts';
@@ -9,10 +9,10 @@ import { UsageError } from '../usage-error.ts';
 import { GoStruct, goText, sortedEntries } from './go-value.ts';
 import { isTrue, ListRow, type TemplateFunctions, templateFunctions } from './template-functions.ts';
 
-/** `.Label "name"` is the only method with an argument; as a function it gets the object first. */
+/** `.Label "name"` is the only method with an argument. It is rewritten to a function call that takes the object first. */
 const labelCall = /(?<=\{\{[^{}]*?)(\$?)\.Label(?=\s+["`$(])/g;
 
-/** A template ready to be filled in. Throws UsageError when it is malformed. */
+/** Parses a template for rendering. Throws UsageError when it is malformed. */
 export function parseTemplate(
   template: string,
   functions: TemplateFunctions = templateFunctions,

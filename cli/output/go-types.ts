@@ -1,9 +1,9 @@
 /**
- * The types of Docker's API as its own client declares them, because its templates print a value by its type: the order of
- * fields, empty values of absent ones, times and durations. Pure data, read by go-value.ts.
+ * The types of Docker's API as its Go client declares them. Go templates print a value according to its type, which decides the
+ * order of fields, the zero values of absent fields, and the format of times and durations. Pure data, read by go-value.ts.
  *
- * A field is `Name:type`. `Name?` is left out of JSON when it is empty, `Name=name` has another name in JSON, and `...Type` has its
- * fields in the struct around it, too. `*` is a pointer, `[]` a list and `map:` a map of texts to the type.
+ * A field is `Name:type`. `Name?` is left out of JSON when it is empty, `Name=name` has another name in JSON, and `...Type` is an
+ * embedded struct. `*` is a pointer, `[]` a list and `map:` a map from strings to the type.
  */
 export const apiTypes: Readonly<Record<string, string>> = {
   Version: 'Index?:int',

@@ -1,11 +1,11 @@
 /**
- * JSON of the API as values with the types of Go, and their text and JSON as Go writes them: in goes JSON and the name of a
- * type of go-types.ts. Fields that the type doesn't have stay readable, and come last in JSON. Pure.
+ * Converts the API's JSON to typed Go values, and prints them as Go would, as text or JSON. In: JSON, and the name of a type in
+ * go-types.ts. Fields that the type lacks stay readable, and come last in JSON. Pure.
  */
 import { apiTypes } from './go-types.ts';
 import { durationText } from './value-text.ts';
 
-/** A nil pointer is null. A field that does not exist is undefined. */
+/** In converted values, null stands for Go's nil pointer, and undefined for a field that does not exist. */
 type Json = Record<string, unknown>;
 
 interface Field {
@@ -13,7 +13,7 @@ interface Field {
   readonly jsonName: string;
   readonly type: string;
   readonly isOptional: boolean;
-  /** Its fields are also those of the struct around it. */
+  /** Whether this is an embedded struct, whose fields also belong to the enclosing struct. */
   readonly isEmbedded: boolean;
 }
 
@@ -37,13 +37,13 @@ function parseField(text: string): Field {
   return { name, jsonName, type, isOptional: mark !== undefined, isEmbedded: false };
 }
 
-/** A value that is more than text, number, boolean, list or map. */
+/** A Go value that is not a plain string, number, boolean, list or map. */
 export abstract class GoValue {
   abstract toString(): string;
   abstract toJSON(): unknown;
 }
 
-/** A number with a text of its own: a duration or a file mode. */
+/** A number with its own text format: a duration or a file mode. */
 export class GoNumber extends GoValue {
   readonly value: number;
   readonly #text: (value: number) => string;
@@ -83,7 +83,7 @@ class GoTime extends GoValue {
   }
 }
 
-/** Bytes, which JSON has in base64. */
+/** A byte slice, which JSON encodes in base64. */
 export class GoBytes extends GoValue {
   readonly bytes: Buffer;
 
@@ -104,7 +104,7 @@ export class GoBytes extends GoValue {
 export class GoStruct extends GoValue {
   readonly #type: string;
   readonly #json: Json;
-  /** Whether the JSON has fields of the struct around this one as well. */
+  /** Whether the struct is embedded, so that its JSON also has the enclosing struct's fields. */
   readonly #isEmbedded: boolean;
 
   constructor(type: string, json: Json, isEmbedded = false) {
@@ -147,18 +147,18 @@ export class GoStruct extends GoValue {
   }
 }
 
-/** The types that have a text of their own. */
+/** The types that have their own text format. */
 const ownTexts: Readonly<Record<string, (values: readonly unknown[]) => string>> = {
   Version: ([index]) => String(index),
   Ulimit: ([name, hard, soft]) => `${name}=${soft}:${hard}`,
 };
 
-/** The fields that JSON has for a type, those of embedded ones in their place. */
+/** Returns a type's JSON fields, with the fields of embedded structs inlined. */
 function jsonFields(type: string): Field[] {
   return fieldsOf(type).flatMap((field) => (field.isEmbedded ? jsonFields(field.type) : [field]));
 }
 
-/** As encoding/json decides what to leave out: a struct is never empty, a pointer only without a value. */
+/** Follows `omitempty` of Go's encoding/json: a struct is never empty, and a pointer is empty only when it is nil. */
 function isEmpty(type: string, value: unknown): boolean {
   if (type.startsWith('*')) return value === null;
   if (value instanceof GoNumber) return value.value === 0;
@@ -169,7 +169,7 @@ function isEmpty(type: string, value: unknown): boolean {
   return !value;
 }
 
-/** A list or map that was never set: as an empty one, but null in JSON. */
+/** A nil slice or map. It behaves as if empty, but is null in JSON. */
 class NilList extends Array<unknown> {
   toJSON(): null {
     return null;
@@ -191,7 +191,7 @@ const readers: Readonly<Record<string, (json: unknown) => unknown>> = {
   bytes: (json) => new GoBytes(String(json ?? '')),
 };
 
-/** `json` as a value of a type, written as in go-types.ts. */
+/** Converts `json` to a value of `type`, which is in the notation of go-types.ts. */
 export function typed(type: string, json: unknown): unknown {
   if (type.startsWith('*')) return json === undefined || json === null ? null : typed(type.slice(1), json);
   if (type.startsWith('[]')) {
@@ -207,12 +207,12 @@ function typedMap(type: string, json: unknown): object {
   return Object.fromEntries(sortedEntries(json).map(([key, value]) => [key, typed(type, value)]));
 }
 
-/** Go goes through maps in the order of their keys. */
+/** Go's templates iterate over maps in the order of their keys. */
 export function sortedEntries(map: object): [string, unknown][] {
   return Object.entries(map).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-/** A value as Go prints it: lists in brackets, maps as map[key:value], no pointer as <nil>, no field as <no value>. */
+/** Prints a value as Go does: lists in brackets, maps as map[key:value], a nil pointer as <nil>, and a missing field as <no value>. */
 export function goText(value: unknown): string {
   if (value === undefined) return '<no value>';
   if (value === null) return '<nil>';
@@ -222,13 +222,13 @@ export function goText(value: unknown): string {
   return `map[${entries.map(([key, item]) => `${key}:${goText(item)}`).join(' ')}]`;
 }
 
-/** `-r--r--r--` for 0o444. */
+/** Formats a file mode, such as `-r--r--r--` for 0o444. */
 function modeText(mode: number): string {
   const letters = [...'rwxrwxrwx'];
   return `-${letters.map((letter, index) => (mode & (0o400 >> index) ? letter : '-')).join('')}`;
 }
 
-/** JSON as Go writes it for objects with a form of their own, safe in HTML. */
+/** Encodes JSON with HTML characters escaped, as Go does for objects with their own JSON encoding. */
 export function htmlSafeJson(value: unknown): string {
   return JSON.stringify(value).replace(
     /[<>&\u2028\u2029]/g,

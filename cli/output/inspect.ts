@@ -1,4 +1,4 @@
-/** The output of every `inspect`: objects in full as JSON, through a template, or in a readable form. */
+/** Prints the output of every `inspect` command: as full JSON, through a template, or in a readable form. */
 import type { Command } from 'commander';
 import { throwAll } from '../client/command-context.ts';
 import { UsageError } from '../usage-error.ts';
@@ -19,7 +19,7 @@ export function inspectOptions(command: Command, withPretty: boolean): Command {
 
 /** Objects of one kind for `inspect`. */
 export interface Inspected<T> {
-  /** The type of go-types.ts that templates see. */
+  /** The name of the type in go-types.ts that templates use for these objects. */
   readonly type: string;
   readonly find: (name: string) => Promise<T>;
   /** The text of `--pretty`. */
@@ -28,7 +28,7 @@ export interface Inspected<T> {
   readonly summary?: (object: T) => string | Promise<string>;
 }
 
-/** Prints the object of each name. Errors are thrown after all others have been printed. */
+/** Prints the object for each name. Errors are thrown only after the remaining objects have been printed. */
 export async function inspect<T>(
   names: readonly string[],
   flags: InspectFlags,
@@ -50,13 +50,13 @@ export async function inspect<T>(
   throwAll(failures);
 }
 
-/** docker passes on what the API has answered for some objects, and writes the others itself. */
+/** For some types docker prints the API's response unchanged. It encodes the other types itself. */
 function compactJson(type: string, found: readonly unknown[]): string {
   const isPassedOn = ['Secret', 'Config', 'Network'].includes(type);
   return isPassedOn ? JSON.stringify(found) : htmlSafeJson(found.map((object) => typed(type, object)));
 }
 
-/** A map's entries below a heading, as in docker's pretty form; nothing for an empty map. */
+/** Formats a map's entries below a heading, as docker's pretty format does. Returns no lines for an empty map. */
 export function labelLines(heading: string, labels: Record<string, string> | undefined): string[] {
   const entries = Object.entries(labels ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
   return entries.length === 0 ? [] : [heading, ...entries.map(([key, value]) => ` - ${key}=${value}`)];

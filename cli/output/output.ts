@@ -1,4 +1,4 @@
-/** The client's output: lists as tables, JSON lines, templates or ids, and what goes to the terminal. */
+/** Prints the client's output: lists as tables, JSON lines, templates or ids, and messages for the terminal. */
 import Table from 'cli-table3';
 import colors from 'picocolors';
 import { UsageError } from '../usage-error.ts';
@@ -12,15 +12,15 @@ export interface Column<T> {
   readonly heading: string;
   readonly field: string;
   readonly value: (row: T) => string;
-  /** The value for --format, if it differs from that of the plain table, which may show more. */
+  /** Returns the value for --format when it differs from the value in the default table, which may show more. */
   readonly raw?: (row: T) => unknown;
-  /** The template of this column in `--format table`, if it is not the field alone. */
+  /** The column's template for `--format table`. Defaults to just the field. */
   readonly cell?: string;
-  /** Only for templates and JSON, not in tables. */
+  /** Whether the column is available only in templates and JSON, and not in tables. */
   readonly hidden?: boolean;
-  /** A field that docker's list doesn't have: it is in the plain table and in templates that name it. */
+  /** Marks a field that docker's list lacks. It appears in the default table, and in templates that name it. */
   readonly isOwn?: boolean;
-  /** What `{{.Label "name"}}` looks in. */
+  /** Returns the labels that `{{.Label "name"}}` reads. */
   readonly labels?: (row: T) => Readonly<Record<string, string>> | null;
 }
 
@@ -57,8 +57,8 @@ const borderless = {
 };
 
 /**
- * The text of a list: a table, or with `quiet` the result of `quietValue`, or as docker prints it for `format`: `table`, `json`, or
- * a template with {{.Field}}s, which `table ` before it turns into a table.
+ * Renders a list as a table, or with `quiet` as the results of `quietValue`. `format` works as in docker: `table`, `json`, or a
+ * template with {{.Field}}s. A template that begins with `table ` produces a table.
  */
 export function renderList<T>(
   rows: readonly T[],
@@ -75,7 +75,7 @@ export function renderList<T>(
     );
   }
   const isTable = format.startsWith('table');
-  // Tables are read on terminals; programs get the other forms unchanged.
+  // Only tables are escaped for terminals. The other formats are read by programs and stay unchanged.
   const listRows = rows.map((row) => listRow(row, columns, isTable ? oneLine : (text) => text));
   if (format === 'json') return listRows.map(htmlSafeJson).join('\n');
   if (isTable) return renderTableTemplate(listRows, columns, format.slice('table'.length).trim());
@@ -101,7 +101,7 @@ function dockerFields<T>(columns: readonly Column<T>[]): string[] {
   return columns.filter((column) => !column.isOwn).map((column) => column.field);
 }
 
-/** Refuses fields that the list does not have; they would be empty. */
+/** Refuses a template that names fields the list doesn't have, because they would print as empty. */
 function checkFields<T>(format: string, columns: readonly Column<T>[]): void {
   for (const [, actions = ''] of format.matchAll(/\{\{(.*?)\}\}/gs)) {
     const unquoted = actions.replace(/"(?:[^"\\]|\\.)*"|`[^`]*`/g, '');
@@ -119,7 +119,10 @@ function checkFields<T>(format: string, columns: readonly Column<T>[]): void {
   }
 }
 
-/** `table {{.A}}\t{{.B}}`: the headings of the fields in the template's form, then a line for each row; empty: docker's columns. */
+/**
+ * Renders `table {{.A}}\t{{.B}}`: first the template with the fields' headings, then a line for each row. An empty template
+ * selects docker's columns.
+ */
 function renderTableTemplate<T>(
   rows: readonly ListRow[],
   columns: readonly Column<T>[],
@@ -147,12 +150,12 @@ function renderTable<T>(rows: readonly T[], columns: readonly Column<T>[]): stri
     .join('\n');
 }
 
-/** Escapes control characters (\u001b): labels, names and errors could send commands to the terminal. */
+/** Escapes control characters, such as \u001b, so that labels, names and errors can't send commands to the terminal. */
 export function visible(text: string): string {
   return text.replace(/(?![\n\t])\p{Cc}/gu, escaped);
 }
 
-/** As `visible`, for texts that must stay on one line. */
+/** Like `visible`, for texts that must stay on one line. */
 export function oneLine(text: string): string {
   return text.replace(/\p{Cc}/gu, (character) => (character === '\n' ? ' ' : escaped(character)));
 }
@@ -161,7 +164,7 @@ function escaped(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
-/** An error as the client prints it, on standard error. */
+/** Prints an error on standard error. */
 export function printError(message: string): void {
   process.stderr.write(`${colors.red('Error:')} ${visible(message)}\n`);
 }
@@ -181,15 +184,15 @@ export function printExact(text: string): void {
   if (text !== '') process.stdout.write(`${process.stdout.isTTY ? visible(text) : text}\n`);
 }
 
-/** Prints output for programs, a line for each text, which may be empty. */
+/** Prints each string as one line of output for programs, including empty strings. */
 export function printLines(lines: readonly string[]): void {
   const text = lines.join('\n');
-  // Without any, docker prints an empty line.
+  // docker prints an empty line when there are no lines.
   if (text === '') process.stdout.write('\n');
   else printExact(text);
 }
 
-/** Prints a list in the form of renderList. */
+/** Prints a list as renderList formats it. */
 export function printList<T>(
   rows: readonly T[],
   columns: readonly Column<T>[],

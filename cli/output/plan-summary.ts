@@ -1,7 +1,8 @@
-/** Plans as text: what a deploy or an update would do, and where. */
+/** Prints plans, which say what a deploy or an update would do and on which nodes. */
 
 import type { PlannedService } from '../../proto/api/services.ts';
 import { boundText } from '../../proto/api/volumes.ts';
+import { counted } from '../../proto/syntax/wording.ts';
 import { print } from './output.ts';
 
 /** Prints the changes of each service. */
@@ -18,15 +19,11 @@ export function printServices(services: readonly PlannedService[]): void {
         `    starts ${Task}${Reason === '' ? ` on ${Node}` : `, which waits: ${Reason}`}${volumesNote(Volumes)}`,
       );
     }
-    if (service.Stopped > 0) print(`    stops ${tasks(service.Stopped)}`);
-    if (service.Action === 'update') print(`    leaves ${tasks(service.Untouched)} unchanged`);
+    if (service.Stopped > 0) print(`    stops ${counted(service.Stopped, 'task')}`);
+    if (service.Action === 'update') print(`    leaves ${counted(service.Untouched, 'task')} unchanged`);
   }
 }
 
 function volumesNote(names: readonly string[] = []): string {
   return names.length === 0 ? '' : ` (${boundText(names)})`;
-}
-
-function tasks(count: number): string {
-  return count === 1 ? '1 task' : `${count} tasks`;
 }

@@ -1,4 +1,4 @@
-/** A service as `service inspect --pretty` prints it, in docker's order and with its terms. Pure. */
+/** Formats a service for `service inspect --pretty`, with docker's order and terms. Pure. */
 import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import type {
   ContainerSpec,
@@ -10,9 +10,9 @@ import type {
   UpdateConfig,
 } from '../../proto/objects/objects.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
-import { ago, binarySize, durationText } from './value-text.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
+import { ago, durationText } from './value-text.ts';
 
-/** The lines of a service, joined. */
 export function prettyService(service: Service, nowMs: number): string {
   const { Spec, UpdateStatus } = service;
   const task = Spec.TaskTemplate;

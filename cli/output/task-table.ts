@@ -8,9 +8,10 @@ import type { ClusterNode, Service, TaskSpec, TaskStatus } from '../../proto/obj
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
+import { capital } from '../../proto/syntax/wording.ts';
 import { type Context, collect, listOptions, splitFilter } from '../client/command-context.ts';
 import { type Column, type ListOptions, printList } from './output.ts';
-import { ago, capital, cut, naturalOrder, shortImageName } from './value-text.ts';
+import { ago, cut, naturalOrder, shortImageName } from './value-text.ts';
 
 /** A task as the API returns it. */
 export interface ListedTask {
@@ -143,7 +144,7 @@ function columns(width: number, nowMs: number): Column<Row>[] {
   ];
 }
 
-/** docker shows less of an error than the plain table. */
+/** Docker's table truncates errors to this width. Shoal's default table shows more. */
 const dockerErrorWidth = 30;
 
 function quoted(text: string | undefined): string {
@@ -154,19 +155,19 @@ function imageName(image: string, width: number): string {
   return width === Number.POSITIVE_INFINITY ? image : image.replace(/@sha256:[0-9a-f]+$/, '');
 }
 
-/** Why the task waits or has ended. Reasons for waiting get more space than errors of ended tasks. */
+/** Returns why the task waits or has ended. A reason for waiting may be longer than the error of an ended task. */
 function errorOf(task: ListedTask, width: number): string {
   const text = task.Status.Err ?? '';
   if (text === '') return '';
   return cut(`"${text}"`, isTerminal(task.Status.State) ? width : Math.max(width, 100));
 }
 
-/** `*:8080->80/tcp`, or `127.0.0.1:8080->80/tcp`. */
+/** Formats a published port, such as `*:8080->80/tcp` or `127.0.0.1:8080->80/tcp`. */
 export function portText(port: AddressedPort): string {
   return `${addressText(port.HostIP)}:${port.PublishedPort ?? ''}->${port.TargetPort}/${port.Protocol ?? 'tcp'}`;
 }
 
-/** The ports of the routing mesh, consecutive ones as a range: `*:8080-8081->80-81/tcp`. */
+/** Formats the routing mesh's ports. Consecutive ports become a range, such as `*:8080-8081->80-81/tcp`. */
 export function ingressPorts(ports: readonly AddressedPort[]): string {
   return [...groupBy(ports.filter(isIngressPort), ({ HostIP }) => addressText(HostIP))]
     .flatMap(([address, own]) => rangesOf(own).map((range) => `${address}:${range}`))

@@ -1,11 +1,11 @@
-/** The functions of `--format` templates: those of docker and those of Go. Pure. */
+/** Implements Docker's and Go's functions for `--format` templates. Pure. */
 import { GoBytes, GoNumber, GoStruct, GoValue, goText, htmlSafeJson } from './go-value.ts';
 
 /** An object in a list, with the fields that the list's templates have. */
 export class ListRow {
   readonly fields: Readonly<Record<string, unknown>>;
   readonly labels: Readonly<Record<string, string>>;
-  /** The fields that JSON has. */
+  /** The fields that appear in JSON output. */
   readonly #inJson: readonly string[];
 
   constructor(
@@ -23,7 +23,7 @@ export class ListRow {
   }
 }
 
-/** Whether an `if` takes the value as true: a struct always is, a list or map unless it is empty. */
+/** Whether a template's `if` treats the value as true. A struct is always true, and a list or map is true unless it is empty. */
 export function isTrue(value: unknown): boolean {
   if (value instanceof GoNumber) return value.value !== 0;
   if (value instanceof GoBytes) return value.bytes.length > 0;
@@ -36,7 +36,7 @@ export function isTrue(value: unknown): boolean {
 type TemplateFunction = (...args: unknown[]) => unknown;
 export type TemplateFunctions = Readonly<Record<string, TemplateFunction>>;
 
-/** Numbers and texts as such, for comparisons. */
+/** Unwraps Go values to plain numbers and strings, for comparisons. */
 function plain(value: unknown): unknown {
   return value instanceof GoNumber ? value.value : (value ?? undefined);
 }
@@ -55,7 +55,7 @@ function itemOf(value: unknown, key: unknown): unknown {
   if (typeof value !== 'object' || value === null) return undefined;
   if (value instanceof GoStruct) return value.get(String(key));
   if (Object.hasOwn(value, String(key))) return (value as Record<string, unknown>)[String(key)];
-  // A map of texts has an empty one for every other key.
+  // As in Go, a map of strings returns an empty string for a missing key.
   const isTextMap = !Array.isArray(value) && Object.values(value).every((item) => typeof item === 'string');
   return isTextMap ? '' : undefined;
 }
@@ -65,7 +65,7 @@ function cutOut(value: unknown, start: unknown = 0, end?: unknown): unknown {
   return Array.isArray(value) ? value.slice(from, to) : String(value ?? '').slice(from, to);
 }
 
-/** Values side by side, with a space between two that are no texts. */
+/** Concatenates values like Go's `print`, with a space between two values when neither is a string. */
 function printed(values: readonly unknown[]): string {
   const isText = (value: unknown): boolean => typeof value === 'string';
   return values
@@ -107,7 +107,7 @@ export const templateFunctions: TemplateFunctions = {
 
 const unchanged: TemplateFunction = (heading) => heading;
 
-/** The functions for the headings of a table: those that change a value leave its heading as it is. */
+/** The template functions for a table's headings. Functions that transform a value leave its heading unchanged. */
 export const headingFunctions: TemplateFunctions = {
   ...templateFunctions,
   json: unchanged,

@@ -1,30 +1,13 @@
-/** Values as docker writes them for people: times, durations, sizes, states and names. Pure. */
+/** Formats times, durations, sizes, states and names as docker does. Pure. */
 
 export { ago, duration } from '../../proto/syntax/duration.ts';
 
-/** Text cut to `length` characters, the last one an ellipsis. */
+/** Truncates text to `length` characters, including a final ellipsis. */
 export function cut(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length - 1)}…` : text;
 }
 
-/** First letter in capitals. */
-export function capital(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
-}
-
-/** Bytes as docker writes them: `512MiB`, `1.5GiB`. */
-export function binarySize(bytes: number): string {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
-    unit += 1;
-  }
-  return `${Number(value.toPrecision(4))}${units[unit]}`;
-}
-
-/** Nanoseconds as Go writes a duration: `1m30s`, `500ms`, `1.5µs`. */
+/** Formats nanoseconds as Go formats a duration, such as `1m30s`, `500ms` or `1.5µs`. */
 export function durationText(nanoseconds: number): string {
   if (nanoseconds === 0) return '0s';
   if (nanoseconds < 0) return `-${durationText(-nanoseconds)}`;
@@ -37,7 +20,10 @@ export function durationText(nanoseconds: number): string {
   return `${hours > 0 ? `${hours}h` : ''}${hours > 0 || minutes > 0 ? `${minutes}m` : ''}${seconds}s`;
 }
 
-/** The order of docker's lists: digits before capitals before others, and numbers in names by their value: web2 before web10. */
+/**
+ * Compares names in the order of docker's lists: digits first, then capitals, then other characters. Numbers compare by value, so
+ * web2 precedes web10.
+ */
 export function naturalOrder(a: string, b: string): number {
   const split = (text: string): string[] => text.match(/\d+|\D/gu) ?? [];
   const [left, right] = [split(a), split(b)];
@@ -51,7 +37,7 @@ export function naturalOrder(a: string, b: string): number {
   return one < other ? -1 : 1;
 }
 
-/** An image as docker's lists show it: without the digest if it has a tag, and without what Docker Hub's short names leave out. */
+/** Shortens an image's name as docker's lists do. It drops the digest if there is a tag, and Docker Hub's default prefixes. */
 export function shortImageName(image: string): string {
   const [, name, tag] = /^([^@]+):([\w.-]+)(?:@sha256:[0-9a-f]{64})?$/.exec(image) ?? [];
   if (name === undefined) return image;

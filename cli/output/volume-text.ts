@@ -1,20 +1,21 @@
-/** Volumes and their copies as text for people. Pure. */
+/** Formats volumes and their copies for display. Pure. */
 
 import type { ListedCopy, ListedVolume, VolumeSize } from '../../proto/api/volumes.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
-import { ago, binarySize } from './value-text.ts';
+import { binarySize } from '../../proto/syntax/quantity.ts';
+import { ago } from './value-text.ts';
 
 export function sizeText({ Size }: VolumeSize): string {
   return Size === undefined ? 'N/A' : binarySize(Size);
 }
 
-/** Empty for a pinned slot, which has no data. */
+/** Returns an empty text for a pinned slot, which has no data to back up. */
 export function backupText({ Name, Backup }: Pick<ListedVolume, 'Name' | 'Backup'>, nowMs: number): string {
   if (isSlotPin(Name)) return '';
   return Backup?.LastSuccess ? ago(Backup.LastSuccess.At, nowMs) : 'never';
 }
 
-/** `1.5GiB, last changed 3 minutes ago`. */
+/** Describes a copy's size and age, such as `1.5GiB, last changed 3 minutes ago`. */
 export function contentText({ Size, ChangedAt, IsNodeDown }: ListedCopy, nowMs: number): string {
   if (Size === undefined) return IsNodeDown ? 'size unknown, the node is down' : 'size unknown';
   return `${binarySize(Size)}${ChangedAt ? `, last changed ${ago(ChangedAt, nowMs).toLowerCase()}` : ''}`;

@@ -48,7 +48,7 @@ export class Cluster {
     await Promise.all(daemonNames.map((name) => this.startDaemon(name)));
   }
 
-  /** Starts one daemon; one that was killed continues with its data. */
+  /** Starts one daemon. A daemon that was killed resumes with its data. */
   async startDaemon(name: DaemonName): Promise<void> {
     mkdirSync(folderOf(name), { recursive: true });
     const log = openSync(join(folderOf(name), 'log'), 'a');
@@ -82,7 +82,7 @@ export class Cluster {
     await waitFor(`${name} (its log is ${folderOf(name)}/log)`, 60_000, answers);
   }
 
-  /** Kills a daemon as kill -9 does. Its containers belong to the engine and keep running. */
+  /** Kills a daemon with SIGKILL. Its containers belong to the engine and keep running. */
   async kill(name: DaemonName): Promise<void> {
     for (const pid of pidsOf(name)) process.kill(pid, 'SIGKILL');
     await waitFor(`${name} to end`, 5_000, () => pidsOf(name).length === 0);
@@ -122,7 +122,7 @@ export class Cluster {
         ]);
         return { nodes, services, tasks };
       } catch {
-        // The next one may answer.
+        // Try the next manager.
       }
     }
     throw new ShoalError('no-quorum', 'no manager answers');
@@ -132,7 +132,7 @@ export class Cluster {
     return daemonNames.filter((name) => isManager(name) && pidsOf(name).length > 0);
   }
 
-  /** A manager that is up, for commands. */
+  /** Returns a running manager to send commands to. */
   anyManager(): DaemonName {
     const name = this.managersUp()[0];
     if (!name) throw new ShoalError('no-quorum', 'no manager is up');
@@ -170,8 +170,8 @@ export class Cluster {
   }
 
   /**
-   * Stops daemons and containers, and removes networks, images, engine and files: also those of an earlier demo that
-   * was left running or killed.
+   * Stops the daemons and containers, and removes the networks, images, engine and files. This includes the leftovers of an
+   * earlier demo that was killed or left running.
    */
   static async takeDown(): Promise<void> {
     if (!existsSync(demoFolder)) return;
@@ -182,8 +182,8 @@ export class Cluster {
 }
 
 /**
- * Removes the stack, makes every node leave its cluster, and stops the daemons. The workers leave at once, the managers
- * one after the other, because those that remain have to remove each.
+ * Removes the stack, makes every node leave its cluster, and stops the daemons. The workers leave in parallel. The managers leave
+ * one at a time, because the remaining managers have to remove each leaver.
  */
 async function takeDownDaemons(): Promise<void> {
   const up = daemonNames.filter((name) => pidsOf(name).length > 0);

@@ -1,4 +1,4 @@
-/** Daemons on this machine: free ports for them, their processes, and waiting for them. Tests use this too. */
+/** Helpers for daemons on this machine: finding free ports, finding their processes, and waiting for them. Tests use these too. */
 import { randomInt } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -10,16 +10,28 @@ import { delay } from '../../proto/runtime/runtime.ts';
 const givenPorts = new Set<number>();
 
 /**
- * A port of 127.0.0.1 that is free. No port is returned twice, because its daemon may be stopped and started again. Ports from
- * 32768 on are left out: the kernel uses them for outgoing connections, and one of those could keep the daemon from starting.
+ * Returns a free port on 127.0.0.1. No port is returned twice, because its daemon may be stopped and started again. Ports from
+ * 32768 on are skipped, because an outgoing connection could take such a port and keep the daemon from starting.
  */
 export async function freePort(): Promise<number> {
   for (;;) {
     const port = randomInt(10_000, 32_768);
-    if (givenPorts.has(port) || !(await isFree(port))) continue;
+    if (givenPorts.has(port) || !(await reserve(port)) || !(await isFree(port))) continue;
     givenPorts.add(port);
     return port;
   }
+}
+
+/**
+ * Keeps other processes that call `freePort` from choosing this port while its daemon is not listening. The reservation is an
+ * abstract socket, which Linux removes when this process exits. Other systems have no such sockets, and reserve nothing.
+ */
+function reserve(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer().unref();
+    server.once('error', (error: NodeJS.ErrnoException) => resolve(error.code !== 'EADDRINUSE'));
+    server.listen(`\0shoal-port-${port}`, () => resolve(true));
+  });
 }
 
 function isFree(port: number): Promise<boolean> {
@@ -45,16 +57,17 @@ export function daemonPids(dataDir: string): number[] {
     .map(Number);
 }
 
-/** Waits until `probe` returns true; rejects after `boundMs` with `what`. */
+/** Waits until `probe` returns true. After `boundMs` it rejects with an error that names `what`. */
 export async function waitFor(
   what: string,
   boundMs: number,
   probe: () => Promise<boolean> | boolean,
 ): Promise<void> {
-  const end = realClock.monotonicMs() + boundMs;
+  const startMs = realClock.monotonicMs();
   while (!(await probe())) {
-    if (realClock.monotonicMs() > end)
-      throw new ShoalError('timeout', `waited ${boundMs / 1000} s for ${what}`);
-    await delay(realClock, 50);
+    const waitedMs = realClock.monotonicMs() - startMs;
+    if (waitedMs > boundMs) throw new ShoalError('timeout', `waited ${boundMs / 1000} s for ${what}`);
+    // Probes less often as the wait grows, because many probes start a process.
+    await delay(realClock, Math.min(500, 50 + waitedMs / 10));
   }
 }

@@ -28,12 +28,12 @@ export interface DemoEngine {
   readonly flag: string;
 }
 
-/** Each daemon simulates an engine in memory: nothing to install and nothing to remove. */
+/** Makes each daemon simulate an engine in memory, so that nothing has to be installed or removed. */
 export function simulatedEngine(): DemoEngine {
   return { kind: 'simulated', flag: 'simulated' };
 }
 
-/** An engine that takes longer is considered to hang. */
+/** An engine that takes longer than this is treated as hung. */
 const engineTimeoutMs = 60_000;
 
 function docker(socket: string, ...args: string[]): string {
@@ -54,10 +54,10 @@ function answers(socket: string): boolean {
   }
 }
 
-/** Names the engine that the demo uses, so that a later run can clean up after one that was killed. */
+/** This file records the demo's engine, so that a later run can clean up after a killed run. */
 const socketFile = join(demoFolder, 'engine-socket');
 
-/** The engine of this machine, with the demo's images built on it. */
+/** Returns this machine's engine, after building the demo's images on it. */
 export async function findEngine(screen: Screen): Promise<DemoEngine> {
   const standard = '/var/run/docker.sock';
   const socket = answers(standard) ? standard : await startEngine(screen);
@@ -67,7 +67,7 @@ export async function findEngine(screen: Screen): Promise<DemoEngine> {
   return { kind: 'docker', flag: `unix://${socket}` };
 }
 
-/** Removes containers, networks and images of the demo, and the engine if it was started for it. */
+/** Removes the demo's containers, networks and images, and also the engine if the demo started it. */
 export async function releaseEngine(): Promise<void> {
   if (existsSync(socketFile)) {
     const socket = readFileSync(socketFile, 'utf8');
@@ -75,14 +75,15 @@ export async function releaseEngine(): Promise<void> {
       removeContainers(socket);
       for (const tag of ['1', '2']) removeImage(socket, `${imageName}:${tag}`);
     } catch (error) {
-      // What an engine holds that the demo started is removed with it, even when it hangs.
+      // If the demo started the engine, the error doesn't matter: the engine is removed with all its contents, even when it
+      // hangs.
       if (!existsSync(pidFile)) throw error;
     }
   }
   await stopOwnEngine();
 }
 
-/** Removes containers and networks of daemons that the demo killed for good, because no daemon is left to do it. */
+/** Removes the containers and networks of daemons that the demo killed permanently, because no daemon is left to remove them. */
 function removeContainers(socket: string): void {
   const filters = ['1', '2'].flatMap((tag) => ['--filter', `ancestor=${imageName}:${tag}`]);
   const containers = docker(socket, 'ps', '-aq', ...filters)
@@ -106,7 +107,7 @@ function removeImage(socket: string, image: string): void {
   try {
     docker(socket, 'image', 'rm', '-f', image);
   } catch {
-    // It was never built, or something else uses it.
+    // The image was never built, or something else uses it.
   }
 }
 
@@ -182,7 +183,7 @@ async function startEngine(screen: Screen): Promise<string> {
   return socket;
 }
 
-/** Whether the process is running. A zombie is not. */
+/** Whether the process is running. A zombie process counts as not running. */
 function isAlive(pid: number): boolean {
   try {
     return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
@@ -191,14 +192,14 @@ function isAlive(pid: number): boolean {
   }
 }
 
-/** Kills an engine that hangs, by the processes with its directory in their command lines, and unmounts its file systems. */
+/** Kills a hung engine and unmounts its file systems. It finds the processes whose command lines name the engine's directory. */
 function killEngineProcesses(): void {
   for (const entry of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
     try {
       if (readFileSync(`/proc/${entry}/cmdline`, 'utf8').includes(engineFolder))
         process.kill(Number(entry), 'SIGKILL');
     } catch {
-      // It has ended by itself.
+      // The process has already exited.
     }
   }
   const mounts = readFileSync('/proc/self/mounts', 'utf8')
@@ -208,7 +209,7 @@ function killEngineProcesses(): void {
   for (const path of mounts.reverse()) run('umount', '-l', path);
 }
 
-/** Runs a command that fails when there is nothing to do. */
+/** Runs a cleanup command and ignores its failure, which only means that there was nothing to do. */
 function run(command: string, ...args: string[]): void {
   try {
     execFileSync(command, args, { stdio: 'ignore' });

@@ -1,4 +1,4 @@
-/** The steps of the demo, in order. Each waits for its result, and fails when that does not come in time. */
+/** The steps of the demo, in order. Each step waits for its result, and fails after a timeout. */
 import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { join } from 'node:path';
@@ -55,7 +55,7 @@ class ClusterPoller {
     this.#timer?.cancel();
   }
 
-  /** The nodes, each with its tasks as blocks. */
+  /** Draws the nodes, with one block for each task. */
   draw = (): string => {
     const picture = this.latest;
     if (!picture) return '';
@@ -78,7 +78,7 @@ class ClusterPoller {
     return rows.join('\n');
   };
 
-  /** Resolves once the picture satisfies `holds`. */
+  /** Resolves once the cluster's state satisfies `holds`. */
   async until(what: string, boundMs: number, holds: (picture: Picture) => boolean): Promise<void> {
     await waitFor(what, boundMs, () => this.latest !== undefined && holds(this.latest));
   }

@@ -14,7 +14,7 @@ export class Screen {
     this.#output = output;
   }
 
-  /** A headline with a sentence below it. */
+  /** Prints a headline with a sentence below it. */
   title(text: string, sentence: string): void {
     this.line(`\n${colors.bold(colors.cyan(text))}\n${colors.dim(sentence)}\n`);
   }
@@ -28,10 +28,7 @@ export class Screen {
     this.line(`${colors.red('✖')} ${text}`);
   }
 
-  /**
-   * Runs `work` below a line that names it, with `picture` below that; ends with the time it took and the
-   * result of `work`.
-   */
+  /** Runs `work` while showing the step's name and `picture`. Afterwards prints the elapsed time and the result of `work`. */
   async step(
     what: string,
     work: () => Promise<string | undefined> | Promise<void>,
@@ -67,7 +64,7 @@ export class Screen {
 
   #draw(frame: string): void {
     this.#erase();
-    // A line that goes on in the next row would not be erased.
+    // Lines are truncated, because the wrapped part of a long line would not be erased.
     const width = this.#output.columns || Number.POSITIVE_INFINITY;
     const text = frame
       .split('\n')
@@ -83,7 +80,7 @@ export class Screen {
   }
 }
 
-/** The first `width` characters of a line, with its colours. */
+/** Returns the first `width` characters of a line, and keeps its colour codes. */
 export function cut(line: string, width: number): string {
   let shown = 0;
   // biome-ignore lint/suspicious/noControlCharactersInRegex: colours begin with ESC

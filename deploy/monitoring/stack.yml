@@ -1,4 +1,4 @@
-# Prometheus and Grafana on the cluster: shoal stack deploy -c stack.yml monitoring. See docs/operations.md.
+# Prometheus and Grafana on the cluster: shoal stack deploy -c stack.yml monitoring. See docs/guides/monitoring.md.
 services:
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -3,17 +3,17 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { basename, join, relative } from 'node:path';
 import { build, type Metafile, type Plugin } from 'esbuild';
 
-/** The programs that people start, and where cli/bundled-program.ts looks for their bundles. */
+/** The programs that users start, and the folder in which cli/bundled-program.ts looks for their bundles. */
 export const mainPrograms = ['dist/cli/shoal-program.js', 'dist/cli/shoald-program.js'];
 export const bundleFolder = 'dist/cli/bundle';
 
 export interface BundleOptions {
-  /** The directory with the compiled modules in `dist`, and the one for the result, which gets the same layout. */
+  /** The folder whose `dist` has the compiled modules. The bundles are written to `target` in the same layout. */
   readonly root: string;
   readonly target: string;
-  /** Compiled modules that are started, from `root`. */
+  /** The compiled entry points, relative to `root`. */
   readonly programs: readonly string[];
-  /** The folder of the bundles, from `root`. */
+  /** The folder for the bundles, relative to `root`. */
   readonly folder: string;
   /** Whether modules that only some commands need are loaded on demand, from files of their own. */
   readonly splitting: boolean;
@@ -42,7 +42,7 @@ export async function bundle({
     minifyWhitespace: minify,
     minifySyntax: minify,
     legalComments: 'none',
-    // Packages work without their native modules.
+    // Native modules are left out, because the libraries also work without them.
     external: ['*.node'],
     plugins: [requiredHttp, originalPlaces(join(root, folder))],
     banner: { js: placeFunctions },
@@ -57,10 +57,10 @@ export async function bundle({
   return metafile;
 }
 
-/** The modules that the page imports when it needs them. */
+/** The modules that the dashboard's page imports on demand. */
 const loadedLater = ['parts/chart.ts', 'actions/compose-compiler.ts', 'actions/terminal-session.ts'];
 
-/** Code splitting would add shared files, and with them a round of requests before the first view. */
+/** Bundles these modules separately. Code splitting would add shared files, and so another round of requests before the first view. */
 const separateBundles: Plugin = {
   name: 'separate-bundles',
   setup({ onResolve }) {
@@ -95,7 +95,7 @@ export async function bundlePage(root: string, target: string): Promise<Metafile
 }
 
 /**
- * V8 keeps a program's text in memory, with two bytes for every character if one of them needs that. esbuild escapes such
+ * V8 keeps a program's source in memory, and uses two bytes for every character if any character needs two. esbuild escapes such
  * characters in strings, but not in comments and regular expressions.
  */
 function asAscii(code: string): string {
@@ -103,8 +103,8 @@ function asAscii(code: string): string {
 }
 
 /**
- * An import of node:http reads all of its exports, and so loads Node's whole `fetch` library for `WebSocket`. That took a sixth of
- * the time of a `shoal` command. `require` reads only the exports that are used.
+ * Loads node:http with `require`, which reads only the exports that are used. An import reads all exports, and so loads Node's
+ * whole `fetch` library for `WebSocket`. That costs a sixth of the time of a `shoal` command.
  */
 const requiredHttp: Plugin = {
   name: 'required-http',
@@ -118,7 +118,7 @@ const requiredHttp: Plugin = {
   },
 };
 
-/** Modules find files next to them (threads, .proto files, package.json) by their original paths. */
+/** Preserves each module's original path, because modules use it to find nearby files (threads, .proto files, package.json). */
 function originalPlaces(folder: string): Plugin {
   return {
     name: 'original-places',
@@ -135,7 +135,7 @@ function originalPlaces(folder: string): Plugin {
   };
 }
 
-/** With $, so that the names can't collide with a module's. */
+/** The names begin with $, so that they can't collide with a module's own names. */
 const placeFunctions = `import { createRequire as $createRequire } from 'node:module';
 import { dirname as $dirname } from 'node:path';
 import { fileURLToPath as $pathOf } from 'node:url';

@@ -1,6 +1,6 @@
 /**
- * The files of an installation, the same for all packages. In: a clone that has been built. Out: a folder with the
- * programs as bundles, what they read, manual pages and shell completion.
+ * Turns a built git clone into the folder that all packages install: the bundled programs, their data files, manual pages and
+ * shell completion.
  */
 import {
   chmodSync,
@@ -17,7 +17,7 @@ import { makeProgram as makeClient } from '../../cli/commands/commands.ts';
 import { scripts, shells } from '../../cli/completion/shell-scripts.ts';
 import { makeProgram as makeDaemon } from '../../cli/daemon/daemon-flags.ts';
 import { bundle, bundleFolder, bundlePage, mainPrograms } from './bundling.ts';
-import { licencesOf } from './licences.ts';
+import { collectLicences } from './licences.ts';
 import { manualPages } from './manual.ts';
 
 /** Compiled programs and threads that are started by their path, besides the two main programs. */
@@ -68,7 +68,7 @@ export async function writeContents(root: string, target: string): Promise<Manif
     copyFileSync(join(root, path), join(target, path));
     chmodSync(join(target, path), executable.has(path) ? 0o755 : 0o644);
   }
-  for (const folder of ['docs', 'deploy/monitoring']) {
+  for (const folder of ['docs', 'deploy/examples', 'deploy/monitoring']) {
     cpSync(join(root, folder), join(target, folder), { recursive: true });
   }
   const modules = new Set(Object.keys((await bundlePage(root, target)).inputs));
@@ -90,7 +90,7 @@ export async function writeContents(root: string, target: string): Promise<Manif
   const pages = [makeClient(), makeDaemon()].flatMap((program) => manualPages(program, version));
   const man = pages.map(({ file }) => join('man', file));
   write('package.json', `${JSON.stringify({ ...manifest, type: 'module', man }, undefined, 2)}\n`);
-  write('licences.txt', licencesOf(root, [...modules]));
+  write('licences.txt', collectLicences(root, [...modules]));
   for (const { file, text } of pages) write(join('man', file), text);
   for (const shell of shells) write(join('completion', `shoal.${shell}`), scripts[shell]);
   return manifest;

@@ -9,8 +9,8 @@ interface Manifest {
   readonly author?: string | { readonly name: string };
 }
 
-/** The text of all licences; `modules` are paths of bundled modules from `root`. */
-export function licencesOf(root: string, modules: readonly string[]): string {
+/** Returns the text of all licences. `modules` has the paths of the bundled modules, relative to `root`. */
+export function collectLicences(root: string, modules: readonly string[]): string {
   const folders = modules.flatMap((path) => path.match(/^.*node_modules\/(?:@[^/]+\/)?[^/]+/)?.[0] ?? []);
   const parts = [...new Set(folders)].sort().map((folder) => licenceOf(join(root, folder)));
   return `Shoal contains these libraries.\n\n${parts.join(`\n${'-'.repeat(78)}\n\n`)}`;

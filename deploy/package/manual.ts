@@ -1,13 +1,13 @@
-/** Manual pages in roff, made from the help of the programs. Pure. */
+/** Pure functions that generate roff manual pages from the programs' help texts. */
 import type { Command } from 'commander';
 
-/** A page: `shoal-service.1` and its text. */
+/** A manual page's file name, such as `shoal-service.1`, and its text. */
 export interface ManualPage {
   readonly file: string;
   readonly text: string;
 }
 
-/** One page for the program, and one for each group of its commands. */
+/** Returns one page for the program, and one page for each group of commands. */
 export function manualPages(program: Command, version: string): ManualPage[] {
   const groups = visibleCommands(program).filter((command) => command.commands.length > 0);
   const others = groups.map((group) => pageNameOf(group));
@@ -47,7 +47,7 @@ function commandSection(command: Command): string {
     .join('\n');
 }
 
-/** A command that has a page of its own. */
+/** Formats the summary of a command that has its own page. */
 function summary(command: Command): string {
   return `.TP\n.B ${roff(command.name())}\n${roff(command.description())}; see ${roff(pageNameOf(command))}(1)`;
 }
@@ -76,7 +76,7 @@ function pageNameOf(command: Command): string {
   return command.parent ? `${pageNameOf(command.parent)}-${command.name()}` : command.name();
 }
 
-/** Text as roff shows it unchanged. */
+/** Escapes text so that roff shows it literally. */
 function roff(text: string): string {
   return text
     .replaceAll('\\', '\\e')

@@ -1,6 +1,6 @@
 /**
- * `npm run package [-- npm] [deb] [image]`: builds packages into dist/packages; without a name the first two. The image is built by
- * the engine that `docker` uses. BASE names its base image, ARCHITECTURES those of the Debian packages (amd64,arm64).
+ * `npm run package [-- npm] [deb] [image]` builds packages into dist/packages. The default is npm and deb. The image is built by
+ * the engine that `docker` uses. BASE names the base image, and ARCHITECTURES lists the Debian architectures (amd64,arm64).
  * COMPRESS=no builds Debian packages without compression, which is quicker.
  */
 import { execFileSync } from 'node:child_process';

@@ -1,6 +1,6 @@
 /**
- * Assigns the addresses of one network in ascending order, so that a released address is not reused for some time:
- * others may still send to it.
+ * Assigns the addresses of one network in ascending order. A released address is therefore not reused for some time, which
+ * matters because peers may still send packets to it.
  */
 import type { Network } from '../../proto/objects/objects.ts';
 import { type Family, familyOf, formatAddress, hostOf, parseAddress } from '../../proto/syntax/ip-address.ts';
@@ -14,7 +14,7 @@ import {
 import { isRecent } from '../model/stored-time.ts';
 import { addressCooldownMs, type ClaimsView } from '../model/view.ts';
 
-/** The free addresses of one network. Addresses that it assigned are not in the store yet. */
+/** The free addresses of one network. Also tracks addresses that have been assigned but are not in the store yet. */
 export class AddressPool {
   readonly #network: Network;
   readonly #claims: ClaimsView;
@@ -26,7 +26,6 @@ export class AddressPool {
   readonly #exhausted = new Set<Family>();
   readonly #reclaimed: Record<Family, string[]> = { 4: [], 6: [] };
 
-  /** `now` in ms since the epoch. */
   constructor(network: Network, claims: ClaimsView, now: number) {
     this.#network = network;
     this.#claims = claims;
@@ -39,17 +38,14 @@ export class AddressPool {
     }
   }
 
-  /** Marks an address as assigned that is not in the store yet. */
+  /** Marks an address as assigned although the store doesn't have it yet. */
   markAssigned(address: string): void {
     const host = hostOf(address);
     this.#assigned.add(host);
     this.#last.set(familyOf(host), host);
   }
 
-  /**
-   * Assigns an address (with or without prefix) again to its previous user, even if it was released recently. Returns
-   * false when it is not free.
-   */
+  /** Gives an address (with or without prefix) back to its previous holder, even if just released. Returns false if it isn't free. */
   reassign(address: string): boolean {
     const host = hostOf(address);
     if (!this.#isFree(host) || !this.#rangeOfAddress(host)) return false;
@@ -57,12 +53,12 @@ export class AddressPool {
     return true;
   }
 
-  /** Adds an address (CIDR form) that its holder gives up in the same entry. */
+  /** Adds an address (CIDR form) that its holder releases in the same log entry. */
   addReclaimed(address: string): void {
     this.#reclaimed[familyOf(address)].push(address);
   }
 
-  /** Assigns a free address, in CIDR form; undefined when there is none. */
+  /** Assigns a free address and returns it in CIDR form. Returns undefined when no address is free. */
   take(family: Family): string | undefined {
     if (this.#reclaimed[family].length > 0) return this.#reclaimed[family].pop();
     if (this.#exhausted.has(family)) return undefined;
@@ -75,7 +71,7 @@ export class AddressPool {
     return `${address}/${this.#rangeOfAddress(address)!.prefixBits}`;
   }
 
-  /** Explains for users why take() found no address, and what to do. */
+  /** Returns a message for users that says why take() found no address, and what to do. */
   describeExhaustion(family: Family): string {
     const inUse = this.#claims.countAddresses(this.#network.ID) + this.#countNewlyAssigned();
     return describeExhaustion(this.#network, family, inUse);

@@ -1,10 +1,12 @@
 /**
- * A batch of changes that is about to be proposed, with its allocations: a view of the store that includes the
- * batch's new objects, and the addresses, ports and ids that the batch assigns, which are not in the store yet.
+ * Tracks the allocations for a batch of changes that is about to be proposed. It provides a view of the store that includes the
+ * batch's new objects, and remembers the addresses, ports and ids that are assigned but not stored yet.
  */
 
+import { isWide, rangeOf } from '../../proto/networks/host-overlap.ts';
 import { endpointOf, isIngressPort, openPorts, portKey } from '../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, TaskId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type {
   ClusterNode,
   ContainerAddress,
@@ -29,7 +31,6 @@ import { lacksVirtualAddress, wantsVirtualAddresses } from '../model/networks/se
 import type { IdOf, Kind, ObjectOf } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { AddressPool } from './address-pool.ts';
-import { hostRanges } from './host-ranges.ts';
 import { allocateDriverState, allocateSubnets, hasSubnets, isAllocated, vxlanIdsOf } from './ipam.ts';
 
 type Assignment = Extract<Change, { op: 'merge'; kind: 'task' }>;
@@ -47,7 +48,7 @@ export class AllocationBatch {
   readonly #existing = new Map<NetworkId, string[]>();
   readonly #vxlanIds = new Set<number>();
   readonly #ports = new Set<string>();
-  /** By protocol, the port where the search for a free one continues. */
+  /** The port at which the search for a free port continues, by protocol. */
   readonly #nextPorts = new Map<string, number>();
   /** Subnets that are in use. The stored ones are added when a subnet is first allocated. */
   readonly #usedSubnets: Subnet[] = [];
@@ -56,13 +57,12 @@ export class AllocationBatch {
   readonly #nodes = new Map<NodeId, NetworkAttachment[]>();
   /** Tasks that the batch assigns to nodes. They keep their addresses. */
   readonly #assigned = new Set<TaskId>();
-  /** By network, the waiting tasks whose addresses can still be reclaimed. */
+  /** Waiting tasks whose addresses can still be reclaimed, by network. */
   readonly #holders = new Map<NetworkId, Task[]>();
   /** The attachments of tasks whose addresses were reclaimed. */
   readonly #reclaimed = new Map<TaskId, NetworkAttachment[]>();
   #mayReclaim = false;
 
-  /** `now` in ms since the epoch. */
   constructor(view: View, changes: readonly Change[], now: number) {
     this.#view = view;
     this.#now = now;
@@ -102,7 +102,7 @@ export class AllocationBatch {
     return created ?? this.#view.get(kind, id);
   }
 
-  /** As View.find. Networks that the batch creates are found by their name and as the ingress network. */
+  /** Works like View.find, but also finds the batch's new networks, by name or as the ingress network. */
   find<K extends Kind>(kind: K, index: string, key: string): ObjectOf[K][] {
     const found = this.#view.find(kind, index, key);
     if (kind !== 'network') return found;
@@ -120,7 +120,7 @@ export class AllocationBatch {
 
   // ---------------------------------------------------------------- networks
 
-  /** The network with its subnets and vxlan ids; unchanged when there are none left. */
+  /** Returns the network with subnets and vxlan ids allocated, or unchanged when none are free. */
   allocateNetwork(network: Network): Network {
     if (isAllocated(network)) return network;
     if (!this.#includesStored) this.#usedSubnets.push(...subnetsInUse(this.#view));
@@ -135,9 +135,9 @@ export class AllocationBatch {
     return next;
   }
 
-  /** Subnets that overlap as little of the hosts' networks as possible. */
+  /** Returns free subnets that overlap the hosts' networks as little as possible. */
   #freeSubnets(network: Network): Network['IPAMOptions'] | undefined {
-    // The first node is created together with the ingress network.
+    // The batch's new nodes count too, because the first node is created together with the ingress network.
     const created = [...this.#created.values()].filter((one): one is ClusterNode => 'Description' in one);
     this.#hostRanges ??= hostRanges([...this.#view.list('node'), ...created]);
     for (const avoided of this.#hostRanges) {
@@ -149,7 +149,7 @@ export class AllocationBatch {
 
   // ---------------------------------------------------------------- services
 
-  /** The service with its ports and virtual addresses, as far as any are free. */
+  /** Returns the service with as many of its ports and virtual addresses allocated as possible. */
   allocateEndpoint(service: Service): Service {
     const endpoint = endpointOf(service);
     const Ports = endpoint.Ports?.map((port) => this.#withPort(port));
@@ -168,7 +168,7 @@ export class AllocationBatch {
   #withPort(port: PortConfig): PortConfig {
     if (!isIngressPort(port) || port.PublishedPort) return port;
     const protocol = port.Protocol ?? 'tcp';
-    // Continues after the last examined port: a service may publish thousands.
+    // The search continues after the last examined port, because a service may publish thousands of ports.
     const from = this.#nextPorts.get(protocol) ?? openPorts.first;
     for (let PublishedPort = from; PublishedPort <= openPorts.last; PublishedPort += 1) {
       this.#nextPorts.set(protocol, PublishedPort + 1);
@@ -195,7 +195,7 @@ export class AllocationBatch {
 
   // ---------------------------------------------------------------- tasks
 
-  /** A task's attachments and, when an address is missing, the reason in its status. Empty when nothing changes. */
+  /** Returns a task's network attachments and, if no address is free, a status with the reason. Returns {} when nothing changes. */
   allocateAddresses(task: Task): Pick<Partial<Task>, 'NetworksAttachments' | 'Status'> {
     const spec = this.get('revision', task.RevisionID)?.Spec;
     const attachments = spec ? clusterAttachments(this, spec) : [];
@@ -230,7 +230,7 @@ export class AllocationBatch {
     };
   }
 
-  /** An address for each of the network's families, IPv4 first; an empty list when one is missing. */
+  /** Returns one address for each IP family of the network, IPv4 first, or an empty list when any family has no free address. */
   #addressesOn(network: Network, had: readonly string[], problems: string[]): string[] {
     const all: string[] = [];
     for (const family of familiesOf(network)) {
@@ -250,8 +250,8 @@ export class AllocationBatch {
   // ---------------------------------------------------------------- nodes
 
   /**
-   * A task's assignment if the task and its node have, or can get, an address on each of the task's networks. Otherwise
-   * a change that leaves the task waiting with the reason, or undefined when it has that reason already.
+   * Returns the assignment if the task and its node can both have an address on each of the task's networks. Otherwise returns a
+   * change that keeps the task waiting and stores the reason, or undefined when that reason is already stored.
    */
   allocateForAssignment(change: Assignment): Assignment | undefined {
     const task = this.#view.get('task', change.id);
@@ -271,7 +271,7 @@ export class AllocationBatch {
       if (next) this.#nodes.set(node.ID, next);
       return NetworksAttachments ? { ...change, fields: { ...change.fields, NetworksAttachments } } : change;
     }
-    const name = node.Description.Hostname || node.ID;
+    const name = nodeName(node);
     return this.#keepWaiting(task, `node ${name} needs an address of its own: ${problems.join('; ')}`);
   }
 
@@ -281,7 +281,7 @@ export class AllocationBatch {
     return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
   }
 
-  /** The node's attachments with new addresses on `networks`; undefined when it has them all. */
+  /** Returns the node's attachments with new addresses on `networks`, or undefined when it is already on all these networks. */
   attachNode(
     id: NodeId,
     networks: readonly NetworkId[],
@@ -302,8 +302,8 @@ export class AllocationBatch {
   }
 
   /**
-   * Addresses for a node's containers that are no tasks. Those in `had` are kept. The node gets its own addresses on
-   * the same networks. When an address is missing, the entry has the reason for users.
+   * Allocates addresses for a node's standalone containers, and keeps the addresses in `had`. The node gets its own addresses on
+   * the same networks. When no address is free, the container's entry gets the reason for users.
    */
   containerAddresses(
     nodeId: NodeId,
@@ -325,12 +325,12 @@ export class AllocationBatch {
     });
   }
 
-  /** The node's attachments including those of the batch. */
+  /** Returns the node's attachments, including attachments added by this batch. */
   attachmentsOf(id: NodeId): readonly NetworkAttachment[] {
     return this.#nodes.get(id) ?? this.#view.get('node', id)?.Attachments ?? [];
   }
 
-  /** The changes of nodes that result from the batch's assignments. */
+  /** Returns the node changes that result from the batch's assignments. */
   nodeChanges(): Change[] {
     return [...this.#nodes].map(([id, Attachments]) => ({
       op: 'merge',
@@ -343,8 +343,8 @@ export class AllocationBatch {
   // ---------------------------------------------------------------- addresses
 
   /**
-   * Calls `allocate`, which may take the addresses of waiting tasks where no others are free. Only the leader's
-   * reconcile loop may do that: no task is assigned to a node while it has a proposal in progress.
+   * Calls `allocate` and lets it take addresses from waiting tasks when a network is full. Only the leader's reconcile loop may
+   * call this, because no task is assigned to a node while that loop has a proposal in progress.
    */
   reclaiming<T>(allocate: () => T): T {
     this.#mayReclaim = true;
@@ -353,7 +353,7 @@ export class AllocationBatch {
     return result;
   }
 
-  /** The changes of the tasks whose addresses were reclaimed. They must precede the changes that use the addresses. */
+  /** Returns the changes that take reclaimed addresses away from tasks. These must precede the changes that reuse the addresses. */
   reclaimChanges(): Change[] {
     return [...this.#reclaimed].map(([id, NetworksAttachments]) => ({
       op: 'merge',
@@ -403,10 +403,7 @@ export class AllocationBatch {
   }
 }
 
-/**
- * Subnets that a new network must not overlap: those of other networks, and those of removed networks that still have
- * tasks.
- */
+/** Returns the subnets that a new network must not overlap. That includes the subnets of removed networks that still have tasks. */
 function subnetsInUse(view: View): Subnet[] {
   const ofNetworks = view
     .list('network')
@@ -431,5 +428,35 @@ function describeNoSubnet(network: Network, view: View): string {
   }
   const cluster = view.cluster();
   const pools = cluster?.DefaultAddrPool?.join(', ') || 'the default pool';
-  return `network ${network.Spec.Name} has no subnet: none of size /${cluster?.SubnetSize || 24} is left in ${pools}: remove networks that nothing uses, or set its subnet with --subnet`;
+  return `network ${network.Spec.Name} has no subnet: none of size /${cluster?.SubnetSize || 24} is left in ${pools}: remove unused networks, or set its subnet with --subnet`;
 }
+
+/**
+ * Returns lists of host address ranges for new subnets to avoid, which are tried in order. The first list has all ranges. Each
+ * further list omits the least important ranges (the widest first, and routes before LANs), so that a VPN's route to 10.0.0.0/8
+ * does not exhaust the pool. The last list has only single addresses, which are always avoided.
+ */
+function hostRanges(nodes: readonly ClusterNode[]): Subnet[][] {
+  const addresses = new Set<string>();
+  const networks = new Map<string, 'address' | 'route'>();
+  for (const { Status, HostNetworks = [] } of nodes) {
+    addresses.add(Status.Addr);
+    for (const { Kind, Address } of HostNetworks) {
+      if (Kind !== 'route') addresses.add(hostOf(Address));
+      if (Kind === 'address' || (Kind === 'route' && !networks.has(Address))) networks.set(Address, Kind);
+    }
+  }
+  const always = [...addresses].flatMap((Address) => rangeOf({ Address }) ?? []);
+  const ranked = [...networks].flatMap(([Address, kind]) => {
+    const range = rangeOf({ Address });
+    return range
+      ? [{ range, rank: range.prefixBits + (kind === 'address' && !isWide(range) ? lanRank : 0) }]
+      : [];
+  });
+  const ranks = [...new Set(ranked.map(({ rank }) => rank))].sort((a, b) => a - b);
+  const from = (lowest: number) => ranked.filter(({ rank }) => rank >= lowest).map(({ range }) => range);
+  return [...ranks.map((lowest) => [...always, ...from(lowest)]), always];
+}
+
+/** This rank is higher than any prefix length. */
+const lanRank = 1_000;

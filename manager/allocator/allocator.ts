@@ -39,9 +39,9 @@ import { AllocationBatch, isAssignment } from './allocation-batch.ts';
 import { isAllocated } from './ipam.ts';
 
 /**
- * The changes with allocations for new networks, services and tasks, followed by changes of their nodes. The order is
- * kept. An assignment whose node can't get an address is replaced by a change with the reason, or left out when the
- * task has that reason already. `now` in ms since the epoch.
+ * Adds allocations to the changes of new networks, services and tasks, keeps their order, and appends the resulting changes of
+ * nodes. When a node can't get an address, its task's assignment is replaced by a change that stores the reason, or dropped when
+ * that reason is already stored. `now` is in ms since the epoch.
  */
 export function allocate(view: View, changes: readonly Change[], now: number): Change[] {
   const batch = new AllocationBatch(view, changes, now);
@@ -73,7 +73,7 @@ function withEndpoint(batch: AllocationBatch, change: Change): Change {
   return isNew ? { ...change, object: batch.allocateEndpoint(change.object) } : change;
 }
 
-/** A task's change with its addresses; undefined when it is left out. */
+/** Returns a task's change with addresses added, or undefined when the change must be dropped. */
 function withAddresses(batch: AllocationBatch, change: ChangeOf<'task'>): Change | undefined {
   if (change.op === 'create') {
     return { ...change, object: { ...change.object, ...batch.allocateAddresses(change.object) } };
@@ -83,21 +83,18 @@ function withAddresses(batch: AllocationBatch, change: ChangeOf<'task'>): Change
 
 // ---------------------------------------------------------------- as a reconciler
 
-/** All subnets. They are allocated together, so that none is assigned twice. */
+/** Reconcile key for all subnets. They are allocated together, so that no subnet is assigned twice. */
 const subnetsKey = 'subnets';
-/** All missing allocations of services, tasks and nodes. */
+/** Reconcile key for all missing allocations of services, tasks and nodes. */
 const everythingKey = 'everything';
-/** Missing allocations of waiting tasks and their services. */
+/** Reconcile key for the missing allocations of waiting tasks and their services. */
 const waitingKey = 'waiting';
-/** Addresses that nodes no longer need on full networks. */
+/** Reconcile key for releasing nodes' unused addresses on full networks. */
 const fullKey = 'full';
-/** Allocations that one node no longer needs. */
+/** Prefix of the reconcile keys that release one node's unused allocations. */
 const nodePrefix = 'node/';
 
-/**
- * The allocator as a reconciler: makes allocations that were impossible when the object was created, and releases
- * those that are no longer needed.
- */
+/** Creates the allocator's reconciler. It retries allocations that failed when an object was created, and releases unused allocations. */
 export function networkReconciler(): Reconciler {
   return {
     name: 'allocator',
@@ -180,7 +177,7 @@ function isFirstIngressService(service: Service, previous: Service | undefined, 
   return view.find('service', 'ingress', 'true').length === 1;
 }
 
-/** Whether a task's event may lead to an allocation: the task waits for addresses, or has released its own. */
+/** Whether a task's event may lead to an allocation, because the task waits for addresses or has released some. */
 function concernsAddresses(task: Task, isRemoved: boolean, view: View): boolean {
   if (isRemoved || isTerminal(task.Status.State)) return (task.NetworksAttachments?.length ?? 0) > 0;
   return task.Status.State === 'pending' && lacksAddress(view, task);
@@ -230,7 +227,7 @@ function allocateEverythingMissing(view: View, now: number): Reconciliation {
   return reconciliation([...waiting, ...nodes.flatMap((one) => one.changes)], wakeAt);
 }
 
-/** Allocates addresses for waiting tasks, and the endpoints of their services and of `others`. */
+/** Allocates addresses for waiting tasks. Also allocates the endpoints of their services and of the services in `others`. */
 function allocateForWaiting(
   view: View,
   batch: AllocationBatch,
@@ -258,7 +255,7 @@ function allocateForWaiting(
   return [...batch.reclaimChanges(), ...services, ...tasks];
 }
 
-/** Whether the task's reason is up to date: the scheduler explains a lack of addresses once the subnets exist. */
+/** Whether the scheduler reports why the task waits. Once the subnets exist, the scheduler reports a lack of addresses. */
 function isExplainedByScheduler(
   view: View,
   batch: AllocationBatch,
@@ -282,9 +279,9 @@ function endpointChange(batch: AllocationBatch, service: Service): Change[] {
 }
 
 /**
- * Updates a node's own addresses. It keeps those on the networks of its tasks, and for a while those of ended tasks,
- * because their replacements often run on the same node, unless the network is full. With a batch it also gets missing
- * ones.
+ * Updates a node's own addresses. The node keeps its addresses on the networks of its tasks. Unless the network is full, it also
+ * keeps an address for a while after a task has ended, because the replacement often runs on the same node. When `batch` is
+ * given, missing addresses are allocated too.
  */
 function nodeChange(view: View, id: NodeId, batch: AllocationBatch | undefined, now: number): Reconciliation {
   const node = view.get('node', id);
@@ -334,8 +331,8 @@ function wasReleased(view: View, { NetworkID, Addresses }: NetworkAttachment, no
 }
 
 /**
- * Until when (ms since the epoch) a node needs its addresses, by network: those of its tasks, the ingress
- * network, and those that it fails to program.
+ * Returns until when (ms since the epoch) a node needs its address on each network. It needs addresses on its tasks' networks, on
+ * the ingress network, and on networks that it fails to program.
  */
 function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId, number> {
   const needed = new Map<NetworkId, number>();
@@ -347,12 +344,13 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
   for (const { NetworkID, Addresses } of node.ContainerAddresses ?? []) {
     if (Addresses.length > 0) needed.set(NetworkID, Number.POSITIVE_INFINITY);
   }
-  // Its agent retries a network only while the node is on it. Else the problem would vanish, and new tasks would fail.
+  // An agent retries a failed network only while its node is attached. Detaching would hide the problem, and new tasks would
+  // fail.
   for (const { NetworkID } of node.Attachments ?? []) {
     if (blockingProblem(node, [NetworkID])) needed.set(NetworkID, Number.POSITIVE_INFINITY);
   }
   for (const task of view.find('task', 'node', node.ID)) {
-    // A task of a global service names its node before it is assigned.
+    // A pending task of a global service already has a node id, but is not assigned yet.
     if (task.Status.State === 'pending') continue;
     const hasEnded = isTerminal(task.Status.State);
     const { EndedAt = 0 } = task.Private;

@@ -29,17 +29,15 @@ const defaultSubnetSize = 24;
 const defaultPoolStart = parseSubnet(preferredRange)!.base;
 const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;
-/**
- * Prefix length of a network's IPv6 subnet. A cluster has 2^16 of them within its own 48-bit prefix in fd00::/8 (RFC
- * 4193).
- */
+/** Prefix length of a network's IPv6 subnet. A cluster's own /48 prefix in fd00::/8 (RFC 4193) holds 2^16 such subnets. */
 const localPrefixBits = 64;
 
 type Pools = Pick<Cluster, 'ID' | 'DefaultAddrPool' | 'SubnetSize' | 'Private'>;
 
 /**
- * The complete IPAM options of a network: the subnets of its spec, or new ones that don't overlap `taken` (IPv4 from
- * the cluster's pools, IPv6 from the cluster's own prefix), each with its gateway. Undefined when no subnet is free.
+ * Returns a network's complete IPAM options, with a gateway for each subnet, or undefined when no subnet is free. If the spec
+ * omits a subnet, a subnet that doesn't overlap `taken` is chosen: IPv4 from the cluster's pools, IPv6 from the cluster's own
+ * prefix.
  */
 export function allocateSubnets(
   network: Network,
@@ -63,7 +61,7 @@ export function allocateSubnets(
   return { Driver, Configs: configs.map(withGateway) };
 }
 
-/** The config with its gateway. The default is the first address of the subnet or of its range. */
+/** Adds the default gateway to a config that has none: the first address of the subnet or of its range. */
 function withGateway(config: IPAMConfig): IPAMConfig {
   const subnet = parseSubnet(config.Subnet ?? '');
   if (config.Gateway || !subnet || sizeOf(subnet) < 4n) return config;
@@ -89,7 +87,6 @@ export function hasSubnets(network: Network): boolean {
   );
 }
 
-/** The vxlan ids of a network. */
 export function vxlanIdsOf(network: Network): number[] {
   const list = network.DriverState?.Options?.[vxlanIdListOption];
   return list ? list.split(',').map(Number) : [];
@@ -100,8 +97,8 @@ function vxlanIdCount(configs: readonly IPAMConfig[]): number {
 }
 
 /**
- * The driver state of a network with the subnets `configs`: the driver's options, and an id for each IPv4 subnet.
- * `assigned` are ids that are not in the store yet. Undefined when no id is free.
+ * Returns the driver's options and a vxlan id for each IPv4 subnet in `configs`, or undefined when no id is free. `assigned`
+ * lists ids that are in use but not stored yet.
  */
 export function allocateDriverState(
   network: Network,
@@ -123,7 +120,7 @@ export function allocateDriverState(
   return { Name, Options: { ...Options, [vxlanIdListOption]: ids.join(',') } };
 }
 
-/** Reuses an id after eleven million networks. */
+/** Finds a vxlan id to reuse. This is needed only after eleven million networks have been created. */
 function lowestFree(isFree: (id: number) => boolean): number | undefined {
   for (let id = firstVxlanId; id <= lastVxlanId; id += 1) if (isFree(id)) return id;
   return undefined;
@@ -157,7 +154,7 @@ function hashOf(text: string): bigint {
   return hash;
 }
 
-/** The first subnet of this size in `pool` from address `from` on that overlaps none of `taken`. */
+/** Returns the first subnet of the given size in `pool` that starts at or after `from` and doesn't overlap `taken`. */
 function firstFree(
   pool: Subnet,
   prefixBits: number,

@@ -1,9 +1,10 @@
 /**
- * What the HTTP API gets from the daemon, which implements ApiHost in cli/shoald-program.ts. A node may serve the API
+ * The interfaces that the daemon provides to the HTTP API; cli/daemon/daemon.ts implements ApiHost. A node may serve the API
  * before it belongs to a cluster, as a worker, as a locked manager and as a manager.
  */
 
 import type { Duplex } from 'node:stream';
+import type { SwarmInfo } from '../../proto/api/docker.ts';
 import type { ListedImage } from '../../proto/api/images.ts';
 import type { Delivery } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
@@ -25,7 +26,7 @@ import type {
   Task,
   Volume,
 } from '../../proto/objects/objects.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { VolumeRequestKind, VolumeRequestOf, VolumeResponseOf } from '../../proto/volumes/requests.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
 import type { LogEntry } from '../logs/log-cursor.ts';
@@ -50,24 +51,21 @@ export interface SwarmInitRequest {
 }
 
 /** Body of POST /swarm/join. */
-export interface SwarmJoinRequest {
-  ListenAddr?: string;
-  AdvertiseAddr?: string;
-  DataPathAddr?: string;
+export interface SwarmJoinRequest
+  extends Pick<SwarmInitRequest, 'ListenAddr' | 'AdvertiseAddr' | 'DataPathAddr' | 'Availability'> {
   RemoteAddrs: string[];
   JoinToken: string;
-  Availability?: 'active' | 'pause' | 'drain';
 }
 
-/** What a client is told after its node has left the cluster. */
+/** The response that a client receives after its node has left the cluster. */
 export interface Departure {
   /** What could not be cleaned up on the host. */
   readonly warnings: readonly string[];
-  /** For a manager: where its state is kept, and how to undo the leave. */
+  /** Set when a manager leaves. It tells the user where the manager's state is kept and how to rejoin with that state. */
   readonly note?: string;
 }
 
-/** What POST /swarm/restore asks for. */
+/** Parameters of POST /swarm/restore. */
 export interface RestoreRequest {
   readonly file: Uint8Array;
   readonly key: string;
@@ -78,7 +76,7 @@ export interface RestoreRequest {
   readonly awaitNodesMs: number;
 }
 
-/** Facts of the local engine for GET /info and /version; undefined while it does not answer. */
+/** The local engine's data for GET /info and /version; undefined while the engine does not respond. */
 export interface EngineFacts {
   readonly info: Record<string, unknown>;
   readonly version: Record<string, unknown>;
@@ -95,11 +93,9 @@ export interface RebalancePlan {
   readonly changes: readonly Change[];
 }
 
-/**
- * The state of the nodes' data planes, which the leader has. Works on any manager; rejects while there is no leader.
- */
+/** Queries the leader for the state of the nodes' data planes. Works on any manager, and rejects while there is no leader. */
 export interface DataPlanes {
-  /** Which nodes have programmed which parts of a network. */
+  /** Returns which nodes have applied which parts of a network to their kernel. */
   programmed(networkId: NetworkId): Promise<ProgrammedResponse>;
   /**
    * Sends a diagnostic query to a node. Rejects with 'unavailable' when its data plane is not connected to the
@@ -108,7 +104,7 @@ export interface DataPlanes {
   ask(nodeId: NodeId, question: EndpointsQuestion): Promise<EndpointsAnswer>;
 }
 
-/** What the API reads of the store. */
+/** The part of the store that the API reads. */
 export type ApiStore = View & Pick<Store, 'recentEvents' | 'auditRecords' | 'onCommit' | 'watch'>;
 
 /** A cluster that this node manages. */
@@ -117,15 +113,15 @@ export interface ManagedCluster {
   readonly nodeId: NodeId;
   /** Commits changes through the leader; see Propose. */
   propose(changes: readonly Change[], audit?: readonly AuditRecord[]): Promise<number>;
-  /** What changes would do to services if they were proposed now. Throws the error that a proposal would end with. */
+  /** Returns what `changes` would do to services if they were proposed now. Throws the error that the proposal would fail with. */
   preview(changes: readonly Change[]): readonly ServicePreview[];
-  /** After it resolves the store holds everything acknowledged before the call. */
+  /** Resolves when the local store contains every write that was acknowledged before the call. */
   readBarrier(): Promise<void>;
-  /** The moves that would spread a service's tasks evenly over the nodes, and the changes that start them. */
+  /** Returns the moves that would spread a service's tasks evenly over the nodes, and the changes that start those moves. */
   rebalance(service: Service): RebalancePlan;
-  /** What is wrong in the cluster; see manager/problems/. */
+  /** Returns the cluster's current problems; see manager/problems/. */
   problems(): readonly Problem[];
-  /** Whether this manager leads. */
+  /** Whether this manager is the leader. */
   isLeader(): boolean;
   /** host:port of every manager, for GET /info. */
   managerAddresses(): { NodeID: NodeId; Addr: string }[];
@@ -135,22 +131,22 @@ export interface ManagedCluster {
    */
   removeManager(nodeId: NodeId, force: boolean): Promise<void>;
   /**
-   * A backup of everything acknowledged before the call, as a file sealed with `key`, or with the cluster's unlock
-   * key when `key` is undefined. Throws 'invalid-argument' when there is neither.
+   * Returns a backup of everything acknowledged before the call, as a file sealed with `key`, or with the cluster's unlock key
+   * when `key` is undefined. Throws 'invalid-argument' when there is neither key.
    */
   backup(key: string | undefined): Promise<AsyncIterable<Uint8Array>>;
   /** Exec sessions in running tasks that clients started at this manager. */
   readonly commands: TaskExec;
   readonly dataPlanes: DataPlanes;
-  /** The nodes' hosts, through the leader; see Maintenance. */
+  /** Checks and cleans up the nodes' hosts through the leader; see Maintenance. */
   readonly maintenance: {
     checkHosts(): Promise<HostChecks>;
     pruneImages(nodeId: NodeId): Promise<number>;
     planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan>;
   };
   /**
-   * Short requests about a node's volumes, through the leader; see VolumeHosts. The default time limit is a minute. A
-   * follower's store has the resulting inventory after a read barrier.
+   * Sends short requests about a node's volumes through the leader; see VolumeHosts. The default timeout is a minute. On a
+   * follower, the node's updated volume inventory is visible after a read barrier.
    */
   readonly volumeHosts: {
     request<Kind extends VolumeRequestKind>(
@@ -161,17 +157,17 @@ export interface ManagedCluster {
     ): Promise<VolumeResponseOf<Kind>>;
   };
   readonly volumeTransfers: {
-    /** All other nodes than the owner of `volumes`, the best first, each with the reason against a move there. */
+    /** Returns all nodes except the owner of `volumes`, best first, each with the reason (if any) why a move there is refused. */
     targets(
       volumes: readonly Volume[],
       isForced: boolean,
     ): { node: ClusterNode; refusal: string | undefined }[];
-    /** Calls `connected` with a node's connection for an import or export. The result stops the waiting. */
+    /** Calls `connected` with a node's connection for an import or export. Returns a function that cancels the wait. */
     expect(operationId: string, connected: (socket: Duplex) => void): () => void;
   };
-  /** The blobs of images on this manager's disk, and their copies at the others; see manager/images/. */
+  /** The image blobs on this manager's disk, and their copies on the other managers; see manager/images/. */
   readonly images: {
-    /** The size of a blob that this manager has. It then stays for a push that is under way. */
+    /** Returns a blob's size if this manager has the blob, and protects the blob from removal during the current push. */
     lease(digest: string): Promise<number | undefined>;
     wasSentBy(digest: string, user: string): boolean;
     upload(blob: ImageBlob, pieces: AsyncIterable<Uint8Array>, user: string): Promise<void>;
@@ -182,7 +178,7 @@ export interface ManagedCluster {
   };
   /** Sends a test message from this manager. */
   testWebhook(webhook: Webhook): Promise<Delivery>;
-  /** Processor and memory that these services or nodes used together in the last hour, from the leader. */
+  /** Queries the leader for the total CPU and memory that these services or nodes used in the last hour. */
   usage(ids: string[]): Promise<UsageHistoryResponse>;
   /**
    * Log lines of services or tasks from all nodes that run them. Ends when the logs end or `signal` aborts; see
@@ -210,48 +206,43 @@ export type Membership =
 export interface ContainerNetwork {
   /** The network's name in the engine. */
   readonly name: string;
-  /** CIDR form. */
+  /** The reserved addresses, in CIDR notation. */
   readonly addresses: readonly string[];
   /** DNS servers that resolve the network's names. */
   readonly nameservers: readonly string[];
-  /** Call when the container exists: it keeps the addresses until it is removed. It may start when this resolves. */
+  /** Call this after creating the container, which then keeps the addresses until its removal. Await it before the start. */
   made(): Promise<void>;
-  /** Call when the container was not created: the addresses become free. */
+  /** Frees the addresses. Call this if the container could not be created. */
   release(): void;
 }
 
-/** The daemon's side of swarm init, join, leave and unlock. */
-export interface ApiHost {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
+/** The daemon's implementation of swarm init, join, leave and unlock. */
+export interface ApiHost extends Runtime {
   membership(): Membership;
   /** Resolves with the new node's id. */
   init(request: SwarmInitRequest): Promise<string>;
   join(request: SwarmJoinRequest): Promise<void>;
-  /** A manager leaves only with `force`. */
+  /** Leaves the cluster. A manager refuses to leave without `force`. */
   leave(force: boolean): Promise<Departure>;
-  /** Undoes a manager's leave. `name` says which kept state to use; the most recent one when it is empty. */
+  /** Undoes a manager's leave. `name` selects the saved state to use; an empty name selects the most recent state. */
   undoLeave(name: string): Promise<void>;
-  /**
-   * Makes this node, which is in no cluster, the only manager of the cluster in a backup. Resolves with its new id.
-   */
+  /** Restores a backup with this node as its only manager. The node must be in no cluster. Resolves with the node's new id. */
   restore(request: RestoreRequest): Promise<string>;
   unlock(unlockKey: string): Promise<void>;
   engine(): Promise<EngineFacts | undefined>;
   /** Opens a connection to the local engine's API. Rejects with a ShoalError when that fails. */
   connectEngine(): Promise<Duplex>;
   /**
-   * Reserves addresses on a network of the cluster (id or name) for a container of the local engine that is no task;
-   * other containers resolve it by `names`. Rejects with 'not-found' when there is no such network, else with the
-   * reason why the container can't be attached.
+   * Reserves addresses on a cluster network (id or name) for a standalone container of the local engine. Other containers resolve
+   * that container by `names`. Rejects with 'not-found' when there is no such network, and otherwise with the reason why the
+   * container can't be attached.
    */
   attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork>;
-  /** Releases the addresses of removed containers now. Resolves with the ids of the other attachments, if they are known. */
+  /** Releases the addresses of removed containers at once. Resolves with the ids of the remaining attachments, if known. */
   checkAttachments?(): Promise<readonly string[] | undefined>;
   /** The address that this node advertises to the cluster. */
   readonly advertiseAddress: () => string;
-  /** Set while the node can't work in its cluster and that address is not on its host; says what to do. */
-  readonly addressWarning?: () => string | undefined;
+  /** Returns a warning and a remedy if the node can't work in its cluster and its host no longer has the advertised address. */
+  readonly addressWarning?: () => SwarmInfo['AddressProblem'];
   readonly version: string;
 }

@@ -5,7 +5,7 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 /** The first file descriptor that systemd passes on. */
 const firstDescriptor = 3;
 
-/** The file descriptors of listening sockets by path. `env` names how many there are, and for which process. */
+/** Returns the file descriptors of listening sockets by path. `env` says how many there are, and which process they are for. */
 export function inheritedSockets(
   env: Readonly<Record<string, string | undefined>>,
   pid: number,
@@ -16,8 +16,8 @@ export function inheritedSockets(
 }
 
 /**
- * `hosts` and the inherited sockets at `paths`, whose clients would otherwise wait forever. Each is there once, even
- * when a host names it through a link such as /var/run.
+ * Adds the inherited sockets at `paths` to the listen addresses `hosts`, because their clients would otherwise wait forever. Each
+ * socket is listed once, even if `hosts` refers to it through a symlink such as /var/run.
  */
 export function withInherited(hosts: readonly string[], paths: readonly string[]): string[] {
   const real = (path: string) => (existsSync(path) ? realpathSync(path) : path);
@@ -25,7 +25,7 @@ export function withInherited(hosts: readonly string[], paths: readonly string[]
   return [...paths.map((path) => `unix://${path}`), ...others];
 }
 
-/** Node can't ask a unix socket for its path. Each line of the kernel's list ends with inode and path. */
+/** Node can't query the path of a unix socket, so this reads the kernel's list, where each line ends with inode and path. */
 function pathOf(descriptor: number): string {
   const line = new RegExp(` ${fstatSync(descriptor).ino} (/.*)$`, 'm');
   const path = line.exec(readFileSync('/proc/net/unix', 'utf8'))?.[1];

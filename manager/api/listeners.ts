@@ -23,7 +23,7 @@ const socketGroups = ['docker', 'shoal'];
 const defaultTlsPort = 2376;
 /** Registry credentials are sent in a header, which may be longer than Node's default limit of 16 KiB. */
 const maxHeaderSize = 256 * 1024;
-/** Docker's timeout: a client may open a connection long before its first request. */
+/** This timeout equals Docker's. It is long because a client may open a connection long before its first request. */
 const headersTimeout = 300_000;
 /** How long a refused client has to send its request and to read the reason. */
 const refusedTimeoutMs = 10_000;
@@ -31,23 +31,20 @@ const refusedTimeoutMs = 10_000;
 export interface ListenOptions {
   readonly log: Log;
   readonly tls?: TlsMaterial;
-  /** Who the client of the unix socket at `path` is, for the audit log. Called at most once for a connection. */
+  /** Identifies the client of the unix socket at `path` for the audit log. Called at most once per connection. */
   readonly identify?: (connection: net.Socket, path: string) => Promise<string>;
   /**
-   * File descriptors of sockets that the service manager keeps open, by path. Clients that connect while the daemon
-   * restarts are served by the next one.
+   * File descriptors of sockets that the service manager keeps open, by path. Clients that connect during a restart are served by
+   * the next daemon.
    */
   readonly inherited?: ReadonlyMap<string, number>;
 }
 
 /** All listeners of the API. */
 export interface ApiListener {
-  /** Their addresses as given, but with the port that was chosen in place of port 0. */
+  /** The listeners' addresses as configured, with port 0 replaced by the chosen port. */
   readonly addresses: readonly string[];
-  /**
-   * Refuses new requests, and resolves when the changes in progress have been responded to, so that clients know
-   * their results.
-   */
+  /** Refuses new requests. Resolves once all changes in progress have their responses, so that clients know the results. */
   finish(): Promise<void>;
   /** Closes all listeners and connections, and removes the socket files. */
   close(): Promise<void>;
@@ -100,8 +97,8 @@ async function openOne(api: Api, address: string, options: ListenOptions): Promi
     if (fd === undefined) await openUnix(server, unixPath);
     else await listening(server, address, () => server.listen({ fd }));
     admitGroup(unixPath, options.log);
-    // Without the file, connections that were made already still get a response; closing the server would prevent that.
-    // Those to a socket of the service manager wait for the next daemon.
+    // Only the socket file is removed, so that queued connections still get a response; closing the server would drop them. A
+    // socket of the service manager is closed instead, and its connections wait for the next daemon.
     return boundListener(address, server, http, () => {
       if (fd === undefined) rmSync(unixPath, { force: true });
       else server.close();
@@ -114,7 +111,7 @@ async function openOne(api: Api, address: string, options: ListenOptions): Promi
       `can't listen on "${address}": an address is unix:///path/of/socket or tcp://host:port`,
     );
   }
-  // A key that doesn't fit its certificate is reported now, not to the first client.
+  // A key that doesn't match its certificate is reported at startup, instead of failing the first client.
   if (options.tls) tls.createSecureContext(options.tls);
   const host = tcp[1]!.replace(/^\[|\]$/g, '') || '0.0.0.0';
   const server = tlsServer(api.tlsWith(options.tls), http, options.log);
@@ -123,9 +120,9 @@ async function openOne(api: Api, address: string, options: ListenOptions): Promi
   return boundListener(`tcp://${tcp[1]}:${port}`, server, http);
 }
 
-/** Accepts TCP first and adds TLS then, because the certificate depends on the cluster's present state. */
+/** Accepts plain TCP and then starts TLS, because the certificate depends on the cluster's current state. */
 function tlsServer(apiTls: ApiTls, http: HttpConnections, log: Log): net.Server {
-  // ApiTls.peerOf decides on the client's certificate, before anything of the connection is parsed.
+  // ApiTls.peerOf checks the client's certificate before any data from the connection is parsed.
   const options = {
     requestCert: true,
     rejectUnauthorized: false,
@@ -180,11 +177,11 @@ function boundListener(
 }
 
 interface HttpConnections {
-  /** Makes `end` close a connection that is not served yet. */
+  /** Registers a connection that is not being served yet, so that `end` also closes that connection. */
   readonly track: (connection: net.Socket) => void;
   /** Serves one connection. */
   readonly admit: (connection: net.Socket) => void;
-  /** See ApiListener. */
+  /** Refuses new requests and waits for changes in progress; see ApiListener. */
   finish(): Promise<void>;
   /** Closes all connections. */
   end(): void;
@@ -240,7 +237,7 @@ function serveHttp(api: Api): HttpConnections {
         connection.end();
       };
       connection.once('end', closeUnused);
-      // Clients send a request's first line in one piece.
+      // The first chunk is enough to detect a hijack, because clients send the request line in one piece.
       connection.once('data', (first: Buffer) => {
         connection.off('end', closeUnused);
         connection.pause();
@@ -260,7 +257,7 @@ function serveHttp(api: Api): HttpConnections {
 async function openUnix(server: net.Server, path: string): Promise<void> {
   await removeStaleSocket(path);
   await listening(server, `unix://${path}`, () => {
-    // The umask keeps other users out between the file's creation and chmod.
+    // The umask keeps other users from connecting between the creation of the socket file and chmod.
     const before = process.umask(0o177);
     try {
       server.listen(path);
@@ -309,7 +306,7 @@ function isServed(path: string): Promise<boolean> {
       client.destroy();
       resolve(true);
     });
-    // Every other error, such as a missing permission, means that a process may be listening.
+    // Any error other than a refused connection, such as a missing permission, means that a process may be listening.
     client.once('error', (error: NodeJS.ErrnoException) => resolve(error.code !== 'ECONNREFUSED'));
   });
 }
@@ -324,7 +321,7 @@ function listening(server: net.Server, address: string, start: () => void): Prom
   });
 }
 
-/** The group whose members may use the socket: `docker`, else `shoal`, when the host has one of them. */
+/** Returns the group that may use the socket: `docker` if that group exists, otherwise `shoal` if that group exists. */
 function socketGroup(): { name: string; id: number } | undefined {
   const lines = existsSync('/etc/group') ? readFileSync('/etc/group', 'utf8').split('\n') : [];
   const groups = lines

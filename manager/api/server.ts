@@ -1,6 +1,6 @@
 /**
  * The HTTP API, compatible with the Docker Engine's. Requests about the cluster are handled here; all others are
- * forwarded to the container engine (see request-routing.ts).
+ * forwarded to the container engine (see request-destination.ts).
  *
  * In: requests of the stock docker CLI, SDKs and our own client. Out: responses with Docker's formats, status codes
  * and messages; changes proposed through the host. The API makes no decisions about tasks, has no state of its own,
@@ -16,7 +16,7 @@ import express, {
   type Response,
   Router,
 } from 'express';
-import { errorResponse, unknownRoute } from '../../proto/api/http-errors.ts';
+import { errorResponse, unknownPath } from '../../proto/api/http-errors.ts';
 import { EngineClient } from '../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -26,68 +26,70 @@ import { Access, type Destination, type RequestHead } from './access/access.ts';
 import { ApiTls, type TlsMaterial } from './access/api-tls.ts';
 import { type AuditOptions, AuditTrail } from './access/audit-trail.ts';
 import { peerOf } from './access/connections.ts';
-import { isChange, mayUseEngine } from './access/route-rights.ts';
+import { isChange, mayUseEngine } from './access/request-rights.ts';
 import type { ApiHost } from './api-host.ts';
+import { eventHandlers } from './docker/events.ts';
+import { logHandlers } from './docker/logs.ts';
+import { networkHandlers } from './docker/networks.ts';
+import { nodeHandlers } from './docker/nodes.ts';
+import { secretAndConfigHandlers } from './docker/secrets-and-configs.ts';
+import { serviceHandlers } from './docker/services.ts';
+import { swarmHandlers } from './docker/swarm.ts';
+import { systemHandlers } from './docker/system.ts';
+import { taskHandlers } from './docker/tasks.ts';
 import { createContainer, makesContainer } from './engine/container-create.ts';
 import { ContainerNetworkIds, showsContainers } from './engine/container-networks.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
-import { headOf, hijackConnection, refuseConnection } from './engine/hijack.ts';
-import { auditRoutes } from './extensions/audit.ts';
-import { backupRoutes } from './extensions/backups.ts';
-import { dataVersionRoutes } from './extensions/config-secret-versions.ts';
-import { serveExecWebSocket } from './extensions/exec-websocket.ts';
-import { execIdOf, execRoutes, hijackExec, remoteTask, taskCommands } from './extensions/execs.ts';
-import { historyRoutes } from './extensions/history.ts';
-import { imageRoutes } from './extensions/images/images.ts';
-import { blobUploadRoutes } from './extensions/images/push.ts';
-import { importRoutes } from './extensions/imports.ts';
-import { maintenanceRoutes } from './extensions/maintenance.ts';
-import { networkEndpointRoutes } from './extensions/network-endpoints.ts';
-import { networkTraceRoutes } from './extensions/network-trace.ts';
-import { notificationRoutes } from './extensions/notifications/notifications.ts';
-import { overviewRoutes } from './extensions/overview/overview.ts';
-import { problemRoutes } from './extensions/overview/problems.ts';
-import { routeListRoutes } from './extensions/overview/route-list.ts';
-import { usageRoutes } from './extensions/overview/usage.ts';
-import { stackRoutes } from './extensions/stacks.ts';
-import { type TcpService, userRoutes } from './extensions/users.ts';
-import { volumeArchiveRoutes } from './extensions/volumes/archives.ts';
-import { volumeRoutes } from './extensions/volumes/volumes.ts';
-import { whyRoutes } from './extensions/why.ts';
+import { formatRequestHead, hijackConnection, refuseConnection } from './engine/hijack.ts';
+import { auditHandlers } from './extensions/audit.ts';
+import { backupHandlers } from './extensions/backups.ts';
+import { dataVersionHandlers } from './extensions/config-secret-versions.ts';
+import {
+  execHandlers,
+  hijackExec,
+  parseExecId,
+  remoteTask,
+  serveExecWebSocket,
+  taskCommands,
+} from './extensions/execs.ts';
+import { historyHandlers } from './extensions/history.ts';
+import { imageHandlers } from './extensions/images/images.ts';
+import { blobUploadHandlers } from './extensions/images/push.ts';
+import { importHandlers } from './extensions/imports.ts';
+import { maintenanceHandlers } from './extensions/maintenance.ts';
+import { networkEndpointHandlers } from './extensions/network-endpoints.ts';
+import { notificationHandlers } from './extensions/notifications/notifications.ts';
+import { overviewHandlers } from './extensions/overview/overview.ts';
+import { routeListHandlers } from './extensions/route-list.ts';
+import { stackHandlers } from './extensions/stacks.ts';
+import { networkTraceHandlers } from './extensions/trace/trace.ts';
+import { usageHandlers } from './extensions/usage.ts';
+import { type TcpService, userHandlers } from './extensions/users.ts';
+import { volumeArchiveHandlers } from './extensions/volumes/archives.ts';
+import { volumeHandlers } from './extensions/volumes/volumes.ts';
+import { whyHandlers } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
 import { whenClosed } from './http/response-stream.ts';
-import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-routing.ts';
-import { eventRoutes } from './routes/events.ts';
-import { logRoutes } from './routes/logs.ts';
-import { networkRoutes } from './routes/networks.ts';
-import { nodeRoutes } from './routes/nodes.ts';
-import { secretAndConfigRoutes } from './routes/secrets-and-configs.ts';
-import { serviceRoutes } from './routes/services.ts';
-import { swarmRoutes } from './routes/swarm.ts';
-import { systemRoutes } from './routes/system.ts';
-import { taskRoutes } from './routes/tasks.ts';
+import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-destination.ts';
 
-/** More than any spec needs: a config of 1000 KiB is about 1.3 MiB in base64. */
+/** This limit fits any spec: a config of 1000 KiB is about 1.3 MiB in base64. */
 const maximumBodyBytes = 4 * 1024 * 1024;
 const maximumDrainedBytes = 64 * 1024 * 1024;
 const maximumLineBytes = 16 * 1024;
 const tooLarge = `the request's body is larger than ${maximumBodyBytes} bytes`;
 
-/** How a listener handles its connections. */
+/** The handlers that a listener calls for its connections. */
 export interface Api {
   /** Handles one request. */
   readonly respond: RequestListener;
-  /**
-   * Hijacks a connection whose first bytes are `first` if its request asks for a raw stream. Returns whether it did.
-   */
+  /** Hijacks the connection if its first bytes, `first`, request a raw stream. Returns whether it did. */
   hijack(connection: Duplex, first: Buffer): boolean;
   /**
-   * Hijacks the connection of a request with the header `Upgrade` and returns undefined. Otherwise it returns the
-   * bytes of the same request without that header, to be served as an ordinary request: a server need not grant an
-   * upgrade.
+   * Handles a request with the header `Upgrade`. Either hijacks the connection and returns undefined, or returns the request's
+   * bytes without that header, to be served as an ordinary request. HTTP allows a server to ignore an upgrade.
    */
   upgrade(request: IncomingMessage, connection: Duplex, rest: Buffer): Buffer | undefined;
-  /** For a TCP listener. Without `material` it shows a certificate of the cluster and accepts only its users. */
+  /** Creates a TCP listener's TLS setup. Without `material`, it presents a cluster certificate and accepts only cluster users. */
   tlsWith(material: TlsMaterial | undefined): ApiTls;
 }
 
@@ -96,7 +98,6 @@ export interface ApiOptions {
   readonly tcp?: TcpService;
 }
 
-/** The API for `host`. */
 export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
   const engine = new EngineClient(host);
   const app = createApp(host, engine, options.tcp);
@@ -109,16 +110,16 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     if (execOf(path) || remoteTask(host, path)) return false;
     return isEngineRequest(path) && (!version || versionFault(version) === undefined);
   };
-  /** The exec session in a path, if it was created at this manager and not at its engine. */
+  /** Returns the exec session that a path refers to, if this manager and not its engine created the session. */
   const execOf = (path: string): { id: string; commands: TaskExec } | undefined => {
-    const id = execIdOf(path);
+    const id = parseExecId(path);
     const commands = id === undefined ? undefined : taskCommands(host);
     return id !== undefined && commands?.has(id) ? { id, commands } : undefined;
   };
   const respond = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const { method = '', url = '', socket } = request;
     const { path } = readTarget(url);
-    // Access control and the audit log each add one to those of a forwarded response.
+    // Raise the listener limit, because access control and the audit log each add a listener to a forwarded response.
     response.setMaxListeners(response.getMaxListeners() + 2);
     const admitted = await access.admit(request, socket, isForEngine(url) ? 'engine' : 'cluster', response);
     setScope(request, admitted.scope);
@@ -127,7 +128,8 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
       const unknown = { Result: 'failed', Reason: 'the client did not wait for the result' } as const;
       admitted.scope.record(response.headersSent ? { Result: 'done' } : unknown);
     });
-    // Our clients have one version, which old engines refuse. This response is the same in all.
+    // Drop the version prefix: old engines refuse the version that Shoal's clients send, and this response is the same in all
+    // versions.
     if (path.startsWith('/distribution/') && admitted.isForEngine) request.url = url.slice(url.indexOf(path));
     if (!admitted.isForEngine) app(request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
@@ -157,7 +159,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
       });
     },
     hijack(connection, first) {
-      // A user's headers have to be checked first. Docker's clients then get the stream by `Upgrade`.
+      // Users' streams start only through `Upgrade`, because their headers must be checked first.
       if (peerOf(connection)?.kind === 'user') return false;
       const match = /^([A-Z]+) (\S+) HTTP\/1\.[01]\r\n/.exec(first.toString('latin1', 0, maximumLineBytes));
       if (!match || !isHijacked(match[1]!, readTarget(match[2]!).path) || !isForEngine(match[2]!))
@@ -177,9 +179,9 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
         return undefined;
       }
       if (!isForEngine(request.url ?? '')) {
-        return Buffer.concat([headOf(request, ['connection', 'upgrade', 'http2-settings']), rest]);
+        return Buffer.concat([formatRequestHead(request, ['connection', 'upgrade', 'http2-settings']), rest]);
       }
-      const sent = Buffer.concat([headOf(request), rest]);
+      const sent = Buffer.concat([formatRequestHead(request), rest]);
       void takeOver(request, connection, 'raw-engine', () => hijackConnection(connection, sent, engine));
       return undefined;
     },
@@ -187,7 +189,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
   };
 }
 
-/** The cluster's routes. */
+/** Creates the express app with the cluster's request handlers. */
 export function createApp(
   host: ApiHost,
   engine: EngineClient,
@@ -201,48 +203,47 @@ export function createApp(
   app.use(commonHeaders(host, engine));
   app.use(versionPrefix);
   app.use(refuseWhileLocked(host));
-  app.use(backupRoutes(host));
-  app.use(importRoutes(host));
-  app.use(volumeArchiveRoutes(host));
-  app.use(blobUploadRoutes(host));
+  app.use(backupHandlers(host));
+  app.use(importHandlers(host));
+  app.use(volumeArchiveHandlers(host));
+  app.use(blobUploadHandlers(host));
   app.use(refuseAnnouncedSize);
   app.use(express.raw({ type: () => true, limit: maximumBodyBytes }));
-  app.use(systemRoutes(host, engine));
-  app.use(routesWithEngine(host, engine));
-  app.use(userRoutes(host, tcp));
+  app.use(systemHandlers(host, engine));
+  app.use(handlersWithEngine(host, engine));
+  app.use(userHandlers(host, tcp));
   const resources = [
-    swarmRoutes,
-    nodeRoutes,
-    // Before services and tasks, because these paths begin with theirs.
-    logRoutes,
-    serviceRoutes,
-    taskRoutes,
-    execRoutes,
-    whyRoutes,
-    maintenanceRoutes,
-    overviewRoutes,
-    problemRoutes,
-    routeListRoutes,
-    usageRoutes,
-    networkEndpointRoutes,
-    networkTraceRoutes,
-    dataVersionRoutes,
-    historyRoutes,
-    secretAndConfigRoutes,
-    stackRoutes,
-    volumeRoutes,
-    imageRoutes,
-    notificationRoutes,
-    auditRoutes,
+    swarmHandlers,
+    nodeHandlers,
+    // The log handlers come before those for services and tasks, because the paths have the same prefixes.
+    logHandlers,
+    serviceHandlers,
+    taskHandlers,
+    execHandlers,
+    whyHandlers,
+    maintenanceHandlers,
+    overviewHandlers,
+    routeListHandlers,
+    usageHandlers,
+    networkEndpointHandlers,
+    networkTraceHandlers,
+    dataVersionHandlers,
+    historyHandlers,
+    secretAndConfigHandlers,
+    stackHandlers,
+    volumeHandlers,
+    imageHandlers,
+    notificationHandlers,
+    auditHandlers,
   ];
-  for (const routes of resources) app.use(routes(host));
+  for (const handlers of resources) app.use(handlers(host));
   app.use(respondNotFound);
   app.use(sendError(host));
   return app;
 }
 
-/** Networks and events are also the engine's. Callers without access to it get only the cluster's part. */
-function routesWithEngine(host: ApiHost, engine: EngineClient): Router[] {
+/** The engine has networks and events too. Callers without access to the engine get only the cluster's part. */
+function handlersWithEngine(host: ApiHost, engine: EngineClient): Router[] {
   const refusal =
     "this request is for the manager's container engine, which needs the role admin or the grant engine. Networks of the cluster have the driver overlay";
   const connectEngine = () => Promise.reject(new ShoalError('permission-denied', refusal));
@@ -250,13 +251,13 @@ function routesWithEngine(host: ApiHost, engine: EngineClient): Router[] {
   return [engine, closed].map((client) => {
     const choose: RequestHandler = (request, _response, next) =>
       next(mayUseEngine(scopeOf(request).caller) === (client === engine) ? undefined : 'router');
-    return Router().use(choose, networkRoutes(host, client), eventRoutes(host, client));
+    return Router().use(choose, networkHandlers(host, client), eventHandlers(host, client));
   });
 }
 
 /**
- * Refuses a body at once when its Content-Length is far too large. Smaller ones that are still too large are read to
- * their end before the error is sent, because clients read a response only after they have sent everything.
+ * Refuses a body at once when its Content-Length is far too large. A body that is only somewhat too large is read to its end
+ * before the error is sent, because clients read a response only after they have sent everything.
  */
 const refuseAnnouncedSize: RequestHandler = (request, _response, next) => {
   if (Number(request.headers['content-length'] ?? 0) > maximumDrainedBytes) {
@@ -302,8 +303,8 @@ const versionPrefix: RequestHandler = (request, _response, next) => {
 };
 
 /**
- * Refuses requests to a locked manager before anything in them is checked. The body is read to its end first, because
- * clients read a response only after they have sent everything.
+ * Refuses requests to a locked manager before validating them. The body is read to its end first, because clients read a response
+ * only after they have sent everything.
  */
 function refuseWhileLocked(host: ApiHost): RequestHandler {
   return (request, _response, next) => {
@@ -313,8 +314,8 @@ function refuseWhileLocked(host: ApiHost): RequestHandler {
 }
 
 /**
- * Why a version is not supported, in Docker's words. The limit is this API's newest version; an older engine refuses
- * its requests itself.
+ * Returns Docker's message for an unsupported API version. The upper limit is Shoal's newest version; an older engine refuses too
+ * new requests itself.
  */
 function versionFault({ major, minor }: { major: number; minor: number }): string | undefined {
   const asked = `${major}.${minor}`;
@@ -328,7 +329,7 @@ function versionFault({ major, minor }: { major: number; minor: number }): strin
 }
 
 const respondNotFound: RequestHandler = () => {
-  throw new ShoalError('not-found', unknownRoute);
+  throw new ShoalError('not-found', unknownPath);
 };
 
 function sendError(host: ApiHost): ErrorRequestHandler {

@@ -3,6 +3,7 @@
  * each fault.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { leadsToRoots, rootDigestOf } from '../../proto/pki/certificate.ts';
@@ -25,11 +26,11 @@ export interface ConsistencyReport {
   /** The number of tasks with the desired state `running`. */
   readonly wantedTasks: number;
   readonly isLocking: boolean;
-  /** Empty when the store is consistent. */
+  /** Descriptions of the inconsistencies; empty when the store is consistent. */
   readonly faults: readonly string[];
 }
 
-/** Checks all objects. `now` in ms since the epoch. */
+/** Checks all objects. `now` is in ms since the epoch. */
 export async function checkConsistency(view: View, now: number, random: Random): Promise<ConsistencyReport> {
   const cluster = view.cluster();
   const faults = [
@@ -38,7 +39,7 @@ export async function checkConsistency(view: View, now: number, random: Random):
     ...taskFaults(view),
   ];
   const nameOf = (role: 'manager' | 'worker'): string[] =>
-    view.find('node', 'role', role).map((node) => node.Description.Hostname || node.ID);
+    view.find('node', 'role', role).map((node) => nodeName(node));
   return {
     counts: Object.fromEntries(kinds.map((kind) => [kind, view.count(kind)])) as Record<Kind, number>,
     managers: nameOf('manager'),
@@ -51,7 +52,7 @@ export async function checkConsistency(view: View, now: number, random: Random):
   };
 }
 
-/** The CA's key must belong to the trusted root, and so must the join tokens. */
+/** Checks that the CA's key and the join tokens belong to the trusted root. */
 async function clusterFaults(cluster: Cluster, now: number, random: Random): Promise<string[]> {
   const faults: string[] = [];
   const root = cluster.TLSInfo.TrustRoot;

@@ -18,13 +18,13 @@ import type { Change } from '../model/change.ts';
 import { Store } from '../store/store.ts';
 
 /**
- * The gap between the backup's last index and the restored cluster's first one. The old cluster may have continued
- * after the backup; a client that read a version then gets an error, and does not overwrite another change.
+ * The gap between the backup's last index and the restored cluster's first index. The old cluster may have continued after the
+ * backup. Because of the gap, an update based on a version from that period fails instead of overwriting other changes.
  */
 const indexGap = 1_000_000;
 
 export interface RestoreOptions {
-  /** In ms since the epoch. */
+  /** The current time in ms since the epoch. */
   readonly now: number;
   readonly random: Random;
   readonly availability: NodeAvailability;
@@ -32,7 +32,7 @@ export interface RestoreOptions {
   readonly awaitNodesMs: number;
 }
 
-/** The initial state of the new group, and the index and term at which it continues the old one. */
+/** The new Raft group's initial state, and the index and term at which it continues from the old group. */
 export interface RestoredState {
   readonly state: Uint8Array;
   /** The index of the last entry in `state`. */
@@ -50,7 +50,7 @@ export interface RestorePlan {
   readonly restored: RestoredState;
   /** The first entry of the new group. */
   readonly changes: readonly Change[];
-  /** The cluster's unlock key, if it has autolock: it also seals the new manager's disk. */
+  /** The cluster's unlock key if autolock is on. The key also encrypts the new manager's disk. */
   readonly unlockKey: string | undefined;
 }
 

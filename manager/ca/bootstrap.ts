@@ -1,4 +1,4 @@
-/** Creates a new cluster: its object, its first manager and that manager's certificate. */
+/** Creates a new cluster: the cluster object, the first manager and that manager's certificate. */
 import type { HostNetwork } from '../../proto/objects/host-networks.ts';
 import { type ClusterId, type NetworkId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type {
@@ -23,7 +23,7 @@ const keysPerSubsystem = 3;
 const networkKeyBytes = 16;
 const secondNs = 1_000_000_000;
 
-/** The spec of a cluster created without one: Docker's defaults, with a heartbeat of 1 s. */
+/** Returns the default spec for a new cluster: Docker's defaults, but with a heartbeat of 1 s. */
 function defaultSwarmSpec(): SwarmSpec {
   return {
     Name: 'default',
@@ -44,8 +44,8 @@ function defaultSwarmSpec(): SwarmSpec {
 }
 
 /**
- * The keys for the overlay networks of Docker Engine workers. They need exactly three per subsystem, or they create
- * no overlay network. Lamport times are ascending, and the key with the highest is in use.
+ * Creates the keys for the overlay networks of Docker Engine workers. Those workers create no overlay network unless they get
+ * exactly three keys per subsystem. Lamport times ascend, and the key with the highest time is in use.
  */
 function newNetworkKeys(random: Random): NetworkKey[] {
   const subsystems = ['networking:gossip', 'networking:ipsec'] as const;
@@ -58,7 +58,7 @@ function newNetworkKeys(random: Random): NetworkKey[] {
   );
 }
 
-/** A node before its agent has registered. */
+/** Creates the object of a node whose agent has not registered yet. */
 export function newNode(node: {
   readonly nodeId: NodeId;
   readonly role: NodeRole;
@@ -66,7 +66,7 @@ export function newNode(node: {
   readonly tlsInfo: TLSInfo;
   readonly requestPem: string;
   readonly certificatePem: string;
-  /** See issuedAfter. */
+  /** A lower bound for the certificate's time of issue; see issuedAfter. */
   readonly dating?: { readonly IssuedAfter?: number };
 }): ClusterNode {
   return {
@@ -87,7 +87,7 @@ export function newNode(node: {
   };
 }
 
-/** The ingress network, over which published ports are reached on every node; its subnet is not allocated yet. */
+/** Creates the ingress network, which makes published ports reachable on every node. Its subnet is allocated later. */
 function ingressNetwork(id: NetworkId): Network {
   return {
     ...newMeta(id),
@@ -105,16 +105,16 @@ function ingressNetwork(id: NetworkId): Network {
 export interface BootstrapOptions {
   readonly random: Random;
   readonly clock: Clock;
-  /** Generated when absent. */
+  /** The first manager's node id; generated when absent. */
   readonly nodeId?: NodeId | undefined;
   readonly clusterId?: ClusterId | undefined;
-  /** Given values replace the defaults one by one. */
+  /** Overrides for individual values of the default spec. */
   readonly spec?: Partial<SwarmSpec> | undefined;
   readonly availability?: NodeAvailability | undefined;
   readonly defaultAddrPool?: readonly string[] | undefined;
   readonly subnetSize?: number | undefined;
   readonly dataPathPort?: number | undefined;
-  /** The manager's host:port; with it, its node is marked as the leader from the first entry on. */
+  /** The manager's host:port. If it is given, the first log entry already marks the node as the leader. */
   readonly advertiseAddress?: string | undefined;
   /** The networks of the manager's host, which the ingress network avoids. */
   readonly hostNetworks?: readonly HostNetwork[] | undefined;

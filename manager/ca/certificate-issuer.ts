@@ -10,11 +10,9 @@
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode, NodeAvailability, NodeRole } from '../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
+import type { Random } from '../../proto/runtime/runtime.ts';
+import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
 import { requireManagerRelease } from '../model/feature-version.ts';
-import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
 import { newNode } from './bootstrap.ts';
 import {
   authorizeReEnrolment,
@@ -29,19 +27,15 @@ import { roleOfToken } from './tokens.ts';
 
 const statusWaitMs = 20_000;
 /**
- * The size limit of certificates sent by clients, which anyone may do; with its intermediates one has some thousand
- * bytes.
+ * Size limit for certificates that clients send, because anyone may send one. A real certificate with its intermediates has a few
+ * thousand bytes.
  */
 const certificateMaxBytes = 64 * 1024;
 
-export interface CertificateServiceOptions {
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
-  readonly propose: Propose;
-  /** Resolves when the store has everything acknowledged before the call. */
+export interface CertificateServiceOptions extends ComponentOptions<WatchedView> {
+  /** Resolves once the store contains every change that was acknowledged before the call. */
   readonly readBarrier: () => Promise<void>;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
   /** Issues and reads certificates. */
   readonly authority?: Authority | undefined;
 }
@@ -49,25 +43,25 @@ export interface CertificateServiceOptions {
 export type Authority = Issuer & CertificateReader;
 export const x509Authority: Authority = { ...x509Issuer, ...x509Reader };
 
-/** How many issued certificates, whose response may have been lost, are kept for a node. */
+/** How many certificates to remember per node that were issued but may never have reached the node. */
 const maxLostCertificates = 4;
-/** How often a certificate is signed again for one request, because the node was changed meanwhile. */
+/** Maximum signing attempts for one request. An attempt is repeated when the node was changed concurrently. */
 const maxAttempts = 10;
 
-/** The sender of a request: one with a join token, or a node whose client certificate was verified. */
+/** The sender of a request: either a holder of a join token, or a node with a verified client certificate. */
 export type Applicant =
   | { readonly kind: 'joiner'; readonly token: string }
   | {
       readonly kind: 'member';
       readonly nodeId: string;
       readonly clusterId: string;
-      /** SHA-256 (hex) of the client certificate, which is the one that the node has. */
+      /** SHA-256 (hex) of the client certificate that the node presented. */
       readonly certificateDigest: string;
     };
 
 export interface CertificateRequest {
   readonly applicant: Applicant;
-  /** PEM; only its key is used. */
+  /** The certificate request in PEM. Only its public key is used. */
   readonly requestPem: string;
   /** The availability of a joining node. */
   readonly availability: NodeAvailability;
@@ -79,7 +73,7 @@ export interface IssuedCertificate {
   readonly nodeId: NodeId;
   readonly role: NodeRole;
   readonly state: 'issued' | 'rotate';
-  /** The bytes of the request, unchanged. */
+  /** The certificate request, exactly as it was received. */
   readonly requestPem: string;
   readonly certificatePem: string;
 }
@@ -99,8 +93,8 @@ export class CertificateIssuer {
   }
 
   /**
-   * The unlock key, undefined while autolock is off, and the version index of the cluster object. Throws
-   * `permission-denied` unless `callerId` is still a manager, whatever its certificate says.
+   * Returns the unlock key (undefined while autolock is off) and the cluster object's version index. Throws `permission-denied`
+   * unless `callerId` is still a manager, regardless of the role in its certificate.
    */
   async unlockKey(callerId: string): Promise<{ key: string | undefined; versionIndex: number }> {
     await this.#options.readBarrier();
@@ -154,7 +148,7 @@ export class CertificateIssuer {
     return nodeId;
   }
 
-  /** The node that an earlier identical request created, whose response was lost. */
+  /** Finds the node that was created by an identical earlier request whose response was lost. */
   #nodeOfRequest(requestPem: string, role: NodeRole): ClusterNode | undefined {
     return this.#options.store.find('node', 'request', requestPem).find((node) => node.Spec.Role === role);
   }
@@ -167,7 +161,7 @@ export class CertificateIssuer {
       throw new ShoalError('permission-denied', `node ${nodeId} belongs to another cluster (${clusterId})`);
     }
     const replacement = await this.#replace(nodeId, request.requestPem, certificateDigest, (node) =>
-      // A Docker Engine that was promoted remains a worker, the only role it supports.
+      // A promoted Docker Engine remains a worker, because it supports no other role.
       request.release !== undefined ? roleToCertify(node) : 'worker',
     );
     this.#options.log.info({ nodeId, role: replacement.role }, 'certificate renewed');
@@ -175,8 +169,8 @@ export class CertificateIssuer {
   }
 
   /**
-   * Issues a new certificate (PEM) to a node whose present one is refused by TLS, see re-enrolment.ts. Throws the
-   * errors of authorizeReEnrolment, `permission-denied` for a removed node, and the errors of a proposal.
+   * Issues a new certificate (PEM) to a node whose current certificate is refused by TLS; see re-enrolment.ts. Throws the errors
+   * of authorizeReEnrolment, `permission-denied` for a removed node, and the errors of a proposal.
    */
   async reEnrol(request: ReEnrolmentRequest): Promise<string> {
     if (request.certificatePem.length > certificateMaxBytes) {
@@ -202,12 +196,12 @@ export class CertificateIssuer {
   }
 
   /**
-   * Signs a request of a node that has a certificate, for the role that `authorize` returns, and stores the new
-   * certificate in place of the old one.
+   * Signs the request of a node that already has a certificate, for the role that `authorize` returns, and replaces the stored
+   * certificate.
    *
-   * The digest of the certificate that the node shows (`certificateDigest`) stays known, however many responses get
-   * lost; older ones are dropped. When another manager changed the node meanwhile, everything is checked again, so
-   * the later of two concurrent requests takes the earlier one into account.
+   * The digest of the certificate that the node presented (`certificateDigest`) is kept, however many responses get lost. Older
+   * digests are dropped. When another manager changes the node concurrently, all checks are repeated, so the later of two
+   * requests takes the earlier request into account.
    */
   async #replace(
     nodeId: string,
@@ -239,16 +233,14 @@ export class CertificateIssuer {
     }
   }
 
-  /**
-   * The digests of certificates that a node may have if it showed `digest`, possibly in a request that was delayed.
-   */
+  /** Returns the digests of all certificates that a node may hold after it presented `digest`, allowing for a delayed request. */
   #possibleDigests(node: ClusterNode, digest: string): string[] {
     const { Pem, FormerDigests = [] } = node.Private.Certificate ?? {};
     const issued = [...FormerDigests, ...(Pem ? [this.#authority.digest(Pem)] : [])];
     const at = issued.lastIndexOf(digest);
     const [oldest, ...later] = at < 0 ? issued : issued.slice(at);
-    // The node certainly has the first one. A manager that showed a certificate issued by itself keeps those that
-    // it was given.
+    // The node certainly has the oldest certificate. If a manager presented a self-issued certificate, the certificates that were
+    // issued to it stay on record too.
     const known = [...(oldest === undefined ? [] : [oldest]), ...later.slice(-maxLostCertificates)];
     return at < 0 ? [...known, digest] : known;
   }
@@ -299,10 +291,10 @@ export class CertificateIssuer {
   #node(nodeId: string): ClusterNode {
     const node = this.#options.store.get('node', asId<NodeId>(nodeId));
     if (node) return node;
-    throw new ShoalError('not-found', `node ${nodeId} is not, or no longer, part of the cluster`);
+    throw new ShoalError('not-found', `node ${nodeId} is not part of the cluster; it may have been removed`);
   }
 
-  /** The node that a certificate names. A removed node still has its certificate, but no rights. */
+  /** Returns the node that a certificate names. A removed node still has its certificate, but no rights. */
   #member(nodeId: string): ClusterNode {
     const node = this.#options.store.get('node', asId<NodeId>(nodeId));
     if (node) return node;
@@ -316,7 +308,7 @@ export class CertificateIssuer {
 function busy(nodeId: string): ShoalError {
   return new ShoalError(
     'unavailable',
-    `node ${nodeId} was changed ${maxAttempts} times while its certificate was signed: try again`,
+    `node ${nodeId} was changed ${maxAttempts} times while its certificate was being signed: try again`,
   );
 }
 
@@ -337,14 +329,14 @@ function joiningRole(cluster: Cluster, token: string, isShoal: boolean): NodeRol
   if (token === '') {
     throw new ShoalError(
       'unauthenticated',
-      'neither a join token nor a valid certificate of this cluster was presented: a node that was part of it may have an expired certificate, or one of another cluster. Leave with `shoal swarm leave --force` and join again with a token',
+      'neither a join token nor a valid certificate of this cluster was presented: if the node was part of this cluster, its certificate may have expired or may belong to another cluster. Leave with `shoal swarm leave --force` and join again with a token',
     );
   }
   const role = roleOfToken(cluster.JoinTokens, token);
   if (role === undefined) {
     throw new ShoalError(
       'permission-denied',
-      'this join token is not (or no longer) valid for the cluster: it may have been rotated. Run `shoal swarm join-token worker` (or manager) on a manager for the current one',
+      'this join token is not valid for the cluster: it may have been rotated. Run `shoal swarm join-token worker` (or manager) on a manager for the current one',
     );
   }
   if (role === 'manager' && !isShoal) {

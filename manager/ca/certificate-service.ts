@@ -1,6 +1,6 @@
 /**
- * The gRPC services for certificates on the cluster's port: SwarmKit's CA and NodeCA, and Returning. Most calls
- * come from nodes without a certificate. It only converts between the protocol and certificate-issuer.ts.
+ * The gRPC certificate services on the cluster's port: SwarmKit's `CA` and `NodeCA`, and Shoal's `Returning`. Most calls come
+ * from nodes without a certificate. This file only converts between the protocol and certificate-issuer.ts.
  */
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
 import { versionMetadataKey } from '../../proto/pki/credentials.ts';
@@ -97,7 +97,7 @@ function nodeHandlers(service: CertificateIssuer): HandlersOf<'NodeCA'> {
   };
 }
 
-/** The request as text. Its bytes must be preserved exactly, as the response repeats them. */
+/** Returns the request as text. Its bytes must be preserved exactly, because the response repeats them. */
 function textOf(bytes: Buffer | undefined): string {
   const text = (bytes ?? Buffer.alloc(0)).toString('utf8');
   if (bytes && !Buffer.from(text).equals(bytes)) {

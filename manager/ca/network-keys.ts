@@ -1,7 +1,7 @@
 /**
- * Rotates the keys for the overlay networks of Docker Engine workers. They need exactly three per subsystem
- * (gossip, data), or they create no overlay network. Workers encrypt with the middle one, so every worker has a key
- * before it is used and for a while after. The oldest key is replaced every twelve hours, as in SwarmKit.
+ * Rotates the keys for the overlay networks of Docker Engine workers. Those workers create no overlay network unless they get
+ * exactly three keys per subsystem (gossip, data). They encrypt with the middle key, so every worker has a key before it is used
+ * and for a while after. The oldest key is replaced every twelve hours, as in SwarmKit.
  */
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Cluster, NetworkKey } from '../../proto/objects/objects.ts';
@@ -32,7 +32,7 @@ export const networkKeyRotation: Reconciler = {
   },
 };
 
-/** The keys with the oldest of each subsystem replaced by a new one, whose Lamport time is above all others. */
+/** Replaces each subsystem's oldest key by a new key with the highest Lamport time. */
 export function rotated(keys: readonly NetworkKey[], newId: NewId): NetworkKey[] {
   let last = Math.max(0, ...keys.map((key) => key.LamportTime));
   const subsystems = [...new Set(keys.map((key) => key.Subsystem))];
@@ -45,7 +45,7 @@ export function rotated(keys: readonly NetworkKey[], newId: NewId): NetworkKey[]
   });
 }
 
-/** Converts an id to 16 bytes in base64: it has 25 random digits of base 36, which are 129 bits. */
+/** Converts an id to 16 bytes in base64. An id has 25 random digits of base 36, which are 129 bits. */
 function keyOf(id: string): string {
   const digits = [...id].reduce((sum, digit) => sum * 36n + BigInt(Number.parseInt(digit, 36)), 0n);
   const hex = BigInt.asUintN(Number(keyBits), digits).toString(16).padStart(32, '0');

@@ -1,14 +1,13 @@
 /**
- * Re-enrolment: a new certificate for a node whose present one is refused by TLS, because it expired or the root
- * was replaced while the node was away. The node sends that certificate, and signs its request with the
- * certificate's key. Pure.
+ * Re-enrolment issues a new certificate to a node whose current certificate is refused by TLS, because it expired or the root was
+ * replaced while the node was offline. The node sends the old certificate, and signs its request with that certificate's key.
+ * Pure.
  *
- * The old certificate is not trusted because of its root's signature, as the root may have been replaced because
- * its key was stolen. It must be in the cluster's record: the certificate issued last, or an earlier one that the
- * node may still have because the response with the last one was lost. A newer certificate of the present root is
- * accepted too, as a manager may have issued it to itself, and a restored backup may have an older record. Repeated
- * requests do no harm: a certificate is only valid for the key of its request, and none is issued once the node has
- * renewed.
+ * The root's signature is not enough to trust the old certificate, because the root may have been replaced after its key was
+ * stolen. The certificate must be in the cluster's record: either the latest certificate, or an earlier one that the node may
+ * still hold because a response was lost. A newer certificate signed by the current root is accepted too, because a manager may
+ * have issued it to itself, or a restored backup may have an older record. Replayed requests do no harm: a certificate is valid
+ * only for the key of its request, and none is issued once the node has renewed.
  */
 
 import { createHash, verify, X509Certificate } from 'node:crypto';
@@ -25,18 +24,16 @@ const defaultReturnWithinMs = 30 * 24 * 3_600_000;
 /** A node's certificate (PEM, the leaf first), its request, and a signature of both with the certificate's key. */
 export interface ReEnrolmentRequest {
   readonly certificatePem: string;
-  /** PEM; only its key is used. */
+  /** The certificate request in PEM. Only its public key is used. */
   readonly requestPem: string;
   readonly signature: Uint8Array;
 }
 
-/**
- * Reads and verifies certificates in PEM. The simulation has simpler certificates and an implementation of its own.
- */
+/** Reads and verifies PEM certificates. The simulator implements this interface with simpler certificates. */
 export interface CertificateReader {
-  /** Reads the first certificate; throws 'invalid-argument' when it is not a node's. */
+  /** Reads the first certificate. Throws 'invalid-argument' when it is not a node certificate. */
   read(certificatePem: string): NodeCertificate;
-  /** Identifies a certificate in the record of earlier ones. */
+  /** Returns the digest by which the cluster records a node's earlier certificates. */
   digest(certificatePem: string): string;
   leadsToRoots(certificatePem: string, rootsPem: string): boolean;
   /** Whether the request is signed with the certificate's key. */
@@ -54,8 +51,8 @@ export const x509Reader: CertificateReader = {
 };
 
 /**
- * The time after a certificate's expiry within which a node may re-enrol, in ms. Throws 'invalid-argument' when the
- * label is no duration.
+ * Returns how long (ms) after its certificate's expiry a node may still re-enrol. Throws 'invalid-argument' when the label is not
+ * a duration.
  */
 export function readReturnWithinMs(labels: Labels): number {
   const text = labels[returnWithinLabel];
@@ -69,9 +66,10 @@ export function readReturnWithinMs(labels: Labels): number {
 }
 
 /**
- * Throws unless `node` may get a certificate for `request`: 'permission-denied' when the old certificate is not
- * accepted, 'unauthenticated' when it expired too long ago, 'unavailable' when another manager may accept it, or
- * this one later.
+ * Throws unless `node` may get a certificate for `request`:
+ * - 'permission-denied': the old certificate is not accepted.
+ * - 'unauthenticated': the old certificate expired too long ago.
+ * - 'unavailable': the request may succeed on another manager, or later.
  */
 export function authorizeReEnrolment(
   cluster: Cluster,
@@ -93,14 +91,14 @@ export function authorizeReEnrolment(
     const ended = new Date(endMs).toISOString();
     throw new ShoalError(
       'unauthenticated',
-      `the certificate of node ${node.ID} expired at ${ended}, and it can be renewed no later than ${formatDurationMs(withinMs)} after that (shoal swarm update --return-within). Check its clock; if that is right, ${joinAgain}`,
+      `the certificate of node ${node.ID} expired at ${ended}, and it can be renewed no later than ${formatDurationMs(withinMs)} after that (shoal swarm update --return-within). Check the node's clock; if the clock is right, ${joinAgain}`,
     );
   }
 }
 
 /**
- * Throws 'unavailable' when this manager's clock is behind a time that had passed when the certificate was issued,
- * so it can't judge whether the node is too late. The node then asks the next manager, and this one again.
+ * Throws 'unavailable' when this manager's clock is earlier than the certificate's known time of issue. With such a clock, the
+ * manager can't judge how long ago the certificate expired. The node tries the next manager, and retries this manager later.
  */
 function requireValidClock(node: ClusterNode, now: number): void {
   const after = node.Private.Certificate?.IssuedAfter;
@@ -108,13 +106,14 @@ function requireValidClock(node: ClusterNode, now: number): void {
   const [says, recorded] = [new Date(now).toISOString(), new Date(after).toISOString()];
   throw new ShoalError(
     'unavailable',
-    `this manager's clock says ${says}, but the cluster's record already has ${recorded}, so it can't judge when the certificate of node ${node.ID} expired: correct this manager's clock (timedatectl). If the record is wrong and the node really was offline that long, ${joinAgain}`,
+    `this manager's clock says ${says}, but the cluster has already recorded the later time ${recorded}, so the manager can't tell when the certificate of node ${node.ID} expired: correct this manager's clock (timedatectl). If the record is wrong and the node really was offline that long, ${joinAgain}`,
   );
 }
 
 /**
- * When a certificate expired, corrected if the clock of its issuer was behind: it was issued after the cluster was created and
- * after Certificate.IssuedAfter. A time that is yet to come comes from a clock that was ahead, and says nothing.
+ * Returns when a certificate expired, corrected for an issuer whose clock was behind: the certificate can't have been issued
+ * before the cluster's creation or before Certificate.IssuedAfter. Future times come from a clock that was ahead, and are
+ * ignored.
  */
 function expiryOf(
   { notBeforeMs, notAfterMs }: NodeCertificate,
@@ -127,7 +126,7 @@ function expiryOf(
   return Math.max(notAfterMs, issuedMs + notAfterMs - notBeforeMs - backdateMs);
 }
 
-/** The value of Certificate.IssuedAfter: the latest time in the cluster's record, if `now` is before it. */
+/** Computes Certificate.IssuedAfter: the latest time in the cluster's record. The field is set only if `now` is before that time. */
 export function issuedAfter(
   { CreatedAt, UpdatedAt, Private }: Cluster,
   now: number,
@@ -147,9 +146,7 @@ function refused(node: ClusterNode, fault: string): ShoalError {
   );
 }
 
-/**
- * Whether the cluster's record of `node` contains this certificate (PEM), or it is a newer one of the present root.
- */
+/** Whether this certificate (PEM) is in the cluster's record of `node`, or is newer and signed by the current root. */
 export function isKnown(
   cluster: Cluster,
   node: ClusterNode,

@@ -1,7 +1,6 @@
 /**
- * The role for a node's next certificate, and the leader's next step towards the desired role. Pure. A demoted
- * manager leaves the Raft group before it loses its manager certificate, so every member can always talk to the
- * others.
+ * Decides the role for a node's next certificate, and the leader's next step towards the desired role. Pure. A demoted manager
+ * leaves the Raft group before it loses its manager certificate, so all members can always talk to each other.
  */
 import type { ClusterNode, NodeRole } from '../../proto/objects/objects.ts';
 

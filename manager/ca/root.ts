@@ -13,19 +13,19 @@ const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 const rootLifetimeMs = 20 * 365 * dayMs;
 /**
- * A root is valid from long ago, and expires 20 years after its creation or after this date, whichever is later:
- * its creator's clock may be wrong, and a cluster whose root TLS refuses can't be recovered.
+ * A root is valid from a date long ago. It expires 20 years after its creation or after this date, whichever is later. The
+ * creator's clock may be wrong, and a cluster can't be recovered once TLS refuses its root.
  */
 const rootBeginsMs = Date.UTC(2000, 0, 1);
 const earliestTodayMs = Date.UTC(2026, 0, 1);
 /** Certificates are valid from an hour ago, for machines whose clocks are behind. */
 export const backdateMs = hourMs;
-/** The number of former roots that certificates have a chain to. */
+/** The maximum number of former roots that a certificate's chain covers. */
 const formerRoots = 3;
 export const serialBytes = 16;
 const nanosecondsPerMs = 1_000_000;
 
-/** The validity of nodes' certificates by default: 90 days, in nanoseconds. */
+/** Default validity of node certificates: 90 days, in nanoseconds. */
 export const defaultNodeCertExpiry = 90 * dayMs * nanosecondsPerMs;
 
 /** The time (ms since the epoch) and random source for issuing certificates. */
@@ -49,7 +49,7 @@ export function presentRoot(cluster: Cluster): Authority {
   return { certificatePem: cluster.TLSInfo.TrustRoot, keyPem: cluster.Private.CaKeyPem };
 }
 
-/** The authority that signs now: during a rotation it is already the next root. */
+/** Returns the authority that signs certificates. During a rotation this is already the next root. */
 export function signerOf(cluster: Cluster): {
   readonly authority: Authority;
   readonly intermediatesPem: string;
@@ -65,9 +65,8 @@ export function signerOf(cluster: Cluster): {
 }
 
 /**
- * The chain from the next root, by `crossSignedPem`, to the present one and former ones, the newest first: by it a
- * node that was away during a rotation trusts the managers. It is sent with every certificate, so its length is
- * limited.
+ * Builds the chain from the next root (`crossSignedPem`) to the current and former roots, newest first. The chain lets a node
+ * that was offline during a rotation trust the managers. It is sent with every certificate, so its length is limited.
  */
 export function crossSignedChain(cluster: Cluster, crossSignedPem: string): string {
   const former = cluster.Private.CaCrossSignedPem;
@@ -75,7 +74,7 @@ export function crossSignedChain(cluster: Cluster, crossSignedPem: string): stri
   return crossSignedPem + before.map((certificate) => certificate.toString()).join('');
 }
 
-/** The DNS names in the certificate of a node with the role. */
+/** Returns the DNS names for the certificate of a node with the given role. */
 function dnsNamesOf(role: NodeRole, nodeId: NodeId): string[] {
   return role === 'manager' ? [unitOfRole(role), nodeId, authorityName] : [unitOfRole(role), nodeId];
 }
@@ -102,7 +101,7 @@ async function signNodeCertificate(
   return leaf + intermediatesPem;
 }
 
-/** Issues certificates. The simulation has simpler certificates and an implementation of its own. */
+/** Issues certificates. The simulator implements this interface with simpler certificates. */
 export interface Issuer {
   readonly sign: typeof signNodeCertificate;
   readonly issueLocally: typeof issueLocally;
@@ -115,7 +114,7 @@ export interface LocalIssue {
 }
 
 /**
- * Issues a key and certificate without a request to another manager: for the first manager, and for one whose
+ * Issues a key and certificate without contacting another manager. The first manager needs this, and so does a manager whose
  * certificate expired while it was off.
  */
 export async function issueLocally(

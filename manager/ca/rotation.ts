@@ -1,13 +1,12 @@
 /**
- * Replaces the cluster's root (`docker swarm ca --rotate`) while the cluster runs, in the same steps as SwarmKit,
- * so that Docker Engine workers follow. The next root is also signed by the present one, so nodes that trust only
- * the present one accept certificates of the next. Every node gets a certificate of the next root. Then the next
- * root becomes the trusted one, with new join tokens.
+ * Replaces the cluster's root (`docker swarm ca --rotate`) while the cluster runs. The steps are SwarmKit's, so that Docker
+ * Engine workers can follow. First the current root cross-signs the next root, so that all nodes accept the next root's
+ * certificates. Then every node gets such a certificate. Finally the next root becomes the trusted root, with new join tokens.
  *
- * A node is done when its description names the next root as its certificate's issuer. The rotation does not wait
- * for Shoal workers that are down: they re-enrol with their old certificate (re-enrolment.ts). Docker Engine
- * workers can only return by TLS with the root that they trust, so it waits for them until their certificate has
- * expired. It always waits for managers: of several that are down, those needed for the quorum could not return.
+ * A node is done when its description names the next root as its certificate's issuer. The rotation does not wait for Shoal
+ * workers that are down, because they can re-enrol with their old certificate (re-enrolment.ts). Docker Engine workers can return
+ * only by TLS with the root that they trust, so the rotation waits until their certificate has expired. It always waits for
+ * managers, because managers that are needed for the quorum could not return otherwise.
  */
 import { type Id, newId } from '../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
@@ -32,8 +31,8 @@ const serialBytes = 16;
 const nodesAtATime = 30;
 
 /**
- * Begins a rotation: creates and cross-signs the next root, which issues all certificates from now on. Replaces a
- * rotation under way. Propose the result as an update.
+ * Begins a rotation: creates and cross-signs the next root, which issues all certificates from now on. Replaces a rotation in
+ * progress. Propose the result as an update.
  */
 export async function beginRotation(cluster: Cluster, context: IssueContext): Promise<Cluster> {
   const next = await createRoot(context);
@@ -45,11 +44,11 @@ export async function beginRotation(cluster: Cluster, context: IssueContext): Pr
   return {
     ...cluster,
     RootRotationInProgress: true,
-    // The trusted root stays the same; the issuer is the next root already.
+    // The trusted root is unchanged, but the next root already issues the certificates.
     TLSInfo: tlsInfoOfIssuer(next.certificatePem, cluster.TLSInfo.TrustRoot),
     Private: {
       ...cluster.Private,
-      // Anyone with the old CA key could have obtained these keys as well.
+      // Rotates the network keys too, because anyone with the old CA key could have obtained them.
       NetworkKeys: rotated(cluster.Private.NetworkKeys, () => newId(context.random)),
       NetworkKeysSince: context.now,
       RootRotation: {
@@ -72,7 +71,7 @@ function progressOf(node: ClusterNode, cluster: Cluster, crossSignedPem: string)
   return certificate?.Pem.includes(crossSignedPem) ? 'issued' : 'to-ask';
 }
 
-/** Until when the rotation waits for a node, in ms since the epoch; 0: not at all. */
+/** Returns until when the rotation waits for a node, in ms since the epoch, or 0 if it doesn't wait. */
 function awaitedUntilMs(node: ClusterNode, canReturn: boolean, now: number): number {
   const isManager = node.Spec.Role === 'manager' || node.Private.Role === 'manager' || !!node.ManagerStatus;
   const pem = node.Private.Certificate?.Pem;
@@ -85,8 +84,8 @@ function awaitedUntilMs(node: ClusterNode, canReturn: boolean, now: number): num
 }
 
 /**
- * The next changes: requests to nodes to renew, at most 30 at a time, or the end of the rotation. Empty without a
- * rotation, and while nodes are renewing. Each call of `newSecret` returns the secret of a new token.
+ * Returns the rotation's next changes, which either ask up to 30 nodes to renew or complete the rotation. Returns no changes when
+ * no rotation is in progress, or while nodes are renewing. Each call of `newSecret` returns the secret of a new token.
  */
 export function rotationStep(view: View, now: number, newSecret: () => string): Reconciliation {
   const cluster = view.cluster();
@@ -103,7 +102,7 @@ export function rotationStep(view: View, now: number, newSecret: () => string): 
   if (awaited.length === 0) {
     return { changes: [{ op: 'update', kind: 'cluster', object: ended(cluster, rotation, newSecret) }] };
   }
-  // A node that is down is asked when it is back, and does not count towards the limit.
+  // A node that is down is asked to renew when it returns, and does not count towards the limit.
   const present = rows.filter(({ node }) => node.Status.State !== 'down');
   const underWay = present.filter(({ progress }) => progress === 'asked').length;
   const changes = present
@@ -114,10 +113,7 @@ export function rotationStep(view: View, now: number, newSecret: () => string): 
   return reconciliation(changes, Number.isFinite(firstMs) ? firstMs + 1 : undefined);
 }
 
-/**
- * An update, which is refused when the node was changed meanwhile: a certificate issued at that moment must stay in
- * the record.
- */
+/** An `update` is refused if the node has changed meanwhile, so it can't overwrite a concurrently issued certificate. */
 export function askedToRenew(node: ClusterNode): Change {
   const Certificate = { Csr: '', Pem: '', ...node.Private.Certificate, State: 'rotate' as const };
   return { op: 'update', kind: 'node', object: { ...node, Private: { ...node.Private, Certificate } } };
@@ -138,7 +134,7 @@ function ended(
       Worker: formatJoinToken({ rootDigest, secret: newSecret() }),
       Manager: formatJoinToken({ rootDigest, secret: newSecret() }),
     },
-    // Nodes learn the new root only after this change: until then its certificates need a chain to the old one.
+    // Nodes learn the new root only after this change. Until then, the new root's certificates need a chain to the old root.
     Private: {
       ...rest,
       CaKeyPem: rotation.CaKeyPem,

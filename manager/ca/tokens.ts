@@ -15,7 +15,7 @@ export function newJoinTokens(trustRootPem: string, random: Random): Cluster['Jo
   return { Worker: newJoinToken(trustRootPem, random), Manager: newJoinToken(trustRootPem, random) };
 }
 
-/** The role that `token` grants; undefined when it is not valid. Takes the same time for all tokens. */
+/** Returns the role that `token` grants, or undefined for an invalid token. Runs in constant time. */
 export function roleOfToken(tokens: Cluster['JoinTokens'], token: string): NodeRole | undefined {
   const isWorker = isSame(tokens.Worker, token);
   const isManager = isSame(tokens.Manager, token);
@@ -23,13 +23,13 @@ export function roleOfToken(tokens: Cluster['JoinTokens'], token: string): NodeR
   return isWorker ? 'worker' : undefined;
 }
 
-/** Compares digests, so that the duration reveals neither content nor length. */
+/** Compares digests, so that the comparison's timing reveals neither the content nor the length of a token. */
 function isSame(left: string, right: string): boolean {
   const digest = (text: string) => createHash('sha256').update(text).digest();
   return timingSafeEqual(digest(left), digest(right));
 }
 
-/** The cluster with those secrets replaced that are set in `what` (the unlock key only with autolock). */
+/** Returns the cluster with new values for the secrets selected in `what`. The unlock key is replaced only if autolock is on. */
 export function withRotated(
   cluster: Cluster,
   what: { readonly worker: boolean; readonly manager: boolean; readonly unlockKey: boolean },

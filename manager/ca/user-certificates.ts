@@ -1,6 +1,6 @@
 /**
- * Certificates for the HTTP API: those of users, and the one that a manager shows them. Their organizational units
- * are no roles of nodes, so the cluster's port refuses them.
+ * Issues certificates for the HTTP API: users' client certificates and the managers' server certificates. Their organizational
+ * units are not node roles, so the cluster's port refuses them.
  */
 import { isIP } from 'node:net';
 import type { User } from '../../proto/objects/access.ts';
@@ -15,7 +15,7 @@ const serverLifetimeMs = 90 * 24 * 3_600_000;
 
 export interface UserCertificate {
   readonly certificatePem: string;
-  /** What the user's client trusts: the cluster's root, and during a rotation also the next one. */
+  /** The roots that the user's client trusts: the cluster's root and, during a rotation, the next root. */
   readonly rootsPem: string;
   readonly stored: User['Certificate'];
 }
@@ -29,7 +29,7 @@ export async function signUserCertificate(
   const certificatePem = await signRequest(user.requestPem, signerOf(cluster).authority, {
     subject: { organization: cluster.ID, unit: userUnit, commonName: user.name },
     dnsNames: [],
-    // Otherwise a user with the name of a host could pass for that server.
+    // Without this restriction, a user named like a host could impersonate that server.
     only: 'clientAuth',
     notBeforeMs: now - backdateMs,
     notAfterMs: now + user.lifetimeMs,
@@ -46,7 +46,7 @@ export async function signUserCertificate(
   };
 }
 
-/** A key and a certificate for `hosts` (names and addresses), with the chain to former roots that users may have. */
+/** Issues a key and a certificate for `hosts` (names and addresses). The chain leads to former roots, which users may still trust. */
 export async function issueServerCertificate(
   cluster: Cluster,
   hosts: readonly string[],

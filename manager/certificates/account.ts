@@ -1,4 +1,4 @@
-/** Keeps the cluster's account with an authority: its key is stored before it is registered. */
+/** Manages the cluster's account with an ACME authority. The account's key is stored before the account is registered. */
 import pLimit from 'p-limit';
 import { type AcmeAccountId, newId } from '../../proto/objects/ids.ts';
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
@@ -17,7 +17,7 @@ export interface AccountOptions {
 
 export class Account {
   readonly #options: AccountOptions;
-  /** Orders that start together must not register an account each. */
+  /** Serializes account changes, so that concurrent orders don't each register an account. */
   readonly #changing = pLimit(1);
 
   constructor(options: AccountOptions) {
@@ -29,7 +29,7 @@ export class Account {
     return account?.URL !== undefined && account.Email !== settings.email;
   }
 
-  /** Runs `work` with a registered account, and once more with a new one if the authority no longer knows it. */
+  /** Runs `work` with a registered account. If the authority no longer knows the account, registers a new account and retries once. */
   async use<T>(
     settings: AcmeSettings,
     signal: AbortSignal,

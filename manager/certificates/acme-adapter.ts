@@ -1,4 +1,4 @@
-/** The adapter that speaks ACME. It loads the library at its first use, so other clusters don't pay for it. */
+/** The ACME adapter. It loads the ACME library on first use, so that clusters without ACME never load the library. */
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
@@ -11,7 +11,7 @@ import { type Acme, AuthorityError, type Problem, type RemoteOrder, type Session
 
 const requestTimeoutMs = 20_000;
 const longestResponse = 256 * 1024;
-/** Limits of the search for an order whose URL was not stored. */
+/** These limits apply when searching the authority for an order whose URL was not stored. */
 const mostPages = 50;
 const mostCandidates = 25;
 
@@ -23,7 +23,7 @@ interface Response {
 
 type Request = (url: string, method: string, options?: { data?: unknown }) => Promise<Response>;
 
-/** The parts of the library's client that its types leave out. */
+/** Methods and fields of the library's client that its type declarations omit. */
 interface Internals {
   readonly http: { request: Request; getResourceUrl(name: string): Promise<string> };
   readonly api: { apiRequest(url: string): Promise<Response> };
@@ -45,7 +45,7 @@ export function acmeAdapter(environment: NodeJS.ProcessEnv, clock: Clock): Acme 
         accountKey: key,
         ...(url ? { accountUrl: url } : {}),
       }) as Client & Internals;
-      // The library's own requests share global settings, have no time limit and lose the types of errors.
+      // Replaces the library's HTTP requests, which share global settings, have no time limit and lose error types.
       client.http.request = requests({ directory, ca, environment, clock, signal });
       await client.http.getResourceUrl('newOrder').catch((error: unknown) => {
         if (error instanceof AuthorityError && (error.problem.status ?? 500) >= 429) throw error;
@@ -88,7 +88,7 @@ function sessionOf(library: Library, client: Client & Internals): Session {
       const [authorization] = await client.getAuthorizations(asOrder(order));
       if (!authorization || !['pending', 'invalid'].includes(authorization.status)) return undefined;
       const challenge = authorization.challenges.find(({ type }) => type === 'http-01');
-      // The token reaches the configuration of HAProxy.
+      // The token must be validated, because it ends up in HAProxy's configuration.
       if (!challenge || !/^[\w-]{1,256}$/.test(challenge.token))
         throw new AuthorityError({ type: 'unexpected', detail: 'it offers no valid HTTP-01 challenge' });
       return {
@@ -103,7 +103,7 @@ function sessionOf(library: Library, client: Client & Internals): Session {
       await client.completeChallenge({ type: 'http-01', status: 'pending', url, token });
     },
     async finalize(order, host, key) {
-      // Without a common name, which can't be longer than 64 characters.
+      // The request has no common name, because that field is limited to 64 characters.
       const [, request] = await library.crypto.createCsr({ altNames: [host] }, key);
       await client.finalizeOrder(asOrder(order), request);
     },
@@ -111,7 +111,7 @@ function sessionOf(library: Library, client: Client & Internals): Session {
   };
 }
 
-/** Let's Encrypt has no such list. It answers a repeated request for an order with the same order. */
+/** Lists the account's orders. Let's Encrypt has no such list, but returns the existing order when a request is repeated. */
 async function orderUrls(client: Client & Internals): Promise<string[]> {
   const urls: string[] = [];
   let next = ((await client.updateAccount({})) as { orders?: string }).orders;
@@ -138,7 +138,7 @@ function requests(options: {
     signal.throwIfAborted();
     const unused = nonce;
     nonce = undefined;
-    // The library asks for a new nonce before each request, although each response brings one.
+    // The library requests a new nonce before each call, although each response already contains a nonce.
     if (method === 'head' && unused) return { status: 200, headers: { 'replay-nonce': unused }, data: '' };
     const response = await withTimeout(options, requestTimeoutMs, 'late', async (limit) => {
       try {
@@ -189,12 +189,12 @@ function parsed(text: string): unknown {
 function problemOf(document: unknown, status?: number): Problem {
   const { type, detail = `HTTP status ${status}` } = (document ?? {}) as { type?: unknown; detail?: unknown };
   const name = /^urn:ietf:params:acme:error:(\w{1,40})$/.exec(String(type))?.[1] ?? 'unexpected';
-  // ACME has no type for a deactivated account, which is as useless as an unknown one.
+  // ACME has no error type for a deactivated account. Such an account is treated like an unknown account.
   const isDeactivated = name === 'unauthorized' && status !== undefined && /deactivated/.test(String(detail));
   return { type: isDeactivated ? 'accountDoesNotExist' : name, detail: String(detail), status };
 }
 
-/** A date counts from the response's own date, because the two clocks may differ. */
+/** A Retry-After date is compared with the response's Date header, because the authority's clock may differ from ours. */
 function retryAfterMsOf({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders, now: number) {
   const waitMs = /^\d+$/.test(value) ? Number(value) * 1000 : Date.parse(value) - (Date.parse(date) || now);
   return waitMs > 0 ? waitMs : undefined;

@@ -1,10 +1,10 @@
-/** What orders need from outside of the cluster: an ACME authority (RFC 8555) and the leader's resolver. */
+/** Interfaces of the external services that certificate orders need: an ACME authority (RFC 8555) and the leader's DNS resolver. */
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
 
 export interface Problem {
   /** An ACME error type without its prefix, such as `rateLimited`, or `unreachable`, `untrusted` or `unexpected`. */
   readonly type: string;
-  /** It may be the authority's text, which is not to be trusted. */
+  /** The error's description. It may come from the authority and must not be trusted. */
   readonly detail: string;
   readonly status?: number | undefined;
   readonly retryAfterMs?: number | undefined;
@@ -36,32 +36,32 @@ export interface Challenge {
   readonly url: string;
   readonly token: string;
   readonly keyAuthorization: string;
-  /** Whether the authority waits to be asked for the validation. */
+  /** Whether the authority is still waiting for our request to validate the challenge. */
   readonly isPending: boolean;
   readonly problem: Problem | undefined;
 }
 
-/** The calls of one account. They have time limits, and reject with an AuthorityError. */
+/** The ACME calls of one account. They have time limits, and reject with an AuthorityError. */
 export interface Session {
   /** Registers the key unless the account has a URL, and sets the email address. Returns the URL. */
   register(email: string | undefined): Promise<string>;
   createOrder(host: string): Promise<RemoteOrder>;
-  /** An unfinished order for the host, if the authority lists the account's orders. */
+  /** Returns an unfinished order for the host, if the authority lists the account's orders. */
   findOrder(host: string): Promise<RemoteOrder | undefined>;
-  /** Undefined when the authority doesn't know it as an order of this account. */
+  /** Returns undefined when the authority knows no such order for this account. */
   readOrder(url: string): Promise<RemoteOrder | undefined>;
-  /** The HTTP-01 challenge; undefined when the order has none left, because it is authorized or expired. */
+  /** Returns the HTTP-01 challenge, or undefined when the order is already authorized or has expired. */
   readChallenge(order: RemoteOrder): Promise<Challenge | undefined>;
   validate(challenge: Challenge): Promise<void>;
   finalize(order: RemoteOrder, host: string, key: string): Promise<void>;
-  /** The chain in PEM. */
+  /** Returns the certificate chain in PEM. */
   download(order: RemoteOrder): Promise<string>;
 }
 
 export interface Acme {
   /** A new ECDSA P-256 key in PEM. */
   newKey(): string;
-  /** Reads the directory. The session's connections are closed when `signal` aborts. */
+  /** Reads the ACME directory. The session's connections are closed when `signal` aborts. */
   connect(
     settings: AcmeSettings,
     account: { readonly key: string; readonly url: string | undefined },
@@ -69,9 +69,9 @@ export interface Acme {
   ): Promise<Session>;
 }
 
-/** Neither call rejects. */
+/** DNS lookups for host names. The methods never reject. */
 export interface NameResolver {
-  /** Empty when the name has none; undefined when the resolver gave no answer. */
+  /** Returns an empty list when the name has no address, and undefined when the resolver gave no answer. */
   addresses(host: string): Promise<string[] | undefined>;
   /** The authorities that CAA records allow for the name; empty when there are no such records. */
   allowedIssuers(host: string): Promise<string[]>;

@@ -17,12 +17,12 @@ import type { Fault } from './faults.ts';
 import { type Agreement, failureAfter, isWorthStoring, nextStep, withoutOrder } from './next-step.ts';
 import { OrderAttempt, type OrderOptions } from './order.ts';
 
-/** An attempt that has become slow makes room for another one, so that names that fail slowly don't delay the others. */
+/** Limit of concurrent attempts. Slow attempts don't count towards it, so that names that fail slowly don't delay other names. */
 const mostQuickAttempts = 4;
 const slowMs = 3_000;
 const mostAttempts = 20;
 const coalesceMs = 20;
-/** So that a step of the clock is noticed. */
+/** The maximum sleep time, so that a jump of the wall clock is noticed. */
 const longestSleepMs = 60_000;
 const storeRetryMs = 1_000;
 const mostChanges = 1_000;
@@ -42,9 +42,9 @@ export class CertificateOrders {
   readonly #options: CertificateOrdersOptions;
   readonly #account: Account;
   readonly #attempts = new Map<CertificateId, Attempt>();
-  /** The end of each name's wait on the monotonic clock. It is not stored for repeated checks. */
+  /** When each name's back-off ends, on the monotonic clock. For the leader's repeated checks, this time is not in the store. */
   readonly #waits = new Map<CertificateId, number>();
-  /** A fault that concerns all names. Until its end they get it without an attempt. */
+  /** A fault that affects all names. Until `endMs`, every name gets this fault without making an attempt. */
   #general: { readonly fault: Fault; readonly endMs: number } | undefined;
   #settings: Settings | undefined;
   #emailUpdate: AbortController | undefined;
@@ -159,7 +159,10 @@ export class CertificateOrders {
     else this.#planIn(Math.min(sleepMs, this.#begin(due)));
   }
 
-  /** Gives a record the fault that another name's attempt has found. A fault of its own name says more. */
+  /**
+   * Copies a general fault, found while ordering another name, to this record. Keeps a fault about the record's own name, which
+   * is more informative.
+   */
   #share(record: HostCertificate, fault: Fault, waitMs: number): Change[] {
     if (record.Failure?.Kind === 'name') return [];
     const now = this.#options.clock.now();
@@ -184,12 +187,12 @@ export class CertificateOrders {
     this.#wake();
   }
 
-  /** Starts as many attempts as there is room for. Returns when there may be room for the rest. */
+  /** Starts as many attempts as the limits allow. Returns the delay after which more attempts may be able to start. */
   #begin(due: HostCertificate[]): number {
     const startedMs = this.#options.clock.monotonicMs();
     const quick = [...this.#attempts.values()].filter((one) => startedMs - one.startedMs < slowMs);
     const room = Math.min(mostQuickAttempts - quick.length, mostAttempts - this.#attempts.size);
-    // Orders in progress come first, and names that have failed last.
+    // Orders in progress come first. Names with a failure come last.
     const rank = ({ Order, Failure }: HostCertificate) => (Order ? 0 : Failure ? 2 : 1);
     const waitEnd = ({ ID }: HostCertificate) => this.#waits.get(ID) ?? 0;
     due.sort((a, b) => rank(a) - rank(b) || waitEnd(a) - waitEnd(b));
@@ -215,7 +218,7 @@ export class CertificateOrders {
       const Failure = failureAfter(record.Failure, fault, settings.digest, clock.now());
       const isNews = this.#wait(host, fault, Failure);
       if (!isWorthStoring(record.Failure, Failure)) return;
-      // In one entry, so that the next leader finds either the failed order or its back-off.
+      // Uses a single log entry, so that the next leader finds either the failed order or its back-off.
       await propose([merge(record, { Failure, ...(fault.endsOrder ? withoutOrder(record) : {}) })]);
       if (isNews)
         log.warn({ host, reason: Failure.Message, retryAt: Failure.RetryAt }, "can't get a certificate");
@@ -224,7 +227,7 @@ export class CertificateOrders {
     }
   }
 
-  /** Begins the wait after a fault. False when another attempt has just found a fault that concerns all names. */
+  /** Starts the back-off after a fault. Returns false when another attempt has just found a fault that affects all names. */
   #wait(host: CertificateId, fault: Fault, { WaitMs }: Required<OrderFailure>): boolean {
     const nowMs = this.#options.clock.monotonicMs();
     this.#waits.set(host, nowMs + WaitMs);
@@ -234,7 +237,7 @@ export class CertificateOrders {
     return true;
   }
 
-  /** A proposal that failed may still be applied. Once an empty one is applied, the store shows whether it was. */
+  /** A failed proposal may still be applied. Once a later empty proposal is applied, the store shows the outcome. */
   async #settle(error: unknown): Promise<void> {
     const { propose, clock, log } = this.#options;
     if (!this.#isStopped)

@@ -9,88 +9,84 @@ export interface Fault {
   readonly Message: string;
   readonly Remedy: string;
   readonly retryAfterMs?: number | undefined;
-  /** Whether orders for all other names would fail in the same way. */
+  /** Whether orders for all other host names would fail in the same way. */
   readonly isGeneral?: boolean;
   /** Whether the next attempt needs a new order. */
   readonly endsOrder?: boolean;
 }
 
-/** What the leader finds out about a name after the authority has refused it. */
+/** The results of the leader's own checks of a host name that the authority has refused. */
 export interface Findings {
   readonly addresses: readonly string[];
   readonly allowedIssuers: readonly string[];
-  /** The nodes that are to serve routes. */
+  /** The nodes that should serve routes. */
   readonly servers: readonly ClusterNode[];
 }
 
 const longestDetail = 240;
 const ownCertificate = 'bring your own certificate with "shoal service update --route-certificate SECRET"';
 
-/** One short line without control characters, because terminals and webhooks get it. */
+/** Reduces text to one short line without control characters, because it is sent to terminals and webhooks. */
 export function printable(text: string): string {
   const line = text.replace(/[\p{C}\s]+/gu, ' ').trim();
   return line.length > longestDetail ? `${line.slice(0, longestDetail - 3)}...` : line;
 }
 
-export function privateName(host: string): Fault {
-  const Message = `${host} is a private name, for which Let's Encrypt issues no certificate`;
-  return { kind: 'name', Message, Remedy: ownCertificate };
-}
+export const privateName: Fault = {
+  kind: 'name',
+  Message: "it is a private name, for which Let's Encrypt issues no certificate",
+  Remedy: ownCertificate,
+};
 
-export function unknownName(host: string): Fault {
-  return {
-    kind: 'name',
-    Message: `${host} has no address in DNS`,
-    Remedy:
-      'add an A record with the public address of a node; the order starts when the leader can resolve it',
-  };
-}
+export const unknownName: Fault = {
+  kind: 'name',
+  Message: 'the name has no address in DNS',
+  Remedy:
+    'add an A record with the public address of a node; the order starts when the leader can resolve the name',
+};
 
 export const noServingNode: Fault = {
   kind: 'nodes',
   Message: "no node serves routes, so none can answer the certificate authority's challenge",
-  Remedy: 'run "shoal doctor" to see why; the order continues when a node serves',
+  Remedy: 'run "shoal doctor" to see why; the order continues when a node serves routes',
   isGeneral: true,
 };
 
-/** A problem with the directory or the account, or one that says nothing about the name. */
+/** Describes a problem that is not specific to a host name, such as a problem with the ACME directory or the account. */
 export function authorityFault({ type, detail, retryAfterMs }: Problem, directory: string): Fault {
   const authority = `the certificate authority ${new URL(directory).host}`;
   const badEmail = [
     'rejects the email address',
-    'set another with "shoal swarm update --acme-email ADDRESS"',
+    'set another address with "shoal swarm update --acme-email ADDRESS"',
   ];
   const texts: Record<string, string[]> = {
     unreachable: [
       "can't be reached",
       'check the URL (--acme-directory) and that the managers can connect to it; behind a proxy, set HTTPS_PROXY for shoald',
     ],
-    untrusted: ["can't be verified", 'name its root certificate with "shoal swarm update --acme-ca FILE"'],
+    untrusted: ["can't be verified", 'specify its root certificate with "shoal swarm update --acme-ca FILE"'],
     invalidContact: badEmail,
     invalidEmail: badEmail,
     unsupportedContact: badEmail,
     externalAccountRequired: [
       'needs an external account, which Shoal does not support',
-      'choose another with "shoal swarm update --acme-directory URL --acme-agree"',
+      'choose another certificate authority with "shoal swarm update --acme-directory URL --acme-agree"',
     ],
-    rateLimited: [
-      'limits the requests of this cluster',
-      'wait: the order is repeated when the limit allows it',
-    ],
+    rateLimited: ['is rate-limiting this cluster', 'wait: the order is retried when the limit allows it'],
   };
   const [what, Remedy] = Object.hasOwn(texts, type)
     ? texts[type]!
-    : ['failed', "check the authority's status; the order is repeated automatically"];
+    : ['failed', "check the authority's status; the order is retried automatically"];
   const Message = `${authority} ${what}: ${printable(detail)}`;
   return { kind: 'authority', Message, Remedy: Remedy!, retryAfterMs };
 }
 
-/** Whether the problem is no judgement of the name, so that the order can be continued. */
+/** Whether the problem is temporary and not a refusal of the name, so that the order can continue. */
 export function isTemporary({ type, status = 0 }: Problem): boolean {
   return status >= 500 || ['unreachable', 'untrusted', 'badNonce'].includes(type);
 }
 
-/** The authority has refused the name, or its validation has failed. */
+/** Describes the fault when the authority has refused the name or its validation has failed. */
 export function refusal({ type, detail, retryAfterMs }: Problem, host: string, findings: Findings): Fault {
   const retry = `then run "shoal route retry ${host}"`;
   const fault = (what: string, Remedy: string, finding?: string): Fault => ({
@@ -112,7 +108,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
     case 'tls':
       return fault(
         `got a wrong answer from ${host} on port 80`,
-        `${wrong?.remedy ?? 'let any proxy before the nodes pass /.well-known/acme-challenge/ on'}, ${retry}`,
+        `${wrong?.remedy ?? 'make any proxy in front of the nodes forward /.well-known/acme-challenge/'}, ${retry}`,
         wrong?.finding,
       );
     case 'dns':
@@ -122,7 +118,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
       const finding = allowed && `they allow only "${allowed}"`;
       return fault(
         `is not allowed by the CAA records of ${host}`,
-        `add a CAA record for it, ${retry}`,
+        `add a CAA record that allows this authority, ${retry}`,
         finding,
       );
     }
@@ -139,7 +135,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
   }
 }
 
-/** The most likely reason in DNS. None of them is certain, because nodes may be behind NAT or a load balancer. */
+/** Finds the most likely cause in the name's DNS records. It is only a guess, because nodes may be behind NAT or a load balancer. */
 function wrongAddress({ addresses, servers }: Findings): Finding | undefined {
   const failed = addresses.map((address) => failedNodeAt(address, servers)).find(Boolean);
   if (failed) return failed;
@@ -147,18 +143,18 @@ function wrongAddress({ addresses, servers }: Findings): Finding | undefined {
   const ipv6 = foreign.find(isIpv6);
   if (ipv6) {
     return {
-      finding: `its AAAA record ${ipv6}, which is tried first, is no address of a node that serves routes`,
+      finding: `its AAAA record ${ipv6}, which is tried first, is not the address of a node that serves routes`,
       remedy: 'correct or remove the AAAA record',
     };
   }
   if (foreign.length === 0) return undefined;
   return {
-    finding: `${foreign[0]} is no address of a node that serves routes`,
-    remedy: `point the name to a node, or forward port 80 of ${foreign[0]} to one`,
+    finding: `${foreign[0]} is not the address of a node that serves routes`,
+    remedy: `point the name to a node, or forward port 80 of ${foreign[0]} to a node`,
   };
 }
 
-/** A fault when all addresses of a name are those of failed nodes, so that a validation is certain to fail. */
+/** Returns a fault when all addresses of a name belong to failed nodes, because a validation would certainly fail. */
 export function onlyFailedNodes(
   addresses: readonly string[],
   servers: readonly ClusterNode[],
@@ -167,7 +163,7 @@ export function onlyFailedNodes(
   if (!first || others.includes(undefined)) return undefined;
   return {
     kind: 'name',
-    Message: `the name leads to no working node: ${first.finding}`,
+    Message: `the name does not point to a working node: ${first.finding}`,
     Remedy: first.remedy,
   };
 }

@@ -7,9 +7,9 @@ import { readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import type { NameResolver } from './authority.ts';
 
-/** `servers` replace those of /etc/resolv.conf. */
+/** `servers` replaces the name servers of /etc/resolv.conf. */
 export function nameResolver(servers?: readonly string[]): NameResolver {
-  // A new one each time has no cached answers, and follows changes of /etc/resolv.conf.
+  // Each lookup uses a new resolver, which has no cached answers and follows changes of /etc/resolv.conf.
   const newResolver = (): Resolver => {
     const resolver = new Resolver({ timeout: 1_000, tries: 2 });
     if (servers) resolver.setServers(servers);

@@ -1,17 +1,22 @@
-/** Decides when a host name is ordered. In: its record, the settings and the time. Out: the next step, and the back-off. */
+/**
+ * Decides when to order a host name's certificate. In: the name's record, the settings and the time. Out: the next step, and the
+ * back-off.
+ */
+
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import type { HostCertificate, OrderFailure } from '../model/kinds/certificates.ts';
 import { endsAt, type Present } from '../model/stored-time.ts';
 import type { Fault } from './faults.ts';
 
 const minuteMs = 60_000;
 const dayMs = 24 * 60 * minuteMs;
-/** Unless a user retries, at most four validations fail in an hour. Let's Encrypt allows five. */
+/** These delays allow at most four failed validations an hour, unless a user retries. Let's Encrypt allows five. */
 const refusalWaitMinutes = [1, 5, 15, 40, 60, 120, 360];
 const longestRetryAfterMs = 7 * dayMs;
 
 export interface Agreement {
   readonly directory: string;
-  /** Changes with any of the ACME settings. */
+  /** A digest that changes whenever an ACME setting changes. */
   readonly digest: string;
 }
 
@@ -26,7 +31,7 @@ export function nextStep(
   { agreement, isRouted }: { readonly agreement: Agreement | undefined; readonly isRouted: boolean },
   present: Present,
 ): Step {
-  // A route that comes back continues its order and its back-off.
+  // The order and the back-off are kept, so that they continue if the route is added again.
   if (!isRouted) return { do: 'nothing' };
   if (Own || !agreement) return { do: Order || Failure ? 'clear' : 'nothing' };
   if (
@@ -44,17 +49,18 @@ export function nextStep(
 function renewalTime(issued: NonNullable<HostCertificate['Issued']>, now: number): number {
   const [from, to] = [Date.parse(issued.NotBefore), Date.parse(issued.NotAfter)];
   const thirdMs = (to - from) / 3;
-  // To a clock that is far ahead, each new certificate looks old.
+  // A certificate is not renewed right after it was received, because every new certificate looks old to a clock that is far
+  // ahead.
   const received = Date.parse(issued.ReceivedAt ?? '');
   return Math.max(to - thirdMs, received <= now ? received + Math.min(thirdMs, 2 * dayMs) : 0);
 }
 
-/** Whether the leader found the fault without a call to the authority, so that it can look again soon. */
+/** Whether the leader found the fault without calling the authority, so that it can check again soon. */
 function isOwnCheck(kind: OrderFailure['Kind']): boolean {
   return kind === 'name' || kind === 'nodes';
 }
 
-/** The failure that follows `before`, with the time of the next attempt. */
+/** Returns the failure to record after the earlier failure `before`, with the time of the next attempt. */
 export function failureAfter(
   before: OrderFailure | undefined,
   { kind, Message, Remedy, retryAfterMs = 0 }: Fault,
@@ -68,7 +74,7 @@ export function failureAfter(
   const waits = {
     nodes: 2_000,
     name: Math.min(Math.max(Math.round((now - Date.parse(Since)) / 10), 3_000), minuteMs),
-    authority: Math.min(5_000 * 2 ** (Count - 1), 10 * minuteMs),
+    authority: backoffMs(Count - 1, 5_000, 10 * minuteMs),
     refused: (refusalWaitMinutes[Refusals - 1] ?? refusalWaitMinutes.at(-1)!) * minuteMs,
   };
   const WaitMs = Math.max(waits[kind], Math.min(retryAfterMs, longestRetryAfterMs));
@@ -76,14 +82,14 @@ export function failureAfter(
   return { Message, Remedy, Since, Count, RetryAt, Kind: kind, WaitMs, Refusals, Settings: digest };
 }
 
-/** The leader's own checks repeat every few seconds, which is not worth a log entry each time. */
+/** Whether to store a failure. The leader's own checks repeat every few seconds, too often for a log entry each. */
 export function isWorthStoring(before: OrderFailure | undefined, failure: OrderFailure): boolean {
   return (
     !isOwnCheck(failure.Kind) || before?.Message !== failure.Message || before.Settings !== failure.Settings
   );
 }
 
-/** The fields of a record without its order. */
+/** Returns the fields that remove the order from a record. */
 export function withoutOrder({ Private: { Key } }: HostCertificate) {
   return { Order: undefined, Private: Key ? { Key } : {} };
 }

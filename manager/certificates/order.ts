@@ -1,11 +1,12 @@
 /**
- * One attempt to get the certificate of a host name. It stores everything before it needs it, and asks the authority
- * how far the order is, so it continues an order that another leader has left at any step.
+ * One attempt to get a host name's certificate. The attempt stores each value before using it, and queries the authority for the
+ * order's state. It can therefore continue another leader's order from any step.
  */
 import type { CertificateId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { fitsKey, readCertificates } from '../../proto/pki/certificate.ts';
 import { type AcmeSettings, isPrivateName } from '../../proto/routes/settings.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { Propose } from '../model/change.ts';
@@ -50,7 +51,7 @@ export interface OrderOptions {
   readonly clock: Clock;
   readonly acme: Acme;
   readonly resolver: NameResolver;
-  /** Which of the serving nodes that are up answer a token. */
+  /** Splits the running route servers into nodes that already answer the challenge token and nodes that don't yet. */
   readonly progress: (token: string) => Record<'ready' | 'waiting', readonly ClusterNode[]>;
 }
 
@@ -68,7 +69,7 @@ export class OrderAttempt {
     this.#signal = signal;
   }
 
-  /** Undefined when the certificate is stored. Rejects when the store fails or the signal aborts. */
+  /** Resolves with the fault, or with undefined once the certificate is stored. Rejects when the store fails or the signal aborts. */
   async run(account: Account): Promise<Fault | undefined> {
     const obstacle = await this.#obstacle();
     if (obstacle) return obstacle;
@@ -89,22 +90,22 @@ export class OrderAttempt {
     }
   }
 
-  /** Finds what would waste a validation. */
+  /** Checks for problems that would make the validation fail, so that no validation is wasted. */
   async #obstacle(): Promise<Fault | undefined> {
     const { progress, resolver } = this.#options;
-    if (isPrivateName(this.#settings, this.#host)) return privateName(this.#host);
+    if (isPrivateName(this.#settings, this.#host)) return privateName;
     const { Order, Failure } = this.#record();
     const hasWaited = Failure?.Kind === 'nodes';
     const mayAnswer = (): boolean => {
       const { ready, waiting } = progress(Order?.Challenge?.Token ?? '');
       return ready.length > 0 || (waiting.length > 0 && !(hasWaited && Order?.Challenge));
     };
-    // The first route's HAProxy may still be starting, which is no failure to show to the user.
+    // Waits for HAProxy, which may still be starting for the first route. Users must not see that delay as a failure.
     await this.#waitFor(mayAnswer, hasWaited ? 0 : firstNodeWaitMs);
     if (!mayAnswer()) return noServingNode;
     const addresses = await resolver.addresses(this.#host);
     this.#addresses = addresses ?? [];
-    if (addresses?.length === 0) return unknownName(this.#host);
+    if (addresses?.length === 0) return unknownName;
     return onlyFailedNodes(this.#addresses, chosenRouteServers(this.#options.store));
   }
 
@@ -113,7 +114,7 @@ export class OrderAttempt {
     let order = (await this.#storedOrder(session)) ?? (await this.#newOrder(session));
     const deadlineMs = clock.monotonicMs() + authorityWaitMs;
     const done = new Set<RemoteOrder['status']>();
-    for (let pollMs = firstPollMs; order.status !== 'valid'; pollMs = Math.min(pollMs * 2, longestPollMs)) {
+    for (let polls = 0; order.status !== 'valid'; polls++) {
       if (order.status === 'invalid') {
         const problem = await this.#problemOf(session, order);
         return this.#refusal(problem ?? { type: 'unexpected', detail: 'the order became invalid' });
@@ -123,24 +124,24 @@ export class OrderAttempt {
       if (order.status === 'pending' && !done.has('pending')) {
         const challenge = await session.readChallenge(order);
         if (challenge?.isPending && !(await this.#validate(session, challenge))) return noServingNode;
-        pollMs = firstPollMs;
+        polls = 0;
       } else if (order.status === 'ready' && !done.has('ready')) {
         await this.#finalize(session, order);
-        pollMs = firstPollMs;
+        polls = 0;
       }
       done.add(order.status);
-      await this.#pause(pollMs);
+      await this.#pause(backoffMs(polls, firstPollMs, longestPollMs));
       order = (await session.readOrder(order.url)) ?? { ...order, status: 'invalid', authorizations: [] };
     }
     return this.#accept(await session.download(order));
   }
 
-  /** The order that was begun earlier, unless it has expired or the authority has forgotten it. */
+  /** Returns the previously started order, unless it has expired or the authority no longer knows it. */
   async #storedOrder(session: Session): Promise<RemoteOrder | undefined> {
     const { Order } = this.#record();
     if (Order?.Directory !== this.#settings.directory) return undefined;
     if (Order.URL === undefined) {
-      // The authority may have created the order without its answer being stored.
+      // The authority may have created an order whose URL we failed to store.
       const found = await session.findOrder(this.#host).catch(() => undefined);
       if (found) await this.#save({ Order: { ...Order, URL: found.url } });
       return found;
@@ -167,7 +168,7 @@ export class OrderAttempt {
     return challenge?.problem ?? order.problem;
   }
 
-  /** Asks for the validation once the nodes answer the challenge. False when none of them does. */
+  /** Requests the validation once the nodes answer the challenge. Returns false when no node answers it. */
   async #validate(session: Session, challenge: Challenge): Promise<boolean> {
     const { progress } = this.#options;
     const { token: Token, keyAuthorization: KeyAuthorization } = challenge;
@@ -177,7 +178,7 @@ export class OrderAttempt {
     await this.#waitFor(() => progress(Token).waiting.length === 0, nodesWaitMs);
     if (progress(Token).ready.length === 0) return false;
     await session.validate(challenge).catch(async (error: unknown) => {
-      // The request of the previous leader may have arrived in the meantime.
+      // The authority may have received the previous leader's request in the meantime.
       const order = isProblem(error, 'malformed') ? await session.readOrder(Order.URL!) : undefined;
       if (!order || (await session.readChallenge(order))?.isPending) throw error;
     });
@@ -186,7 +187,7 @@ export class OrderAttempt {
 
   async #finalize(session: Session, order: RemoteOrder): Promise<void> {
     await session.finalize(order, this.#host, this.#record().Private.OrderKey!).catch((error: unknown) => {
-      // The request of the previous leader may have arrived in the meantime.
+      // The authority may have received the previous leader's request in the meantime.
       if (!isProblem(error, 'orderNotReady')) throw error;
     });
   }
@@ -222,7 +223,7 @@ export class OrderAttempt {
     return { ...refusal(problem, this.#host, findings), endsOrder: !canContinue };
   }
 
-  /** The signal aborts when the record is removed. */
+  /** The record exists unless the signal has aborted, because removing the record aborts the signal. */
   #record(): HostCertificate {
     this.#signal.throwIfAborted();
     return this.#options.store.get('certificate', this.#host)!;

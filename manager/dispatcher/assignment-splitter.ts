@@ -1,18 +1,18 @@
 /**
- * Splits assignment messages that are larger than gRPC receivers accept (4 MB by default, as in stock engines) into
- * several, each of which applies to the one before. Pure.
+ * Splits assignment messages that exceed gRPC's receive limit (4 MB by default, as in stock engines). Each part applies on top of
+ * the previous part. Pure.
  */
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import { groupBySize } from '../../proto/runtime/grouping.ts';
 
-/** Less than 4 MB, because message sizes are only estimated. */
+/** The limit stays below 4 MB, because message sizes are only estimated. */
 const assignmentLimitBytes = 3 * 1024 * 1024;
 
 /**
- * Splits a message into parts of at most about `limitBytes`; a single larger change is a part of its own. When a
- * COMPLETE message is split, all started tasks are in the first part, because a worker stops those that are missing
- * there. The other tasks can wait for secrets in later parts, because they have not started yet.
+ * Splits a message into parts of at most about `limitBytes`; a larger change gets its own part. The first part of a COMPLETE
+ * message has all started tasks, because a worker stops any task that is missing from it. Tasks that have not started can wait
+ * for secrets in later parts.
  */
 export function splitAssignments(
   message: WireAssignments,

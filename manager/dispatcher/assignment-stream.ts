@@ -1,6 +1,6 @@
 /**
- * One node's open assignment stream. In: the ids of changed tasks. Out: messages with the assignments that differ; changes
- * that arrive while a message is being sent share the next one.
+ * One node's open assignment stream. In: the ids of changed tasks. Out: messages with the changed assignments. Changes that
+ * arrive while a message is being sent are combined into the next message.
  */
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
@@ -17,7 +17,7 @@ export interface AssignmentStreamOptions {
   readonly nodeId: NodeId;
   readonly sink: Sink<WireAssignments>;
   readonly queue: SendQueue;
-  /** See AssignmentSet. */
+  /** Whether the order to stop the task must be held back; see AssignmentSet. */
   readonly isWithheld: (id: TaskId) => boolean;
   readonly onError: (error: unknown) => void;
 }
@@ -26,7 +26,7 @@ export class AssignmentStream {
   readonly #sink: Sink<WireAssignments>;
   readonly #queue: SendQueue;
   readonly #coalescer: Coalescer;
-  /** Tasks that changed since the last message. With 'all' the next message is a COMPLETE one. */
+  /** The tasks that changed since the last message. 'all' makes the next message a COMPLETE message. */
   #changed: Set<TaskId> | 'all' = 'all';
 
   constructor({ store, nodeId, sink, queue, isWithheld, onError }: AssignmentStreamOptions) {
@@ -46,7 +46,7 @@ export class AssignmentStream {
     this.#coalescer.wake();
   }
 
-  /** Sends what changed for the node when it has its turn. */
+  /** Records a change. The message is sent when this node reaches the front of the send queue. */
   onChange(change: TaskId | 'all'): void {
     const isFirst = this.#changed !== 'all' && this.#changed.size === 0;
     if (change === 'all') this.#changed = 'all';
@@ -54,7 +54,7 @@ export class AssignmentStream {
     if (isFirst) this.#queue.add(() => this.#coalescer.wake());
   }
 
-  /** Stops sending; with `error` the stream is ended, too. */
+  /** Stops sending. If `error` is given, also ends the stream with it. */
   stop(error?: ShoalError): void {
     this.#coalescer.stop();
     if (error !== undefined) this.#sink.end(error);

@@ -30,12 +30,12 @@ type Dependency =
 
 interface Sent {
   readonly task: Task;
-  /** Empty once the task has ended. */
+  /** The task's secrets and configs; empty once the task has ended. */
   readonly dependencies: readonly Dependency[];
 }
 
 interface Changes {
-  /** Sent before the tasks, which need them. */
+  /** Secrets and configs to add. They are sent before the tasks that need them. */
   readonly added: WireChange[];
   readonly tasks: WireChange[];
   readonly touched: Map<string, Dependency>;
@@ -49,13 +49,13 @@ export class AssignmentSet {
   #users = new Map<string, Set<TaskId>>();
   #sequence = 0;
 
-  /** `isWithheld`: whether the node must not be told yet to stop the task. */
+  /** `isWithheld` returns whether the order to stop a task must still be held back. */
   constructor(nodeId: NodeId, isWithheld: (id: TaskId) => boolean = () => false) {
     this.#nodeId = nodeId;
     this.#isWithheld = isWithheld;
   }
 
-  /** A message with all assignments of the node, regardless of earlier messages. */
+  /** Builds a message with all of the node's assignments, regardless of earlier messages. */
   complete(view: View): WireAssignments {
     this.#sent = new Map();
     this.#users = new Map();
@@ -69,7 +69,7 @@ export class AssignmentSet {
     };
   }
 
-  /** A message with the changes for the node after `taskIds` changed; undefined when there are none. */
+  /** Builds a message with the node's changes for `taskIds`. Returns undefined when nothing needs to be sent. */
   incremental(view: View, taskIds: Iterable<TaskId>): WireAssignments | undefined {
     const changes: Changes = { added: [], tasks: [], touched: new Map() };
     for (const id of taskIds) this.#addTaskChange(view, id, changes);
@@ -91,7 +91,7 @@ export class AssignmentSet {
   #addTaskChange(view: View, id: TaskId, changes: Changes): void {
     const stored = view.get('task', id);
     const before = this.#sent.get(id);
-    // Until its endpoint is drained, the task is sent as running, also in a COMPLETE message.
+    // Until its endpoint is drained, the task is sent with the desired state "running", even in a COMPLETE message.
     const task: Task | undefined =
       stored !== undefined && this.#isWithheld(id) ? { ...stored, DesiredState: 'running' } : stored;
     if (task === undefined || !isAssignedTo(task, this.#nodeId)) {
@@ -104,7 +104,7 @@ export class AssignmentSet {
       });
       return;
     }
-    // This is called again when the endpoint is drained.
+    // Holds the change back. This method is called again once the endpoint is drained.
     if (before !== undefined && this.#isWithheld(id)) return;
     const revision = view.get('revision', task.RevisionID);
     if (revision === undefined) return;
@@ -159,7 +159,7 @@ export class AssignmentSet {
   }
 }
 
-/** Read when the task is sent, because a record may have changed since the scheduler placed the task. */
+/** Volume records are read when the task is sent, because they may have changed since the scheduler placed the task. */
 function volumesToCheck(view: View, task: Task): TaskVolume[] {
   const node = view.get('node', task.NodeID);
   return volumesOfTask(view, task)
@@ -173,7 +173,7 @@ function volumesToCheck(view: View, task: Task): TaskVolume[] {
     });
 }
 
-/** A task is sent to its node from its assignment until it is removed or orphaned. */
+/** Whether the node should know the task, which holds from the task's assignment until it is removed or orphaned. */
 function isAssignedTo(task: Task, nodeId: NodeId): boolean {
   return (
     task.NodeID === nodeId &&
@@ -182,7 +182,7 @@ function isAssignedTo(task: Task, nodeId: NodeId): boolean {
   );
 }
 
-/** Whether a change of a task may change its node's assignments. The steps of its start don't. */
+/** Whether a change of a task may alter its node's assignments. State changes while the task starts never do. */
 export function concernsAgent(before: Task, after: Task): boolean {
   const isOnlyProgress =
     after.NodeID !== undefined &&
@@ -192,7 +192,7 @@ export function concernsAgent(before: Task, after: Task): boolean {
   return !isOnlyProgress || matters(before, after);
 }
 
-/** Whether a task changed in a way that matters to its node. Changes of its status come from the node itself. */
+/** Whether a task changed in a way that matters to its node. Status changes don't, because the node itself reports them. */
 function matters(before: Task, after: Task): boolean {
   return (
     before.DesiredState !== after.DesiredState ||
@@ -217,7 +217,7 @@ function keyOf(dependency: Dependency): string {
   return `${dependency.kind}/${dependency.id}`;
 }
 
-/** Undefined when the object no longer exists: the worker then rejects the task and names the missing object. */
+/** Returns undefined when the secret or config no longer exists. The worker then rejects the task and names the missing object. */
 function addition(view: View, dependency: Dependency): WireChange | undefined {
   if (dependency.kind === 'secret') {
     const secret = view.get('secret', dependency.id);

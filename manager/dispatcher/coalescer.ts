@@ -1,7 +1,4 @@
-/**
- * Sends one message for several changes: changes that arrive while a message is being sent share the next one, so
- * nothing is queued.
- */
+/** Combines all changes that arrive while a message is being sent into the next message, so that no queue builds up. */
 export class Coalescer {
   readonly #step: () => Promise<void> | undefined;
   readonly #onError: (error: unknown) => void;
@@ -13,7 +10,7 @@ export class Coalescer {
     this.#onError = onError;
   }
 
-  /** Call after each change: `step` runs now, or after the one in progress. */
+  /** Call this after each change. `step` runs at once, or after the step in progress. */
   wake(): void {
     if (this.#state === 'running') this.#state = 'again';
     else if (this.#state === 'idle') void this.#run();

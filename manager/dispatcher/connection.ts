@@ -6,12 +6,12 @@ import type { AssignmentStream } from './assignment-stream.ts';
 import type { Coalescer } from './coalescer.ts';
 import type { SessionClaims } from './liveness/session-claims.ts';
 
-/** A calling agent, from its certificate and connection. */
+/** The identity of a calling agent, taken from its certificate and connection. */
 export interface Agent {
   readonly nodeId: NodeId;
-  /** The role in its certificate. */
+  /** The role in the agent's certificate. */
   readonly role: 'manager' | 'worker';
-  /** The address of its side of the connection, without the port. */
+  /** The agent's source address, without the port. */
   readonly address: string;
 }
 
@@ -21,9 +21,9 @@ export interface Connection {
   readonly sink: Sink<WireSession>;
   readonly coalescer: Coalescer;
   readonly claims: SessionClaims;
-  /** The agent closed its session stream, or is about to. Its node is down if it does not reconnect in time. */
+  /** Whether the agent has closed its session stream or is about to. Its node is marked as down unless it reconnects in time. */
   hasLeft: boolean;
-  /** The content of the session message has changed since the last one was created. */
+  /** Whether the content of the session message has changed since that message was last built. */
   isStale: boolean;
   assignments: AssignmentStream | undefined;
 }

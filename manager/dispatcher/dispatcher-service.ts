@@ -16,7 +16,7 @@ import {
   successorHeader,
   unaryHandler,
 } from '../../proto/rpc/grpc-status.ts';
-import { closeWith, duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { closeWith, duplexHandler, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { Agent } from './connection.ts';
@@ -26,7 +26,7 @@ import { type ManagerPeer, wireLeader } from './messages/node-messages.ts';
 import type { NodeRestarts } from './node-restarts.ts';
 import { notLeader } from './session-errors.ts';
 
-/** The leader, as the bindings need it. */
+/** What the gRPC bindings need to know about the leader. */
 export interface Leadership {
   /** This manager's dispatcher; undefined while it is not the leader. */
   dispatcher(): Dispatcher | undefined;
@@ -54,7 +54,7 @@ export function registerDispatcher(
         sendManagers(call, leadership);
         throw notLeader(leadership.leader()?.address);
       }
-      closeWith(call, await dispatcher.session(agent, call.request, sinkOf(call)));
+      closeWith(call, await dispatcher.session(agent, call.request, streamSink(call)));
     }),
     Heartbeat: unaryHandler((request, call) => {
       const { nodeId } = agentOf(call);
@@ -72,7 +72,7 @@ export function registerDispatcher(
     Assignments: streamHandler((call) => {
       const { nodeId } = agentOf(call);
       const sessionId = call.request.session_id ?? '';
-      closeWith(call, requireDispatcher(leadership).assignments(nodeId, sessionId, sinkOf(call)));
+      closeWith(call, requireDispatcher(leadership).assignments(nodeId, sessionId, streamSink(call)));
     }),
   });
   server.addService('Heartbeats', {
@@ -82,7 +82,7 @@ export function registerDispatcher(
 
 type HeartbeatCall = grpc.ServerDuplexStream<SessionHeartbeat, SessionHeartbeatResponse>;
 
-/** The caller is checked once. A node that is removed later loses its session, which each heartbeat checks. */
+/** Checks the caller only once per stream. A node that is removed later loses its session, and each heartbeat checks the session. */
 function answerHeartbeats(call: HeartbeatCall, leadership: Leadership, requireCaller: RequireCaller): void {
   let nodeId: NodeId;
   let keepalives: KeepaliveWatch;
@@ -122,12 +122,12 @@ export function registerEndpoints(
   server.addService('Endpoints', {
     Watch: duplexHandler((call) => {
       const { nodeId } = callingAgent(call, requireCaller);
-      return requireDispatcher(leadership).watchEndpoints(nodeId, sinkOf(call));
+      return requireDispatcher(leadership).watchEndpoints(nodeId, streamSink(call));
     }),
   });
 }
 
-/** Registers shoal.v1.Restart, with which Shoal's agents announce that they stop. `restarts` throws on a follower. */
+/** Registers shoal.v1.Restart, which Shoal's agents use to announce a shutdown. `restarts` throws on a follower. */
 export function registerRestart(
   server: RpcServer,
   restarts: () => NodeRestarts,
@@ -141,7 +141,7 @@ export function registerRestart(
   });
 }
 
-/** Registers shoal.v1.DataPlanes, with which the other managers query the leader. */
+/** Registers shoal.v1.DataPlanes, which the other managers use to query the leader. */
 export function registerDataPlanes(
   server: RpcServer,
   leadership: Leadership,
@@ -160,7 +160,7 @@ export function registerDataPlanes(
   });
 }
 
-/** These headers show Shoal's agents that the manager belongs to Shoal and not to a Docker Swarm, and what it offers. */
+/** These headers tell Shoal's agents that the manager is a Shoal manager, not a Docker Swarm manager, and which features it has. */
 function shoalMetadata(successor: ManagerPeer | undefined): grpc.Metadata {
   const head = new grpc.Metadata();
   head.set(managerHeader, packageVersion());
@@ -183,9 +183,9 @@ function callingAgent(call: Call, requireCaller: RequireCaller): Agent {
 }
 
 /**
- * Sends a stock engine the list of managers before the error: it can't read Shoal's metadata, and may have got only
- * this manager's address when it joined. The message replaces the engine's list, so it includes all managers, the
- * leader with the highest weight: when the leader has just failed, the engine still has the others.
+ * Sends the list of managers to a stock engine before the error. The engine can't read Shoal's metadata, and may know only this
+ * manager's address. The message replaces the engine's list, so it includes all managers, in case the leader has just failed. The
+ * leader has the highest weight.
  */
 function sendManagers(call: grpc.ServerWritableStream<unknown, object>, leadership: Leadership): void {
   const leader = leadership.leader();

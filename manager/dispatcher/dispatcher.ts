@@ -11,22 +11,22 @@ import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/
 import type { HeartbeatResponse__Output as WireHeartbeat } from '../../proto/generated/docker/swarmkit/v1/HeartbeatResponse.ts';
 import type { SessionMessage__Output as WireSession } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
+import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { type Id, type NodeId, newId, type TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
+import type { DuplexHandle, Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { asShoalError, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { LoopTime } from '../../proto/runtime/loop-time.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
+import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import { timeoutFactorOf } from '../model/timeout-factor.ts';
-import type { View } from '../model/view.ts';
 import { AssignmentStream } from './assignment-stream.ts';
 import { concernsAgent } from './assignments.ts';
 import { Coalescer } from './coalescer.ts';
 import type { Agent, Connection } from './connection.ts';
-import { EndpointPublisher, type WatchHandle } from './endpoints/endpoint-publisher.ts';
+import { EndpointPublisher } from './endpoints/endpoint-publisher.ts';
 import type { Probed } from './liveness/host-probe.ts';
 import { KeepaliveMonitor } from './liveness/keepalive-monitor.ts';
 import { SessionClaims } from './liveness/session-claims.ts';
@@ -50,22 +50,16 @@ import { changeForReport, type Report, StatusBatch } from './status-batch.ts';
 
 const nanosPerMillisecond = 1_000_000;
 /**
- * The minimum time for a stock engine to find a new leader. It retries with growing intervals of up to 8 s, and waits
- * 5 s for a manager that does not respond. SwarmKit's managers allow the same.
+ * The minimum time that a stock Docker Engine gets to find a new leader. The engine retries with growing intervals of up to 8 s,
+ * and waits 5 s for a manager that does not respond. SwarmKit's managers allow the same time.
  */
 const stockReturnMs = 15_000;
-/** The delay before a failed proposal that a node is down is retried. */
+/** Retry delay when marking a node as down fails. */
 const retryDownMs = 1_000;
 
-export interface DispatcherOptions {
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
-  readonly propose: Propose;
-  readonly clock: Clock;
+export interface DispatcherOptions extends ComponentOptions<WatchedView> {
   readonly random: Random;
-  readonly log: Log;
-  /**
-   * Called with the programming latency: the time from a network change to a node's report that its kernel has it.
-   */
+  /** Receives the time from a network change until a node reports that it has programmed the change. */
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
@@ -88,7 +82,7 @@ export class Dispatcher {
   readonly keepalives: KeepaliveMonitor;
   readonly #sendQueue: SendQueue;
   readonly #connections = new Map<NodeId, Connection>();
-  /** The state of the nodes' data planes: sent, programmed and failed. */
+  /** Tracks what each node's data plane has received, has programmed, and has failed to program. */
   readonly endpoints: EndpointPublisher;
   readonly #registrar: Registrar;
   #registering = 0;
@@ -102,12 +96,9 @@ export class Dispatcher {
     this.#batch = new StatusBatch(options.propose);
     this.#registrar = new Registrar(this.#batch, options.clock, options.log);
     this.endpoints = new EndpointPublisher({
-      store: options.store,
-      clock: options.clock,
-      log: options.log,
+      ...options,
       onDrained: (task) => this.#wakeTask(task.NodeID, task.ID),
       commit: (change) => this.#batch.add(change),
-      observeConvergence: options.observeConvergence,
     });
     this.#loopTime = new LoopTime(options.clock, options.isBehind);
     this.#table = new SessionTable(
@@ -124,7 +115,7 @@ export class Dispatcher {
     this.#sendQueue = new SendQueue(options.clock);
   }
 
-  /** Starts on a new leader. Nodes that were ready get time to connect to it, and more of it after a restore. */
+  /** Starts the dispatcher on a new leader. Nodes that were ready get a grace period to connect, which is longer after a restore. */
   start(): void {
     if (this.#unsubscribe !== undefined) return;
     const graceMs = Math.max(downAfterMs(this.#periodMs()), awaitNodesMs(this.#store, this.#clock.now()));
@@ -132,7 +123,7 @@ export class Dispatcher {
     this.endpoints.start(graceMs);
     this.#loopTime.start();
     for (const node of this.#store.list('node')) {
-      // See node-restarts.ts.
+      // Restarting nodes are handled by node-restarts.ts.
       if (node.Status.RestartingUntil !== undefined) continue;
       if (node.Status.State === 'ready' || node.Status.State === 'disconnected') {
         this.#table.expect(node.ID, isStockEngine(node) ? Math.max(graceMs, stockReturnMs) : graceMs);
@@ -152,7 +143,7 @@ export class Dispatcher {
     for (const connection of [...this.#connections.values()]) this.#end(connection, notLeader(leaderAddress));
   }
 
-  /** The number of sessions that are being stored. */
+  /** The number of session registrations that are being stored. */
   get registrations(): number {
     return this.#registering;
   }
@@ -187,8 +178,8 @@ export class Dispatcher {
       await this.#registrar.storeReady(node, agent, request);
     } catch (error) {
       if (this.#isCurrent(connection)) {
-        // The description was not stored, so the node keeps its state and gets as much time as after a change of
-        // leader.
+        // The description was not stored, so the node keeps its state and gets the same time to reconnect as after a leader
+        // change.
         this.#connections.delete(agent.nodeId);
         this.#table.forget(agent.nodeId);
         if (node.Status.State === 'ready') this.#table.expect(agent.nodeId, downAfterMs(this.#periodMs()));
@@ -259,15 +250,15 @@ export class Dispatcher {
    * Sends the node's data plane its desired state, and receives its reports. Throws while this manager is not the
    * leader.
    */
-  watchEndpoints(nodeId: NodeId, sink: Sink<EndpointsUpdate>): WatchHandle {
+  watchEndpoints(nodeId: NodeId, sink: Sink<EndpointsUpdate>): DuplexHandle<EndpointsReport> {
     this.#requireStarted();
     this.#requireNode(nodeId);
     return this.endpoints.watch(nodeId, sink);
   }
 
   /**
-   * Ends a session whose agent is about to stop, so that missing heartbeats have no effect. `announce` stores the
-   * reason. Throws when the session is not the current one.
+   * Ends a session whose agent is about to stop, so that missed heartbeats have no effect. `announce` stores the reason. Throws
+   * when the session is not the node's current session.
    */
   async leave(nodeId: NodeId, sessionId: string, announce: () => Promise<unknown>): Promise<void> {
     const connection = this.#requireSession(nodeId, sessionId);
@@ -283,7 +274,7 @@ export class Dispatcher {
     this.#table.forget(nodeId);
   }
 
-  /** Whether the agent must not be told yet to stop the task, because a node may still send connections to it. */
+  /** Whether the order to stop the task must be held back, because a node may still send connections to the task. */
   isWithheld(taskId: TaskId): boolean {
     return this.endpoints.isWithheld(taskId);
   }
@@ -317,14 +308,14 @@ export class Dispatcher {
     );
   }
 
-  // -------------------------------------------------------------- nodes that are lost
+  // -------------------------------------------------------------- lost nodes
 
   #slowDaemons({ isHostUp }: DispatcherOptions): SlowDaemons | undefined {
     if (isHostUp === undefined) return undefined;
     return new SlowDaemons({
       time: this.#loopTime,
       hasDisconnected: (nodeId) => this.#connections.get(nodeId)?.hasLeft === true,
-      // A slow leader has no connection to its successor, but its port still accepts connections.
+      // A slow former leader has no connection to the new leader, but its port still accepts connections.
       probe: async (nodeId) => {
         if (this.#connections.has(nodeId)) return isHostUp(nodeId);
         return this.#store.get('node', nodeId)?.ManagerStatus !== undefined && isHostUp(nodeId, 'daemon');
@@ -349,13 +340,13 @@ export class Dispatcher {
     this.#batch.add({ op: 'merge', kind: 'node', id: nodeId, fields }).catch((error: unknown) => {
       this.#log.warn(
         { node: nodeId, error: messageOf(error) },
-        "can't store that the node is down; trying again",
+        "can't record that the node is down; trying again",
       );
       this.#clock.after(retryDownMs, () => this.markDown(nodeId, reason));
     });
   }
 
-  /** The agent reconnected while its node was being marked as down: marks it as ready again. */
+  /** Marks a node as ready again when its agent reconnected while the node was being marked as down. */
   #restoreReady(connection: Connection, node: ClusterNode): void {
     const fields = { Status: { State: 'ready', Addr: node.Status.Addr } as const };
     this.#batch.add({ op: 'merge', kind: 'node', id: node.ID, fields }).catch((error: unknown) => {
@@ -363,10 +354,10 @@ export class Dispatcher {
     });
   }
 
-  // -------------------------------------------------------------- what the store says
+  // -------------------------------------------------------------- store events
 
   #onCommit(commit: Commit): void {
-    // Must be first: assignments may have to wait for endpoints to drain.
+    // This call must come first, because assignments may have to wait for endpoints to drain.
     this.endpoints.onCommit(commit);
     if (commit.kind === 'restored') {
       for (const connection of this.#connections.values()) {
@@ -406,7 +397,7 @@ export class Dispatcher {
     if (nodeId !== undefined) this.#connections.get(nodeId)?.assignments?.onChange(taskId);
   }
 
-  /** Returns whether the list of managers changed, which all agents are sent. */
+  /** Returns whether the list of managers changed. All agents must then receive the new list. */
   #onNode(event: Extract<StoreEvent, { kind: 'node' }>): boolean {
     const { object: node, previous } = event;
     const connection = this.#connections.get(node.ID);
@@ -428,7 +419,7 @@ export class Dispatcher {
     return previous?.ManagerStatus?.Addr !== node.ManagerStatus?.Addr;
   }
 
-  /** The message is created after the current turn of the event loop, so that entries applied together share one. */
+  /** The message is created after the current turn of the event loop, so that entries applied together share one message. */
   #wakeSession(connection: Connection): void {
     if (connection.isStale) return;
     connection.isStale = true;

@@ -1,18 +1,15 @@
 /**
- * Tracks nodes whose daemon restarts. Their containers keep running, so their tasks stay for the cluster's grace
- * period, or until the host itself stops responding. In: agents' announcements, commits, probes of hosts. Out: the
- * node's status `disconnected` in the meantime, from which the next leader continues; and nodes marked as down. It
- * runs on the leader only.
+ * Tracks nodes whose daemon is restarting. Their containers keep running, so their tasks are kept for the cluster's grace period,
+ * or until the host itself stops responding. In: agents' announcements, commits, probes of hosts. Out: nodes marked as
+ * `disconnected` during the wait, so that the next leader can continue it, and nodes marked as down. It runs on the leader only.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
 
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { restartGraceMsOf } from '../../proto/options/cluster-settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
-import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
+import { delay, type Timer } from '../../proto/runtime/runtime.ts';
+import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { type ProbeHost, probeTargetOf } from './liveness/host-probe.ts';
 import { type HostSigns, isHostLost, noSigns, probeTimeoutMs, withProbe } from './liveness/host-signs.ts';
@@ -20,14 +17,10 @@ import { type HostSigns, isHostLost, noSigns, probeTimeoutMs, withProbe } from '
 /** The minimum time that a restarted daemon gets to find a new leader, even when its grace period is over. */
 const newLeaderGraceMs = 5_000;
 
-export interface NodeRestartsOptions {
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
-  readonly propose: Propose;
+export interface NodeRestartsOptions extends ComponentOptions<WatchedView> {
   readonly dispatcher: Pick<Dispatcher, 'leave' | 'markDown'>;
   /** This manager's own node. */
   readonly selfNodeId: string;
-  readonly clock: Clock;
-  readonly log: Log;
   /** When absent, hosts are not probed, and every restart has the full grace period. */
   readonly probeHost?: ProbeHost | undefined;
 }
@@ -65,14 +58,15 @@ export class NodeRestarts {
   }
 
   /**
-   * The session's daemon is about to stop, with or without its host. Resolves with its grace period in ms when that
-   * is committed. `leaves`: the tasks end as with `hostStops`, but because the node leaves the cluster. Throws when the session is not the current one.
+   * Records that the session's daemon is about to stop; `hostStops` means that its host stops too. `leaves` means that the node
+   * leaves the cluster, which ends its tasks as `hostStops` does. Resolves with the grace period in ms after the commit. Throws
+   * when the session is not current.
    */
   async announce(nodeId: NodeId, sessionId: string, hostStops: boolean, leaves = false): Promise<number> {
     const { store, propose, dispatcher, clock, log } = this.#options;
     const graceMs = hostStops ? 0 : restartGraceMsOf(store.cluster()?.Spec);
     if (!hostStops && graceMs === 0) return 0;
-    const Message = leaves ? 'it has left the swarm' : 'its host shuts down';
+    const Message = leaves ? 'it has left the swarm' : 'its host was shut down';
     await dispatcher.leave(nodeId, sessionId, () => {
       const Addr = store.get('node', nodeId)?.Status.Addr ?? '';
       const Status = hostStops
@@ -85,8 +79,8 @@ export class NodeRestarts {
         : restartingStatus(Addr, clock.now() + graceMs);
       return propose([{ op: 'merge', kind: 'node', id: nodeId, fields: { Status } }]);
     });
-    const event = hostStops ? 'the node’s host shuts down' : 'the node’s daemon restarts';
-    log.info({ node: nodeId, graceMs }, leaves ? 'the node leaves the swarm' : event);
+    const event = hostStops ? 'the node’s host is shutting down' : 'the node’s daemon is restarting';
+    log.info({ node: nodeId, graceMs }, leaves ? 'the node is leaving the swarm' : event);
     return graceMs;
   }
 
@@ -97,7 +91,7 @@ export class NodeRestarts {
     if (this.#restarting.get(node.ID)?.until === until) return;
     this.#forget(node.ID);
     if (until === undefined) return;
-    // The clock of the leader that wrote the time may differ from ours.
+    // Cap the remaining time, because the leader that wrote the deadline may have had a different clock.
     const remainingMs = Math.min(Date.parse(until) - clock.now(), restartGraceMsOf(store.cluster()?.Spec));
     const graceEnd = clock.after(Math.max(remainingMs, minimumMs), () => {
       this.#markLost(node.ID, `its daemon announced a restart and did not come back by ${until}`);
@@ -120,7 +114,7 @@ export class NodeRestarts {
       signs = withProbe(signs, await probeHost(host, port, probeTimeoutMs));
       if (this.#restarting.get(node.ID) !== restart) return;
       if (isHostLost(signs))
-        return this.#markLost(node.ID, 'its host no longer answers since its daemon was stopped');
+        return this.#markLost(node.ID, 'its daemon was stopped, and its host no longer answers');
       await delay(clock, Math.max(0, startedMs + probeTimeoutMs - clock.monotonicMs()));
     }
   }
@@ -139,6 +133,6 @@ export class NodeRestarts {
 
 function restartingStatus(Addr: string, untilMs: number): ClusterNode['Status'] {
   const RestartingUntil = new Date(untilMs).toISOString();
-  const Message = `its daemon restarts; its tasks stay until ${RestartingUntil} unless its host is lost`;
+  const Message = `its daemon is restarting; its tasks stay until ${RestartingUntil} unless its host is lost`;
   return { State: 'disconnected', Message, Addr, RestartingUntil };
 }

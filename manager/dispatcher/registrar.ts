@@ -10,14 +10,14 @@ import type { Agent, Connection } from './connection.ts';
 import { readyFields } from './registration.ts';
 import type { StatusBatch } from './status-batch.ts';
 
-/** Stock engines and older agents keep asking after a refusal. It is recorded only this often. */
+/** The minimum interval between stored refusals, because stock engines and older agents keep retrying after a refusal. */
 const recordEveryMs = 60_000;
 
 export class Registrar {
   readonly #batch: StatusBatch;
   readonly #clock: Clock;
   readonly #log: Log;
-  /** By node, the number of descriptions that are being stored. */
+  /** The number of descriptions that are being stored, by node. */
   readonly #describing = new Map<NodeId, number>();
 
   constructor(batch: StatusBatch, clock: Clock, log: Log) {
@@ -26,7 +26,7 @@ export class Registrar {
     this.#log = log;
   }
 
-  /** Throws when `agent` must not replace `open`, the session of its node, because another host has it. */
+  /** Throws when `open`, the node's current session, belongs to another host and `agent` must not replace it. */
   refuseSecondHost(node: ClusterNode, agent: Agent, open: Connection | undefined): void {
     if (open === undefined || open.hasLeft) return;
     const verdict = open.claims.claim(agent.address);
@@ -39,10 +39,10 @@ export class Registrar {
     throw duplicateNode(node.ID, holder, agent.role);
   }
 
-  /** Stores the node's description, and that it is ready. */
+  /** Stores the node's description and marks the node as ready. */
   async storeReady(node: ClusterNode, agent: Agent, request: WireSessionRequest): Promise<void> {
     const { fields, isStored } = readyFields(node, agent.address, request);
-    // An earlier session's description may still be in the process of being stored; this one must be stored after it.
+    // A write of an earlier session's description may still be in progress. The new description must be written after it.
     const storing = this.#describing.get(node.ID) ?? 0;
     if (isStored && storing === 0) return;
     this.#describing.set(node.ID, storing + 1);
@@ -66,7 +66,7 @@ export class Registrar {
     this.#batch.add({ op: 'merge', kind: 'node', id: node.ID, fields }).catch((error: unknown) => {
       this.#log.warn(
         { node: node.ID, error: messageOf(error) },
-        "can't store that a second host was refused",
+        "can't record that a second host was refused",
       );
     });
   }

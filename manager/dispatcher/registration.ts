@@ -1,4 +1,4 @@
-/** What is stored about a node whose agent opens a session, and what the agent is sent. Pure. */
+/** Computes what to store about a node whose agent opens a session, and what to send to the agent. Pure. */
 import type { SessionMessage__Output as WireSession } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
 import { hasDataPlane } from '../../proto/networks/data-plane.ts';
@@ -8,7 +8,7 @@ import { peerAddress } from '../../proto/syntax/host-port.ts';
 import type { View } from '../model/view.ts';
 import { dockerDescription, wireManagers, wireNetworkKeys, wireNode } from './messages/node-messages.ts';
 
-/** The fields of a node whose agent connected from `address`, and whether it has them already. */
+/** Returns the fields to store for a node whose agent connected from `address`, and whether they are already stored. */
 export function readyFields(
   node: ClusterNode,
   address: string,
@@ -21,7 +21,7 @@ export function readyFields(
     ...(unavailable !== undefined && { Message: `the container engine does not answer: ${unavailable}` }),
     Addr: addressOf(node, address),
   };
-  // Its problems were reported by a data plane that it no longer has.
+  // Clears the node's problems, because the data plane that reported them is gone.
   if ((node.Problems ?? []).length > 0 && !hasDataPlane({ ...node, Description })) {
     return { fields: { Description, Status, Problems: [] }, isStored: false };
   }
@@ -43,7 +43,7 @@ export function sessionMessage(view: View, node: ClusterNode, sessionId: string)
   };
 }
 
-/** A manager's own agent connects over loopback; its node's address is then that of its cluster port. */
+/** A manager's own agent connects over loopback, so a manager's node gets the address of its cluster port instead. */
 function addressOf(node: ClusterNode, source: string): string {
   const address = peerAddress(source);
   const isLoopback = address === '::1' || address.startsWith('127.');

@@ -1,6 +1,6 @@
 /**
- * Limits the rate of messages to all agents together. A large service is scheduled in many batches; a node that waits
- * here gets its tasks of several batches in one message, and reports on them together.
+ * Limits the total rate of messages to agents. A large service is scheduled in many batches. A node that waits in this queue gets
+ * the tasks of several batches in one message, and reports on them together.
  */
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 
@@ -18,7 +18,7 @@ export class SendQueue {
     this.#clock = clock;
   }
 
-  /** Calls `send` after the current turn of the event loop, or later when others wait. */
+  /** Calls `send` after the current turn of the event loop, or later if other messages are queued. */
   add(send: () => void): void {
     this.#waiting.push(send);
     if (this.#timer === undefined) this.#sendSome();

@@ -2,12 +2,12 @@
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
-/** The error of calls that only the leader handles. Agents of Shoal connect to the address in `leader`. */
+/** Returns the error for a call that only the leader handles. Shoal's agents then connect to the address in `leader`. */
 export function notLeader(leaderAddress: string | undefined): ShoalError {
   return leaderAddress === undefined
     ? new ShoalError(
         'not-leader',
-        'this manager is not the leader, and there is none at the moment: try another manager or wait',
+        'this manager is not the leader, and the cluster has no leader at the moment: try another manager or wait',
       )
     : new ShoalError('not-leader', `this manager is not the leader: ask ${leaderAddress}`, {
         details: { leader: leaderAddress },

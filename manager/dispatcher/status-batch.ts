@@ -1,10 +1,10 @@
 /**
  * Batches status changes of tasks and nodes into few proposals.
  *
- * In: single changes. Out: one proposal at a time. Changes that arrive in the meantime share the next one, so that a
- * thousand tasks that start together need only a few log entries. When a batch has several reports of one task, the
- * furthest state counts. A status never goes backwards, and no change is lost silently: `add` resolves when it is
- * committed and rejects when it is refused.
+ * In: single changes. Out: one proposal at a time. Changes that arrive meanwhile share the next proposal, so a thousand tasks
+ * that start together need only a few log entries. When a batch has several reports of one task, the most advanced state wins. A
+ * status never goes backwards, and no change is lost silently: `add` resolves when the change is committed and rejects when it is
+ * refused.
  */
 import type { TaskStatus__Output as WireTaskStatus } from '../../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
@@ -18,7 +18,7 @@ import { dockerTaskStatus } from './messages/task-messages.ts';
 /** The maximum number of changes in a proposal. */
 const maxChangesPerProposal = 2_000;
 
-/** The changes that this folder proposes: fields of tasks and nodes that the dispatcher owns. */
+/** The changes that the dispatcher proposes. They affect only the task and node fields that the dispatcher owns. */
 export type StatusChange = Extract<ChangeOf<'task'> | ChangeOf<'node'>, { op: 'merge' }>;
 
 interface Waiting {
@@ -51,7 +51,7 @@ export class StatusBatch {
 
   async #run(): Promise<void> {
     this.#running = true;
-    // After one turn of the event loop, all reports from one read of the network share a proposal.
+    // Waits briefly, so that all reports from one network read share a proposal.
     await Promise.resolve();
     while (this.#waiting.size > 0) {
       const batch = [...this.#waiting].slice(0, maxChangesPerProposal);
@@ -69,7 +69,7 @@ export class StatusBatch {
   }
 }
 
-/** Merges two changes of one object: the later one's fields, but never an earlier state of a task. */
+/** Merges two changes of one object. The second change's fields win, except that a task's state never goes backwards. */
 function mergeChanges(first: StatusChange, second: StatusChange): StatusChange {
   if (first.kind === 'task' && second.kind === 'task') {
     const [before, after] = [first.fields.Status, second.fields.Status];
@@ -82,16 +82,16 @@ function mergeChanges(first: StatusChange, second: StatusChange): StatusChange {
   return second;
 }
 
-/** A task's report in UpdateTaskStatus. */
+/** One task's status report in an UpdateTaskStatus call. */
 export interface Report {
   readonly task_id?: string | undefined;
   readonly status?: WireTaskStatus | undefined;
 }
 
 /**
- * The change for a node's report of a task. Undefined when the task no longer exists or the report has nothing new:
- * terminal states are reported twice, and reports can arrive out of order. Throws `permission-denied` for a task of
- * another node. `now` in ms since the epoch.
+ * Converts a node's report of a task to a change. Returns undefined when the task no longer exists or the report has nothing new:
+ * terminal states are reported twice, and reports can arrive out of order. Throws `permission-denied` for a task of another node.
+ * `now` is in ms since the epoch.
  */
 export function changeForReport(
   view: View,

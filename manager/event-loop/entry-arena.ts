@@ -1,11 +1,11 @@
 /**
- * Memory for the entries of the log. An entry arrives as a part of a larger buffer, such as Node's pool or what a socket
- * read, and would keep all of that buffer until the next snapshot. So entries are copied next to each other.
+ * Memory for log entries. An entry arrives as part of a larger buffer, such as Node's pool or a socket read, and would keep that
+ * whole buffer alive until the next snapshot. So entries are copied into contiguous blocks.
  *
- * Large entries go into shared memory, which V8 does not count, as with snapshots (shared-memory.ts).
- * For each 64 MB more of the memory that it counts, V8 marks its whole heap. Until that is done, each new buffer
- * takes 5 ms and more, and one change needs several. The deployment of some thousand tasks is an entry of that
- * size. Unused memory is freed by V8's next marking, which the objects that these entries change cause anyway.
+ * Large entries, such as the deployment of a few thousand tasks, go into shared memory, as snapshots do (shared-memory.ts). V8
+ * marks its whole heap for each additional 64 MB of buffers, but does not count shared memory. During marking, each new buffer
+ * takes 5 ms or more, and one change needs several buffers. Unused memory is freed by V8's next marking, which the objects
+ * changed by these entries trigger anyway.
  */
 const largeBlockBytes = 2 ** 22;
 const smallBlockBytes = 2 ** 16;

@@ -1,13 +1,12 @@
 /**
- * An index from hashes to row numbers, for a million objects. Keys are not stored, so the caller checks whether a
- * row found has the key. Maps of strings take several times the memory, miss the processor's caches with each
- * comparison, and are visited by the collector again and again.
+ * An index from hashes to row numbers, designed for a million objects. Keys are not stored, so the caller checks whether a
+ * matching row has the key. A Map of strings would take several times the memory, cause a cache miss with each comparison, and be
+ * scanned repeatedly by the garbage collector.
  *
- * Not for keys that users choose freely: they could choose many with the same hash, which makes each search slow.
- * Pure.
+ * Don't use it for keys that users choose freely: many keys with the same hash would make each search slow. Pure.
  */
 
-/** Up to this size a single table grows quickly enough. */
+/** Up to this many entries, a single table can be resized quickly enough. */
 const plainEntries = 2 ** 14;
 const shardCount = 64;
 const shardShift = 26;
@@ -22,7 +21,7 @@ export function hashOf(key: string): number {
   return hash ^ (hash >>> 16);
 }
 
-/** A hash table with linear probing: an entry is in the slot of its hash, or in the first free one after it. */
+/** A hash table with linear probing: an entry is in the slot of its hash, or in the next free slot. */
 class Shard {
   size = 0;
   #hashes = new Int32Array(firstSlots);
@@ -31,7 +30,7 @@ class Shard {
   #mask = firstSlots - 1;
 
   add(hash: number, row: number): void {
-    // At most half full, so that probing stays short.
+    // Keeps the table at most half full, so that probing stays short.
     if (2 * this.size > this.#mask) this.#grow();
     let slot = hash & this.#mask;
     while (this.#rows[slot] !== 0) slot = (slot + 1) & this.#mask;
@@ -40,7 +39,7 @@ class Shard {
     this.size += 1;
   }
 
-  /** The first place with the hash for which `matches`; -1 when there is none. */
+  /** Returns the first row with this hash that `matches` accepts, or -1. */
   find(hash: number, matches: (row: number) => boolean): number {
     for (let slot = hash & this.#mask; this.#rows[slot] !== 0; slot = (slot + 1) & this.#mask) {
       if (this.#hashes[slot] !== hash) continue;
@@ -61,7 +60,7 @@ class Shard {
     return true;
   }
 
-  /** Moves up the entries after the free slot that would not be found any more. */
+  /** Closes the gap at a freed slot by moving up the later entries that probing would otherwise miss. */
   #close(slot: number): void {
     let gap = slot;
     for (let next = (gap + 1) & this.#mask; this.#rows[next] !== 0; next = (next + 1) & this.#mask) {
@@ -85,7 +84,7 @@ class Shard {
     }
   }
 
-  /** Calls `act` with each entry, in no order. */
+  /** Calls `act` with each entry, in unspecified order. */
   forEach(act: (hash: number, row: number) => void): void {
     for (let slot = 0; slot <= this.#mask; slot += 1) {
       if (this.#rows[slot] !== 0) act(this.#hashes[slot]!, this.#rows[slot]! - 1);
@@ -104,12 +103,12 @@ export class HashIndex {
     if (shard === this.#plain && shard.size > plainEntries) this.#split(shard);
   }
 
-  /** The first place with the hash for which `matches`; -1 when there is none. */
+  /** Returns the first row with this hash that `matches` accepts, or -1. */
   find(hash: number, matches: (row: number) => boolean): number {
     return this.#shardOf(hash).find(hash, matches);
   }
 
-  /** Returns whether the entry existed. Removes one of several equal ones. */
+  /** Returns whether the entry existed. If there are duplicates, only one is removed. */
   delete(hash: number, row: number): boolean {
     return this.#shardOf(hash).delete(hash, row);
   }

@@ -1,15 +1,15 @@
 /**
- * A map for a million entries. Node's own Map moves all its entries when it doubles, which blocks the event loop for a
- * quarter of a second with a million. This one consists of many small ones. Pure.
+ * A map for a million entries, built from many small maps. A single Map moves all its entries when it doubles, which blocks the
+ * event loop for a quarter of a second at that size. Pure.
  */
 
-/** Up to this size a single map grows quickly enough. */
+/** Up to this many entries, a single Map can be resized quickly enough. */
 const plainEntries = 2 ** 12;
 const shardCount = 64;
-/** Only the end of a key is hashed, where ids and numbered names differ. */
+/** Only the end of a key is hashed, because ids and numbered names differ there. */
 const hashedCharacters = 8;
 
-/** Entries have no order. */
+/** The order of the entries is unspecified. */
 export class ShardedMap<V> {
   #plain: Map<string, V> | undefined = new Map();
   #shards: readonly Map<string, V>[] = [];
@@ -24,7 +24,7 @@ export class ShardedMap<V> {
     if (map === this.#plain && map.size > plainEntries) this.#split(map);
   }
 
-  /** Like set(); returns whether the key is new, which is quicker than a lookup before. */
+  /** Works like set(), and returns whether the key is new. This is faster than a separate lookup. */
   add(key: string, value: V): boolean {
     const map = this.#mapOf(key);
     const { size } = map;
@@ -38,7 +38,7 @@ export class ShardedMap<V> {
     return this.#mapOf(key).delete(key);
   }
 
-  /** The number of entries of each of its maps. */
+  /** Returns the number of entries in each shard. */
   shardSizes(): number[] {
     return (this.#plain ? [this.#plain] : this.#shards).map(({ size }) => size);
   }

@@ -1,36 +1,30 @@
 /**
- * Shared memory for the bytes of large snapshots, which worker threads can read without a copy.
+ * Allocates shared memory for large snapshots, which worker threads can read without a copy.
  *
- * V8 does not count shared memory. For each 64 MB more of the memory that it counts, it marks its whole heap, which
- * blocks the event loop once there are a million objects. But as it does not count this memory, nothing makes it
- * look for snapshots that are no longer used. So when too much of it is left over, a marking is triggered here.
+ * V8 marks its whole heap for each additional 64 MB of ordinary buffers, which blocks the event loop once there are a million
+ * objects. Shared memory is not counted, but for the same reason nothing makes V8 collect unused snapshots. So this module
+ * triggers a marking when too much shared memory remains uncollected.
  */
 const minSharedBytes = 2 ** 22;
-/**
- * How much may be in use, as a multiple of the largest buffer: the previous snapshot and the buffer that one grew
- * from may still be there.
- */
+/** Allowed memory use, as a multiple of the largest buffer. It covers the previous snapshot and the smaller buffer that it grew from. */
 const maxLeftOverFactor = 2.5;
 const alwaysAllowedBytes = 2 ** 28;
-/** Allocating this much counted memory makes V8 start a marking. */
+/** Allocating an ordinary buffer of this size makes V8 start marking its heap. */
 const triggerBytes = 2 ** 27;
 
 /**
- * The sizes of all buffers that were not collected yet. Sizes and not weak references, which would keep the buffers
- * for one more collection when they are read.
+ * The sizes of all buffers that have not been collected yet. Weak references would not do: reading them keeps the buffers alive
+ * for one more collection.
  */
 const sharedBytes: number[] = [];
 const collected = new FinalizationRegistry<number>((bytes) => {
   sharedBytes.splice(sharedBytes.indexOf(bytes), 1);
 });
 
-/**
- * Allocates `bytes` bytes with undefined content. `inUseBytes`: how much memory from here the caller has and needs
- * besides it.
- */
+/** Allocates `bytes` uninitialized bytes. `inUseBytes` is the shared memory that the caller already holds and still needs. */
 export function allocateShared(bytes: number, inUseBytes = 0): Buffer {
   if (bytes < minSharedBytes) return Buffer.allocUnsafe(bytes);
-  // The buffer is never used, so it takes no memory, but V8 counts it.
+  // This buffer only triggers V8's heap marking. It is never used, so it takes no memory.
   if (isTooMuchLeftOver(bytes, inUseBytes)) void new ArrayBuffer(triggerBytes);
   const memory = new SharedArrayBuffer(bytes);
   sharedBytes.push(bytes);

@@ -1,22 +1,22 @@
 /**
- * Runs long work in short slices, so that the event loop handles other events in between: creating and restoring a
- * large snapshot takes seconds.
+ * Runs long work in short slices, so that the event loop handles other events in between. Creating or restoring a large snapshot
+ * takes seconds.
  *
- * In: an iterator whose every step is short. Out: the same work done, with pauses. With a clock that does not
- * advance during the work (a simulated one) it is a single slice.
+ * In: an iterator with short steps. Out: the same work, done with pauses. With a simulated clock, which does not advance during
+ * the work, everything runs in one slice.
  */
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { allocateShared } from './shared-memory.ts';
 
 /**
- * Slices of 5 ms make the longest stall with a million objects some 10 ms longer than slices of 1 to 3 ms, and more
- * on a busy machine.
+ * With a million objects, slices of 5 ms make the longest stall about 10 ms longer than slices of 1 to 3 ms, and more on a busy
+ * machine.
  */
 const sliceMs = 1;
 const copiedBytes = 2 ** 20;
 const minBufferBytes = 2 ** 16;
 const firstSliceBytes = 2 ** 22;
-/** A buffer of this size or more is not copied into a larger one: another one follows it. */
+/** A full buffer of at least this size is not grown by copying. Writing continues in an additional buffer. */
 const maxCopiedBufferBytes = 2 ** 26;
 /** The share of extra memory allocated beyond the expected size. */
 const spareShare = 1 / 16;
@@ -42,23 +42,20 @@ export async function runInSlices(
   }
 }
 
-/**
- * Waits until the event loop has handled what has arrived, and no longer: a timer's shortest delay would take a
- * quarter of the time.
- */
+/** Waits only until the event loop has handled pending events. Even the shortest timer would use up a quarter of the total time. */
 export function pause(clock: Clock): Promise<void> {
   if (clock.soon === undefined) return delay(clock, 0);
   return new Promise((resolve) => clock.soon?.(resolve));
 }
 
-/** Steps that end when `isDone` returns true. */
+/** Yields until `isDone` returns true. */
 export function* stepsUntil(isDone: () => boolean): Generator<void, void> {
   while (!isDone()) yield;
 }
 
 /**
- * Joins pieces of bytes slice by slice. Each piece is copied at once into a buffer for the whole: pieces kept until
- * the last one arrives would need hundreds of megabytes more, and make V8 mark its heap again and again.
+ * Concatenates pieces of bytes in time slices. Each piece is copied into the result buffer at once. Keeping all pieces until the
+ * end would need hundreds of megabytes more, and make V8 mark its heap repeatedly.
  */
 export class BufferAssembler {
   readonly #clock: Clock;
@@ -67,18 +64,18 @@ export class BufferAssembler {
   #buffer = allocateShared(minBufferBytes);
   /** How much of the buffer is filled. */
   #filledBytes = 0;
-  /** Full buffers before the present one. */
+  /** The buffers that were filled before the current buffer. */
   #full: Uint8Array[] = [];
   #whole: Uint8Array | undefined;
 
-  /** `expectedBytes`: the approximate size, if it is known. */
+  /** `expectedBytes` is the approximate total size, if known. */
   constructor(clock: Clock, pieces: Iterable<Uint8Array>, expectedBytes = 0) {
     this.#clock = clock;
     this.#steps = this.#assemble(pieces);
     this.#expectedBytes = Math.ceil(expectedBytes * (1 + spareShare));
   }
 
-  /** Runs one slice; returns the whole once it is complete. */
+  /** Runs one slice. Returns the joined bytes once they are complete. */
   runOneSlice(): Uint8Array | undefined {
     return runSlice(this.#clock, this.#steps) ? this.#whole : undefined;
   }
@@ -101,7 +98,7 @@ export class BufferAssembler {
       }
       this.#filledBytes += piece.length;
     }
-    // The result is kept for long, so a much too large buffer is replaced.
+    // The result is long-lived, so an oversized buffer is replaced by a smaller copy.
     const isMuchMore = this.#filledBytes < this.#buffer.length * (1 - 2 * spareShare);
     if (this.#full.length > 0) yield* this.#join();
     else if (isMuchMore) yield* this.#moveTo(this.#filledBytes);
@@ -109,15 +106,15 @@ export class BufferAssembler {
   }
 
   /**
-   * The size of the next buffer. The expected size is allocated only after the first slice's worth of bytes, as
-   * work cancelled by then should have used little memory.
+   * Returns the size of the next buffer. The full expected size is allocated only after the first slice, so that work uses little
+   * memory if it is cancelled early.
    */
   #nextBufferBytes(bytes: number): number {
     const expectedBytes = bytes > firstSliceBytes ? this.#expectedBytes : 0;
     return Math.max(bytes, 2 * this.#buffer.length, expectedBytes);
   }
 
-  /** Continues in another buffer. Copying at each doubling would leave as much memory behind again. */
+  /** Continues in an additional buffer. Copying at each doubling would leave as much garbage as the result's own size. */
   #startNextBuffer(minBytes: number): void {
     this.#full.push(this.#buffer.subarray(0, this.#filledBytes));
     this.#buffer = allocateShared(Math.max(maxCopiedBufferBytes, minBytes), lengthOf(this.#full));
@@ -137,7 +134,7 @@ export class BufferAssembler {
     this.#filledBytes = filledBytes;
   }
 
-  /** Continues in a buffer of `bufferBytes` bytes, to which the present content is copied. */
+  /** Copies the content to a new buffer of `bufferBytes` bytes, and continues there. */
   *#moveTo(bufferBytes: number): Generator<void, void> {
     const buffer = allocateShared(bufferBytes);
     yield* copySteps(this.#buffer.subarray(0, this.#filledBytes), buffer, 0);

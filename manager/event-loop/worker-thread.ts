@@ -2,12 +2,12 @@
 import { getPriority, setPriority } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
-/** A `nice` value; on Linux each thread has its own. */
+/** The `nice` value for low-priority threads. On Linux, each thread has its own value. */
 const lowPriority = 10;
 
 /**
- * Runs `module` (its import.meta.url) in a worker thread with `job` as its workerData; resolves with the first
- * message that it posts. Rejects with what it threw, or when it ended without a message.
+ * Runs `module` (an import.meta.url) in a worker thread with `job` as its workerData, and resolves with the thread's first
+ * message. Rejects when the thread throws or exits without a message.
  */
 export function runInWorker<Outcome>(module: string, job: object, heapMegabytes: number): Promise<Outcome> {
   const thread = withUsualPriority(
@@ -21,17 +21,14 @@ export function runInWorker<Outcome>(module: string, job: object, heapMegabytes:
   return new Promise((resolve, reject) => {
     thread.once('message', resolve);
     thread.once('error', reject);
-    // Without effect after a message or an error.
+    // This handler has no effect after a message or an error.
     thread.once('exit', (code) =>
-      reject(new Error(`a worker thread ended with code ${code} and without a result`)),
+      reject(new Error(`a worker thread exited with code ${code} before it sent a result`)),
     );
   });
 }
 
-/**
- * A thread inherits the priority of the thread that creates it, and the event loop's is usually higher
- * (deploy/run-daemon).
- */
+/** A new thread inherits its creator's priority, and the event loop usually runs at a raised priority (deploy/run-daemon). */
 function withUsualPriority<T>(begin: () => T): T {
   const own = getPriority();
   if (own >= 0) return begin();
@@ -43,7 +40,7 @@ function withUsualPriority<T>(begin: () => T): T {
   }
 }
 
-/** A process that was started with a high priority but may not set one itself continues with the usual one. */
+/** Restores the priority. A process that lacks the right to raise its priority again continues at normal priority. */
 function restorePriority(priority: number): void {
   try {
     setPriority(priority);
@@ -52,7 +49,7 @@ function restorePriority(priority: number): void {
   }
 }
 
-/** To be called in a worker thread whose job is not urgent: with few processors the event loop comes first. */
+/** Call this in a worker thread whose job is not urgent, so that the event loop has priority when the CPUs are busy. */
 export function lowerThreadPriority(): void {
   setPriority(lowPriority);
 }

@@ -5,10 +5,12 @@
  */
 import type { ExecRequest } from '../../proto/generated/shoal/v1/ExecRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
-import { leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
+import { type ErrorCode, leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
 import type { View } from '../model/view.ts';
+import { NodeStreams } from '../node-streams/node-streams.ts';
 
 /** Tells a node's agent to connect to the manager at `address` (host:port) for the exec session `execId`. */
 export interface ExecDispatch {
@@ -19,7 +21,7 @@ export interface ExecDispatch {
 
 export class ExecDispatcher {
   readonly #store: View;
-  readonly #listeners = new Map<NodeId, Sink<ExecRequest>>();
+  readonly #listeners = new NodeStreams<ExecRequest>();
 
   constructor(store: View) {
     this.#store = store;
@@ -27,49 +29,28 @@ export class ExecDispatcher {
 
   /** Ends every stream. */
   stop(leaderAddress?: string): void {
-    for (const sink of this.#listeners.values()) sink.end(notLeader(leaderAddress));
-    this.#listeners.clear();
+    this.#listeners.stop(notLeader(leaderAddress));
   }
 
-  /** Opens a node's listening stream, which replaces an earlier one. */
+  /** Opens a node's listening stream, which replaces any earlier stream of that node. */
   listen(nodeId: NodeId, sink: Sink<ExecRequest>): StreamHandle {
-    this.#listeners.get(nodeId)?.end(new ShoalError('conflict', 'the node opened a newer stream'));
-    this.#listeners.set(nodeId, sink);
-    return {
-      close: () => {
-        if (this.#listeners.get(nodeId) === sink) this.#listeners.delete(nodeId);
-      },
-    };
+    return this.#listeners.open({ nodeId, sink });
   }
 
-  /**
-   * Notifies the node's agent. Throws 'not-found', 'not-supported', 'failed-precondition' or 'unavailable' with the
-   * reason when that is impossible.
-   */
+  /** Notifies the node's agent. On failure, throws 'not-found', 'not-supported', 'failed-precondition' or 'unavailable'. */
   dispatch({ execId, nodeId, address }: ExecDispatch): void {
-    const listener = this.#listeners.get(nodeId);
-    if (listener === undefined) throw this.#unavailableReason(nodeId);
-    void listener.send({ exec_id: execId, address }).catch(() => undefined);
+    if (!this.#listeners.notify(nodeId, { exec_id: execId, address })) throw this.#unavailableReason(nodeId);
   }
 
   #unavailableReason(nodeId: NodeId): ShoalError {
     const node = this.#store.get('node', nodeId);
     if (node === undefined) return new ShoalError('not-found', `node ${nodeId} not found`);
-    const name = node.Description.Hostname || nodeId;
+    const refusal = (code: ErrorCode, reason: string) =>
+      new ShoalError(code, `can't run commands on node ${nodeName(node)}: ${reason}`);
     if (node.Description.Engine.Labels[engineIdLabel] === undefined)
-      return new ShoalError(
-        'not-supported',
-        `node ${name} is a stock Docker Engine, which does not support task exec: use docker exec on that node`,
-      );
-    if (node.Status.State !== 'ready')
-      return new ShoalError(
-        'failed-precondition',
-        `node ${name} is ${node.Status.State}: commands can't reach its tasks`,
-      );
-    return new ShoalError(
-      'unavailable',
-      `the agent of node ${name} is not connected for commands at the moment: try again`,
-    );
+      return refusal('not-supported', 'it is a stock Docker Engine; use docker exec on that node');
+    if (node.Status.State !== 'ready') return refusal('failed-precondition', `it is ${node.Status.State}`);
+    return refusal('unavailable', 'its agent is not connected; try again');
   }
 }
 

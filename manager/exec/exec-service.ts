@@ -1,6 +1,6 @@
 /**
- * gRPC bindings of exec sessions on the cluster's port, and the way in which a follower has the leader notify an
- * agent. They check roles and have no state.
+ * gRPC bindings of exec sessions on the cluster's port, and the call with which a follower asks the leader to notify an agent.
+ * The bindings check roles and have no state.
  */
 import * as grpc from '@grpc/grpc-js';
 import type { ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
@@ -10,7 +10,7 @@ import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { failStream, streamHandler, unaryHandler } from '../../proto/rpc/grpc-status.ts';
-import { closeWith, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { closeWith, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import { withManagerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
@@ -18,13 +18,13 @@ import { type ExecDispatch, type ExecDispatcher, notLeader } from './exec-dispat
 import type { ExecSessions } from './exec-sessions.ts';
 
 const callTimeoutMs = 5_000;
-/** By then a lost leader has been replaced, and the agents have connected to the new one. */
+/** How long to retry: long enough to elect a new leader and for agents to connect to that leader. */
 const retryForMs = 8_000;
 const retryEveryMs = 250;
 
-/** The leader, as the bindings need it. */
+/** The part of the leadership that the bindings need. */
 export interface ExecLeadership {
-  /** Undefined while this manager is not the leader. */
+  /** Returns the leader's components, or undefined while this manager is not the leader. */
   leading(): { readonly execDispatcher: ExecDispatcher } | undefined;
   /** The leader as far as this manager knows; `address` is host:port. */
   leaderMember(): { readonly address: string } | undefined;
@@ -47,7 +47,7 @@ export function registerExec(
       const { nodeId } = requireCaller(call, 'worker', 'manager');
       // Headers are sent at once, so that the agent knows that the stream is open before the first dispatch.
       call.sendMetadata(new grpc.Metadata());
-      closeWith(call, dispatcher().listen(asId<NodeId>(nodeId), sinkOf(call)));
+      closeWith(call, dispatcher().listen(asId<NodeId>(nodeId), streamSink(call)));
     }),
     Summon: unaryHandler((request, call) => {
       requireCaller(call, 'manager');
@@ -61,7 +61,7 @@ export function registerExec(
     Carry: (call: grpc.ServerDuplexStream<ExecReport, ExecOrder>) => {
       const serve = async (): Promise<void> => {
         const { nodeId } = requireCaller(call, 'worker', 'manager');
-        await sessions.serveAgent(asId<NodeId>(nodeId), call, sinkOf(call));
+        await sessions.serveAgent(asId<NodeId>(nodeId), call, streamSink(call));
       };
       serve().catch((error: unknown) => failStream(call, error));
     },

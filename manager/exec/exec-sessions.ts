@@ -1,8 +1,8 @@
 /**
- * Exec sessions that clients started at this manager, whether it leads or not. In: a client's command, and the agent
- * that connects to run it. Out: the command's data in both directions with backpressure, and its exit code. It does
- * not depend on an engine and does not interpret the data. Sessions are lost when the manager stops; their commands
- * keep running, as with an engine.
+ * Exec sessions that clients started at this manager, whether or not it is the leader. In: a client's command, and the agent that
+ * connects to run it. Out: the command's data in both directions with backpressure, and its exit code. This module does not
+ * depend on an engine and does not interpret the data. Sessions are lost when the manager stops, but their commands keep running,
+ * as with an engine.
  */
 
 import type { ExecCommand } from '../../proto/engine/exec-command.ts';
@@ -11,18 +11,16 @@ import type { ExecReport__Output as ExecReport } from '../../proto/generated/sho
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { Sink } from '../../proto/rpc/grpc-stream.ts';
 import { type ErrorCode, errorTable, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Random, Timer } from '../../proto/runtime/runtime.ts';
+import type { Runtime, Timer } from '../../proto/runtime/runtime.ts';
 import type { ExecFacts, ExecHandle, ExecOutput, ExecTask, TaskExec } from './task-exec.ts';
 
-/** The time for the notified agent to connect and create the command. */
+/** How long the notified agent has to connect and create the command. */
 const createTimeoutMs = 10_000;
-/** The time after which a session that was not started, or has ended, is removed. */
+/** How long a session is kept if it was never started or has ended. */
 const retentionMs = 60_000;
 
-export interface ExecSessionsOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  /** Has the node's agent connect to this manager; see dispatchThroughLeader. */
+export interface ExecSessionsOptions extends Omit<Runtime, 'log'> {
+  /** Tells the node's agent to connect to this manager; see dispatchThroughLeader. */
   readonly dispatch: (nodeId: NodeId, execId: string) => Promise<void>;
 }
 
@@ -62,7 +60,7 @@ interface Entry {
 export class ExecSessions implements TaskExec {
   readonly #options: ExecSessionsOptions;
   readonly #entries = new Map<string, Entry>();
-  /** Sessions that have ended keep only their result: an entry would keep the buffers of both its connections. */
+  /** Only the result of an ended session is kept, because its full entry would retain the buffers of both connections. */
   readonly #ended = new Map<string, { readonly facts: ExecFacts; readonly timer: Timer }>();
 
   constructor(options: ExecSessionsOptions) {
@@ -81,9 +79,7 @@ export class ExecSessions implements TaskExec {
     return this.#entries.has(id) || this.#ended.has(id);
   }
 
-  /**
-   * Creates a command in a task's container without starting it. Returns its id. Throws the reason when that fails.
-   */
+  /** Creates a command in a task's container without starting it, and returns the command's id. Throws if creation fails. */
   async create(task: ExecTask, command: ExecCommand): Promise<string> {
     const entry: Entry = {
       id: Buffer.from(this.#options.random.bytes(32)).toString('hex'),
@@ -120,8 +116,8 @@ export class ExecSessions implements TaskExec {
   }
 
   /**
-   * Starts a created command. `output` gets its output and is ended after it. Throws 'conflict' when it was started
-   * before, and the engine's errors.
+   * Starts a created command. `output` receives the command's output and is then closed. Throws 'conflict' if the command was
+   * already started, and passes on the engine's errors.
    */
   async start(id: string, output: ExecOutput, options: { readonly detach: boolean }): Promise<ExecHandle> {
     const entry = this.#get(id);
@@ -150,7 +146,7 @@ export class ExecSessions implements TaskExec {
     await entry.agent.send({ size: { height, width } });
   }
 
-  /** The state of a command. */
+  /** Returns the state of a command. */
   inspect(id: string): ExecFacts {
     const { task, command, containerId, isRunning, exitCode, problem } =
       this.#get(id) ?? this.#ended.get(id)!.facts;
@@ -179,12 +175,12 @@ export class ExecSessions implements TaskExec {
   #acceptAgent(nodeId: NodeId, report: ExecReport, sink: Sink<ExecOrder>): Entry {
     const entry = this.#entries.get(report.hello ?? '');
     if (entry?.state !== 'awaited' || entry.task.nodeId !== nodeId || entry.agent !== undefined)
-      throw new ShoalError('not-found', 'this node was not asked to run such a command');
+      throw new ShoalError('not-found', 'this node was not asked to run this command');
     entry.agent = sink;
     return entry;
   }
 
-  /** Returns whether it was the last report. */
+  /** Returns whether `report` was the session's last report. */
   async #handleReport(entry: Entry, report: ExecReport): Promise<boolean> {
     switch (report.report) {
       case 'made':
@@ -212,7 +208,7 @@ export class ExecSessions implements TaskExec {
     }
   }
 
-  /** Ends the session. Only the first call has an effect. A command `keepsRunning` when only its client has left. */
+  /** Ends the session; only the first call has an effect. `keepsRunning` means that only the client has disconnected. */
   #end(entry: Entry, error: ShoalError | undefined, keepsRunning = false): void {
     if (!this.#entries.has(entry.id)) return;
     entry.state = 'over';
@@ -250,7 +246,7 @@ export class ExecSessions implements TaskExec {
     this.#ended.delete(id);
   }
 
-  /** Undefined when the session has ended. */
+  /** Returns undefined when the session has ended. */
   #get(id: string): Entry | undefined {
     if (!this.has(id)) throw new ShoalError('not-found', `No such exec instance: ${id}`);
     return this.#entries.get(id);

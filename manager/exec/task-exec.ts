@@ -7,7 +7,7 @@ import type { ShoalError } from '../../proto/runtime/errors.ts';
 export interface ExecTask {
   readonly id: TaskId;
   readonly nodeId: NodeId;
-  /** For messages. */
+  /** The node's name, for use in messages. */
   readonly nodeName: string;
 }
 
@@ -15,33 +15,33 @@ export interface ExecFacts {
   readonly task: ExecTask;
   readonly command: ExecCommand;
   readonly containerId: string;
-  /** It was started, and its end has not been reported. */
+  /** Whether the command was started and has not reported its exit. */
   readonly isRunning: boolean;
-  /** Undefined until it has ended. */
+  /** The exit code; undefined until the command has exited. */
   readonly exitCode: number | undefined;
-  /** The reason why the connection to it was lost; empty when it was not. */
+  /** Why the connection to the command was lost; empty if it was not lost. */
   readonly problem: string;
 }
 
-/** The receiver of a command's output: the engine's stream, in Docker's frames unless the command has a terminal. */
+/** Receives a command's output as the engine sends it: in Docker's multiplexed frames, unless the command has a terminal. */
 export interface ExecOutput {
-  /** Resolves when it can be called again. */
+  /** Resolves when the receiver is ready for more output. */
   write(bytes: Uint8Array): Promise<void>;
   end(error: ShoalError | undefined): void;
 }
 
 /** A started command. */
 export interface ExecHandle {
-  /** Resolves when it has ended or keeps running without this connection; rejects when the connection was lost. */
+  /** Resolves when the command has exited or continues without this connection. Rejects when the connection is lost. */
   readonly over: Promise<void>;
-  /** Resolves when it can be called again. */
+  /** Resolves when the command is ready for more input. */
   input(bytes: Uint8Array): Promise<void>;
   endInput(): void;
-  /** The client disconnected. No more data is sent; the command keeps running. */
+  /** Call this when the client disconnects. No more data is sent, and the command keeps running. */
   close(): void;
 }
 
-/** Exec sessions in tasks of the cluster, on any node. */
+/** Runs exec sessions in the cluster's tasks, on any node. */
 export interface TaskExec {
   has(id: string): boolean;
   create(task: ExecTask, command: ExecCommand): Promise<string>;

@@ -1,4 +1,7 @@
-/** The blobs on this manager's disk, each in a file that is named by its digest. A file that exists was complete and right. */
+/**
+ * Stores blobs on this manager's disk, in files named by their digest. A file exists only once its blob was completely written
+ * and verified.
+ */
 
 import { createHash } from 'node:crypto';
 import { mkdir, open, readdir, rm, stat, statfs } from 'node:fs/promises';
@@ -13,20 +16,20 @@ import { type DiskSpace, lackOfSpace } from './disk-reserve.ts';
 
 const pieceBytes = 256 * 1024;
 /**
- * The free space is checked and the file is flushed at this distance. Others fill the disk too, and one flush of a large
- * file would hold up those of the Raft log.
+ * After this many bytes, free space is checked and the file is flushed. Other programs fill the disk too, and one large flush
+ * would delay the Raft log's flushes.
  */
 const stepBytes = 16 * 2 ** 20;
 
 export class BlobFiles {
   readonly #directory: string;
   readonly #measure: (directory: string) => Promise<DiskSpace>;
-  /** What the writes under way have yet to write. */
+  /** The number of bytes that unfinished writes will still add to the disk. */
   #pendingBytes = 0;
   #writes = 0;
-  /** Node has four threads for files, and the Raft log must find one free while many nodes pull. */
+  /** Limits concurrent reads: Node has four threads for file I/O, and the Raft log needs a free thread while nodes pull. */
   readonly #reads = pLimit(2);
-  /** The digests that a read is checking. Reads at the same time rely on that one. */
+  /** Digests of the blobs that are being verified while they are read. Concurrent reads of such a blob skip the verification. */
   readonly #checking = new Set<string>();
 
   /** `directory` is created with the first blob. */
@@ -35,7 +38,7 @@ export class BlobFiles {
     this.#measure = measure;
   }
 
-  /** Removes what interrupted writes have left. No write may be under way. Errors show when blobs are used. */
+  /** Removes files left by interrupted writes. No write may be in progress. Errors are ignored here, and surface when blobs are used. */
   async removeIncomplete(): Promise<void> {
     const names = (await this.#names().catch(() => [])).filter((name) => name.endsWith(temporarySuffix));
     await Promise.allSettled(names.map((name) => rm(join(this.#directory, name))));
@@ -45,12 +48,12 @@ export class BlobFiles {
     return (await this.#names()).map((name) => `sha256:${name}`).filter(isDigest);
   }
 
-  /** Undefined when there is no such blob. */
+  /** Returns undefined when there is no such blob. */
   async sizeOf(digest: string): Promise<number | undefined> {
     return (await stat(this.#pathOf(digest)).catch(ignoreMissing))?.size;
   }
 
-  /** Throws 'disk-full' before the reserve is used, and 'invalid-argument' when the bytes are not those of `blob`. */
+  /** Throws 'disk-full' rather than use the disk's reserve, and 'invalid-argument' when the bytes don't match the blob. */
   async write({ Digest, Size }: ImageBlob, pieces: AsyncIterable<Uint8Array>): Promise<void> {
     const path = this.#pathOf(Digest);
     if (await mkdir(this.#directory, { recursive: true, mode: 0o700 })) {
@@ -69,8 +72,8 @@ export class BlobFiles {
   }
 
   /**
-   * Throws 'not-found' at once. A blob that is read from its start is checked: when it is damaged, it is removed and
-   * 'corrupted' is thrown in place of its last piece.
+   * Throws 'not-found' at once for a missing blob. A read from offset 0 verifies the blob: a damaged blob is removed, and
+   * 'corrupted' is thrown instead of the last piece.
    */
   async read(digest: string, offset = 0): Promise<AsyncGenerator<Buffer>> {
     const size = await this.sizeOf(digest);
@@ -88,7 +91,7 @@ export class BlobFiles {
     await this.#requireSpace();
     let uncheckedBytes = 0;
     for await (const piece of pieces) {
-      if (piece.length > left.bytes) throw wrong('is longer than its size');
+      if (piece.length > left.bytes) throw wrong('is longer than its declared size');
       left.bytes -= piece.length;
       this.#pendingBytes -= piece.length;
       hash.update(piece);
@@ -98,7 +101,7 @@ export class BlobFiles {
       uncheckedBytes = 0;
       await this.#requireSpace();
     }
-    if (left.bytes > 0) throw wrong('is shorter than its size');
+    if (left.bytes > 0) throw wrong('is shorter than its declared size');
     if (`sha256:${hash.digest('hex')}` !== digest) throw wrong('has another digest');
   }
 

@@ -26,7 +26,7 @@ export function serveBlobs(local: LocalBlobs, socket: Socket, callerOf: () => Pe
     if (!isManager) throw new ShoalError('permission-denied', `node ${caller.nodeId} is not a manager`);
     if (request.kind === 'list') return answer({ digests: await files.digests() });
     if (request.kind !== 'fetch')
-      throw new ShoalError('not-supported', 'this request about images is unknown');
+      throw new ShoalError('not-supported', 'this type of image request is not supported');
     const { blobs, from } = request as ImageRequests['fetch']['request'];
     await local.obtainForPush(blobs, from);
     answer({});
@@ -62,10 +62,10 @@ async function send(local: LocalBlobs, socket: Socket, { digest, offset }: Line)
     throw new ShoalError('invalid-argument', 'the offset must be a number of bytes');
   const pieces = await files.read(String(digest), Number(offset));
   writeLine(socket, {});
-  // Without reading, the socket would not notice that the other side has closed.
+  // The socket must keep reading, or it would not notice that the peer has closed the connection.
   await pipeline(pieces, socket.resume()).catch((error) => {
     if (!isShoalError(error, 'corrupted')) return;
-    log.warn({ reason: messageOf(error) }, 'a layer of an image is fetched again from the other managers');
+    log.warn({ reason: messageOf(error) }, 'fetching an image layer again from the other managers');
     local.sync();
   });
 }

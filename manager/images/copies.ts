@@ -1,11 +1,11 @@
-/** Has other managers copy blobs, for a push and before a demotion, and counts the copies of images. */
+/** Replicates blobs to other managers, for a push and before a demotion, and counts the copies of images. */
 import type { ListedImage } from '../../proto/api/images.ts';
 import { askManager } from '../../proto/images/blob-requests.ts';
 import { blobsOf } from '../../proto/images/manifest.ts';
-import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { Image, ImageBlob } from '../../proto/objects/image.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { withTimeout } from '../../proto/runtime/runtime.ts';
+import { nodeNameById } from '../model/view.ts';
 import type { ImageMember, LocalBlobs } from './images.ts';
 
 const listTimeoutMs = 3_000;
@@ -15,14 +15,17 @@ export type Copies = NonNullable<ListedImage['Copies']>;
 
 export class BlobCopies {
   readonly #local: LocalBlobs;
-  /** By the node that is to leave the managers. `endMs` is absent while its blobs are being copied. */
+  /** Blob hand-overs, keyed by the node that is being demoted. `endMs` is absent while the node's blobs are being copied. */
   readonly #handOvers = new Map<string, { readonly endMs?: number; readonly isDone?: boolean }>();
 
   constructor(local: LocalBlobs) {
     this.#local = local;
   }
 
-  /** Resolves when a majority of the voters has `blobs`, which this manager has. The others continue to fetch them. */
+  /**
+   * Copies `blobs` from this manager to the others. Resolves when a majority of the voters has them; the remaining managers keep
+   * fetching.
+   */
   replicate(blobs: readonly ImageBlob[], signal: AbortSignal): Promise<void> {
     const { members, nodeId } = this.#local.options;
     const from = members().find((member) => member.nodeId === nodeId)?.address ?? '';
@@ -32,7 +35,7 @@ export class BlobCopies {
     });
   }
 
-  /** Asks all managers once. The result counts the copies of an image. */
+  /** Queries all managers once, and returns a function that counts an image's copies. */
   async count(): Promise<(image: Image) => Copies> {
     const lists = await Promise.all(this.#local.options.members().map((member) => this.#digestsAt(member)));
     return (image) => {
@@ -43,8 +46,8 @@ export class BlobCopies {
   }
 
   /**
-   * For the leader: whether a manager can leave without taking blobs with it that the others lack. If not, they are
-   * copied, and a later call says yes. A manager that is down is not waited for; it keeps its blobs for a week.
+   * Whether a manager can be demoted without losing blobs that the other managers lack. If not, starts copying those blobs, and a
+   * later call returns true. Doesn't wait for a manager that is down, which keeps its blobs for a week. Called on the leader.
    */
   mayLeave(nodeId: string): boolean {
     const { store, members, clock, log } = this.#local.options;
@@ -71,9 +74,9 @@ export class BlobCopies {
   async #handOver(leaving: ImageMember): Promise<void> {
     const { store, members } = this.#local.options;
     const held = await this.#digestsAt(leaving);
-    if (!held) throw new ShoalError('unavailable', 'it has not said which layers it has');
+    if (!held) throw new ShoalError('unavailable', 'it has not reported which layers it has');
     const staying = members().filter(({ nodeId }) => nodeId !== leaving.nodeId);
-    // One copy is enough, because the others fetch from it. A single full disk must not prevent every demotion.
+    // One copy is enough, because the other managers can fetch from it. A single full disk must not prevent every demotion.
     await this.#atSome(staying, 1, async (member) => {
       for (const image of store.list('image')) {
         const blobs = blobsOf(image).filter(({ Digest }) => held.has(Digest));
@@ -87,7 +90,7 @@ export class BlobCopies {
     else await askManager(member.address, 'fetch', { blobs, from }, this.#local.connection(signal));
   }
 
-  /** Undefined when the manager does not answer. */
+  /** Returns undefined when the manager does not answer. */
   async #digestsAt({ nodeId, address }: ImageMember): Promise<Set<string> | undefined> {
     const { options } = this.#local;
     if (nodeId === options.nodeId) return new Set(await options.files.digests());
@@ -127,6 +130,6 @@ export class BlobCopies {
   }
 
   #nameOf({ nodeId }: ImageMember): string {
-    return this.#local.options.store.get('node', asId<NodeId>(nodeId))?.Description.Hostname || nodeId;
+    return nodeNameById(this.#local.options.store, nodeId);
   }
 }

@@ -1,17 +1,18 @@
 /**
- * Keeps the blobs of the cluster's images on this manager's disk. In: the records in the store, uploads, and the other
- * managers' blobs. Out: a directory with the blobs of all records and of pushes under way, and no others. It needs no
- * leader to serve or fetch blobs, and it rests while nothing is missing.
+ * Keeps the blobs of the cluster's images on this manager's disk. In: the records in the store, uploads, and the other managers'
+ * blobs. Out: a directory with exactly the blobs of all records and of pushes in progress. It needs no leader to serve or fetch
+ * blobs, and is idle while no blob is missing.
  */
 import type { ConnectionOptions } from '../../proto/bulk/connection.ts';
 import { readBlob } from '../../proto/images/blob-requests.ts';
 import { blobsOf } from '../../proto/images/manifest.ts';
 import type { ImageBlob } from '../../proto/objects/image.ts';
 import type { NodeIdentity } from '../../proto/rpc/tls-context.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
+import type { WatchedView } from '../model/component-options.ts';
 import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
 import type { BlobFiles } from './blob-files.ts';
 import { Leases } from './leases.ts';
 
@@ -22,34 +23,32 @@ export interface ImageMember {
   readonly nodeId: string;
   readonly address: string;
   readonly isLearner: boolean;
-  /** Known only to the leader. */
+  /** Whether the Raft member is active. Only the leader has this information. */
   readonly isActive: boolean;
 }
 
-export interface ImageOptions {
+export interface ImageOptions extends ClockAndLog {
   readonly files: BlobFiles;
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
+  readonly store: WatchedView;
   readonly readBarrier: () => Promise<void>;
-  /** All managers, with this one. */
+  /** Returns all managers, including this manager. */
   readonly members: () => readonly ImageMember[];
   readonly nodeId: string;
   readonly identity: () => NodeIdentity;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export class LocalBlobs {
   readonly options: ImageOptions;
   readonly #leases = new Leases();
   readonly #fetches = new Map<string, Promise<void>>();
-  /** The digests of the writes under way. */
+  /** The digests of the blobs that are being written. */
   readonly #writing: string[] = [];
   readonly #stopped = new AbortController();
   #stopWatching = (): void => {};
   #timer: Timer | undefined;
   #isSyncing = false;
   #mustSyncAgain = false;
-  #retryMs = firstRetryMs;
+  #retries = 0;
   #hasProblem = false;
 
   constructor(options: ImageOptions) {
@@ -67,7 +66,7 @@ export class LocalBlobs {
     this.#timer?.cancel();
   }
 
-  /** For connections to other managers, which end when this manager stops. */
+  /** Returns the options for connections to other managers. Those connections close when this manager stops. */
   connection(signal?: AbortSignal): ConnectionOptions {
     const { identity, clock } = this.options;
     return {
@@ -77,7 +76,7 @@ export class LocalBlobs {
     };
   }
 
-  /** The size of a blob that is here. It then stays for a push that is under way. */
+  /** Returns the size of a local blob, and keeps the blob from being removed during a push. */
   async lease(digest: string): Promise<number | undefined> {
     const size = await this.options.files.sizeOf(digest);
     if (size !== undefined) this.#take(digest);
@@ -90,7 +89,7 @@ export class LocalBlobs {
 
   async upload(blob: ImageBlob, pieces: AsyncIterable<Uint8Array>, user: string): Promise<void> {
     await this.#write(blob, pieces).catch((error) => {
-      // This push has failed, and no command could remove its earlier layers.
+      // The push has failed. Its earlier layers are released here, because no command could remove them.
       if (isShoalError(error, 'disk-full')) {
         this.#leases.release(user);
         this.sync();
@@ -100,13 +99,16 @@ export class LocalBlobs {
     this.#take(blob.Digest, user);
   }
 
-  /** Fetches those of `blobs` that are not here. `from`: the address of the manager to ask first. */
+  /** Fetches the blobs that this manager lacks. `from` is the address of the manager to try first. */
   async obtain(blobs: readonly ImageBlob[], from?: string): Promise<void> {
     const addresses = this.#addresses(from);
     for (const blob of blobs) await this.#obtainOne(blob, addresses);
   }
 
-  /** As `obtain`, for a push. Blobs that have a record need no lease, which would keep them after its removal. */
+  /**
+   * Works like `obtain`, and leases the blobs for a push. Blobs that an image record lists get no lease, because a lease would
+   * keep them after the record is removed.
+   */
   obtainForPush(blobs: readonly ImageBlob[], from: string): Promise<void> {
     const recorded = this.#recorded();
     for (const { Digest } of blobs) if (!recorded.has(Digest)) this.#take(Digest);
@@ -130,7 +132,7 @@ export class LocalBlobs {
     return [...all.filter((address) => address === first), ...all.filter((address) => address !== first)];
   }
 
-  /** Simultaneous calls share one fetch. */
+  /** Concurrent calls for the same blob share one fetch. */
   #obtainOne(blob: ImageBlob, addresses: string[]): Promise<void> {
     const fetch = async () => {
       if ((await this.options.files.sizeOf(blob.Digest)) === blob.Size) return;
@@ -173,7 +175,7 @@ export class LocalBlobs {
       this.#mustSyncAgain = false;
       const problems: string[] = [];
       const note = (error: unknown) => void problems.push(messageOf(error));
-      // First, because it makes room.
+      // Removal comes first, because it frees disk space.
       await this.#removeUnused().catch(note);
       await this.#fetchMissing().catch(note);
       problem = problems.at(-1);
@@ -181,11 +183,11 @@ export class LocalBlobs {
     this.#isSyncing = false;
     if (this.#stopped.signal.aborted) return;
     this.#report(problem);
-    this.#schedule(problem === undefined ? Infinity : this.#retryMs);
-    this.#retryMs = problem === undefined ? firstRetryMs : Math.min(2 * this.#retryMs, lastRetryMs);
+    if (problem === undefined) this.#retries = 0;
+    this.#schedule(problem === undefined ? Infinity : backoffMs(this.#retries++, firstRetryMs, lastRetryMs));
   }
 
-  /** The next sync is after `delayMs`, or when a lease ends. */
+  /** Schedules the next sync after `delayMs`, or when a lease expires. */
   #schedule(delayMs: number): void {
     const { clock } = this.options;
     const nowMs = clock.monotonicMs();
@@ -204,13 +206,13 @@ export class LocalBlobs {
       return !recorded.blobs.has(digest) && !this.#leases.keeps(digest) && !this.#writing.includes(digest);
     };
     const unused = (await files.digests()).filter(isUnused);
-    // A manager that is still catching up lacks records.
+    // Catches up before removing blobs, because a manager that is behind may lack image records.
     if (unused.length > 0) await readBarrier();
     for (const digest of unused)
       if (isUnused(digest) && !this.#stopped.signal.aborted) await files.remove(digest);
   }
 
-  /** The newest first, because tasks are most likely to need them. A blob that is lost does not hold up the others. */
+  /** Fetches the newest images first, because tasks are most likely to need them. A lost blob does not hold up other blobs. */
   async #fetchMissing(): Promise<void> {
     const present = new Set(await this.options.files.digests());
     const addresses = this.#addresses();
@@ -228,7 +230,7 @@ export class LocalBlobs {
   }
 
   #report(problem: string | undefined): void {
-    // Only the start of a problem is logged, because its wording may change with each attempt.
+    // A problem is logged only when it first occurs, because its message may change with each attempt.
     if (problem !== undefined && !this.#hasProblem)
       this.options.log.warn(
         { reason: problem },

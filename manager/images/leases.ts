@@ -1,17 +1,17 @@
-/** Keeps the blobs of pushes that have no record yet, and remembers who has sent them. Pure. */
+/** Leases protect pushed blobs that have no image record yet, and remember who sent them. Pure. */
 import { pushGraceMs } from '../model/images/image-changes.ts';
 
 interface Lease {
   readonly untilMs: number;
   readonly senders: ReadonlySet<string>;
-  /** A record has had the blob since the lease was taken, so the blob may go with that record. */
+  /** Whether an image record has listed the blob since the lease began. If so, the blob may be removed with that record. */
   readonly isRecorded: boolean;
 }
 
 export class Leases {
   readonly #leases = new Map<string, Lease>();
 
-  /** `sender`: a user who has just shown to have the blob's bytes. */
+  /** Leases a blob. `sender` is the user who has just proved to have the blob's bytes. */
   take(digest: string, nowMs: number, sender?: string): void {
     const senders = new Set([...(this.#leases.get(digest)?.senders ?? []), ...(sender ? [sender] : [])]);
     this.#leases.set(digest, { untilMs: nowMs + pushGraceMs, senders, isRecorded: false });
@@ -40,7 +40,7 @@ export class Leases {
     for (const [digest, { untilMs }] of this.#leases) if (untilMs <= nowMs) this.#leases.delete(digest);
   }
 
-  /** Infinite without a lease. */
+  /** Returns when the next lease expires, or Infinity when there are no leases. */
   nextEndMs(): number {
     return [...this.#leases.values()].reduce((first, { untilMs }) => Math.min(first, untilMs), Infinity);
   }

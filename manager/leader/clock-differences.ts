@@ -1,6 +1,6 @@
 /**
- * Decides which clock differences between managers and the leader are stored with their nodes, where users see them.
- * Pure. Certificates, schedules and the times of tasks depend on these clocks.
+ * Decides which clock differences between a manager and the leader are stored in the manager's node object, where users see them.
+ * Certificates, schedules and task timestamps depend on these clocks. Pure.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
@@ -10,14 +10,11 @@ import type { View } from '../model/view.ts';
 /** A measurement of another manager's clock. */
 export interface ClockReading {
   readonly aheadMs: number;
-  /** The maximum error. */
+  /** The maximum error of the measurement. */
   readonly withinMs: number;
 }
 
-/**
- * A difference is stored from the first value on and removed below the second, so that one in between does not come
- * and go.
- */
+/** A difference is stored once it reaches this value, and removed only below `storedAboveMs`, so that it does not flap. */
 const storedFromMs = 1_200;
 const storedAboveMs = 1_000;
 /** Smaller changes are not stored, because clocks drift all the time. */
@@ -31,8 +28,9 @@ export interface ClockDifference {
 }
 
 /**
- * The changed clock differences after `readings` (by node id). A manager without a reading keeps its stored
- * difference. The leader, whose clock is the reference, and nodes outside of `members` have none.
+ * Returns the stored clock differences that need updating, given `readings` (by node id). A manager without a reading keeps its
+ * stored difference. Nodes that are not in `members` have no difference, and neither has the leader, whose clock is the
+ * reference.
  */
 export function changedDifferences(
   view: View,

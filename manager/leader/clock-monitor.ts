@@ -3,9 +3,8 @@
  * on the leader only.
  */
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
-import type { View } from '../model/view.ts';
+import type { Timer } from '../../proto/runtime/runtime.ts';
+import type { ComponentOptions } from '../model/component-options.ts';
 import type { Member } from '../raft/raft-node.ts';
 import { type ClockReading, changedDifferences, changeOf } from './clock-differences.ts';
 
@@ -14,17 +13,13 @@ const periodMs = 10_000;
 export interface ClockReader {
   /** Reads the clock of the manager at `address` (host:port); undefined when that fails. Never rejects. */
   read(address: string): Promise<(ClockReading & { isEstimate?: boolean }) | undefined>;
-  /** Closes the connections to all other addresses. */
+  /** Closes the connections to all addresses except `addresses`. */
   keepOnly(addresses: readonly string[]): void;
 }
 
-export interface ClockMonitorOptions {
-  readonly store: View;
+export interface ClockMonitorOptions extends ComponentOptions {
   readonly members: () => readonly Member[];
-  readonly propose: Propose;
   readonly selfNodeId: string;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly clockReader: ClockReader;
 }
 
@@ -32,7 +27,7 @@ export class ClockMonitor {
   readonly #options: ClockMonitorOptions;
   #timer: Timer | undefined;
   #isStopped = false;
-  /** Managers whose clocks could only be estimated last time. */
+  /** The managers whose previous clock reading was only an estimate. */
   #estimated: ReadonlySet<string> = new Set();
 
   constructor(options: ClockMonitorOptions) {
@@ -71,8 +66,8 @@ export class ClockMonitor {
         const reading = nodeId === selfNodeId ? undefined : await clockReader.read(address);
         if (!reading) return;
         if (reading.isEstimate) estimated.add(nodeId);
-        // A manager that was stopped for long presents its expired certificate for a moment although its clock is
-        // right.
+        // An estimate is used only if the previous reading was an estimate too. A manager that was stopped for a long time
+        // briefly presents an expired certificate although its clock is right.
         if (!reading.isEstimate || this.#estimated.has(nodeId)) readings.set(nodeId, reading);
       }),
     );
@@ -83,7 +78,7 @@ export class ClockMonitor {
     await propose(differences.map(changeOf));
     for (const { id, aheadMs } of differences) {
       if (aheadMs === undefined) log.info({ node: id }, 'the clocks of managers no longer differ');
-      else log.warn({ node: id, aheadMs }, 'the clock of another manager differs from this one’s');
+      else log.warn({ node: id, aheadMs }, 'the clock of another manager differs from this manager’s clock');
     }
   }
 }

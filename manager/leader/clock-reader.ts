@@ -32,7 +32,7 @@ export function clockReader(identity: () => NodeIdentity, clock: Clock): ClockRe
     const kept = open.get(address);
     if (kept?.identity === own) return kept.channel;
     close(address);
-    // Rare pings are enough: a reading that fails closes the connection.
+    // Infrequent keepalive pings are enough, because a failed reading closes the connection.
     const channel = managerChannel(address, own, agentKeepalive);
     open.set(address, { channel, identity: own });
     return channel;
@@ -43,7 +43,7 @@ export function clockReader(identity: () => NodeIdentity, clock: Clock): ClockRe
         return await readClock(channelTo(address, identity()), clock);
       } catch (error) {
         close(address);
-        // Managers of earlier versions don't support this.
+        // Managers of earlier releases can't report their clock.
         if (isShoalError(error, 'not-supported')) return undefined;
         const reading = await estimateClock(address, identity().rootsPem, clock);
         return reading && { ...reading, isEstimate: true };
@@ -68,8 +68,8 @@ async function readClock(channel: RpcChannel, clock: Clock): Promise<ClockReadin
 }
 
 /**
- * A manager whose certificate is expired or not valid yet issues a new one to itself, so the start of its validity
- * shows its clock.
+ * Estimates a manager's clock from the start of its certificate's validity. This works because a manager issues itself a new
+ * certificate when its certificate is expired or not yet valid.
  */
 function estimateClock(address: string, ca: string, clock: Clock): Promise<ClockReading | undefined> {
   return new Promise((resolve) => {

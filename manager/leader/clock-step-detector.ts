@@ -1,6 +1,6 @@
 /**
- * Detects steps of the leader's wall clock. Stored times come from the clocks of whichever managers led, and a clock
- * may be set: a period that must certainly have passed is counted from the last step at the earliest.
+ * Detects jumps of the leader's wall clock. Stored times come from the clocks of earlier leaders, and any clock may be reset. So
+ * when a period must really have elapsed, only the time since the last jump is counted.
  */
 
 /** Smaller differences come from NTP's gradual corrections and the time between reading both clocks. */
@@ -10,18 +10,18 @@ export class ClockStepDetector {
   #offsetMs: number;
   #sinceMs: number;
 
-  /** Starts with the present values of both clocks. */
+  /** Takes the current values of the wall clock and the monotonic clock. */
   constructor(now: number, monotonicMs: number) {
     this.#offsetMs = now - monotonicMs;
     this.#sinceMs = now;
   }
 
-  /** The time of the last step (ms since the epoch), or of the start. */
+  /** The time of the clock's last jump, or of the detector's start, in ms since the epoch. */
   get since(): number {
     return this.#sinceMs;
   }
 
-  /** Compares both clocks again, and returns `since`. */
+  /** Compares the wall clock with the monotonic clock, and returns `since`. */
   update(now: number, monotonicMs: number): number {
     const offsetMs = now - monotonicMs;
     if (Math.abs(offsetMs - this.#offsetMs) > steppedMs) this.#sinceMs = now;

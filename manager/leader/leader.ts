@@ -1,13 +1,13 @@
 /**
- * All components that run only on the leader. They start when this manager has become the leader and has applied
- * everything before that, and stop when it no longer leads. They keep no state beyond that: everything is in the
- * store, so that the next leader continues where this one stopped.
+ * All components that run only on the leader. They start when this manager has become the leader and has applied all earlier
+ * entries, and stop when it loses the leadership. No state outlives them: everything is in the store, so that the next leader
+ * continues where this leader stopped.
  */
 
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { compareTaskStates } from '../../proto/objects/task-state.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Random, Timer } from '../../proto/runtime/runtime.ts';
+import type { Runtime, Timer } from '../../proto/runtime/runtime.ts';
 import { allocate, networkReconciler } from '../allocator/allocator.ts';
 import { networkKeyRotation } from '../ca/network-keys.ts';
 import { rootRotation } from '../ca/rotation.ts';
@@ -48,16 +48,13 @@ import { upgradeStep } from './upgrade-step.ts';
 
 const rolePeriodMs = 500;
 
-export interface LeaderOptions {
+export interface LeaderOptions extends Runtime {
   readonly store: Store;
   readonly raft: RaftNode;
-  /** Proposes only while this manager is the leader; refused as soon as another one leads. */
+  /** Proposes changes while this manager is the leader. Proposals are refused as soon as another manager leads. */
   readonly propose: Propose;
   readonly selfNodeId: string;
   readonly sealedBackup: ClusterBackupOptions['sealedBackup'];
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
   readonly probeHost?: NodeRestartsOptions['probeHost'];
   /** When absent, the clocks of other managers are not compared. */
   readonly clockReader?: ClockReader | undefined;
@@ -67,16 +64,16 @@ export interface LeaderOptions {
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
-  /** Whether a demoted manager has nothing left that only it has. It is asked again until it says yes. */
+  /** Whether a demoted manager may leave, which requires that it holds no data that other managers lack. Polled until true. */
   readonly mayLeave?: (nodeId: string) => boolean;
-  /** Creates the reconcilers; `decisions` when absent. */
+  /** Creates the reconcilers. Defaults to `decisions`. */
   readonly decide?: (usage: UsageOf) => Decisions;
 }
 
 /** The reconcilers of the loop, and the function that completes their changes. */
 export type Decisions = Pick<LoopOptions, 'reconcilers' | 'finish'>;
 
-/** The reconcilers of a cluster, created again for each term as leader. `usage` returns a task's latest sample. */
+/** Creates the cluster's reconcilers for one term as leader. `usage` returns a task's latest resource usage sample. */
 export function decisions(usage: UsageOf): Decisions {
   return {
     reconcilers: [
@@ -124,15 +121,15 @@ export class Leader {
 
   constructor(options: LeaderOptions) {
     this.#options = options;
-    const { store, propose, clock, random, log } = options;
+    const { store, propose, clock } = options;
     const isHostUp = options.probeHost && hostCheck(options.probeHost, store, options.selfNodeId);
     this.dispatcher = new Dispatcher({ ...options, isHostUp });
     this.restarts = new NodeRestarts({ ...options, dispatcher: this.dispatcher });
-    this.logs = this.#add(new LogBroker({ store, clock, random }));
+    this.logs = this.#add(new LogBroker(options));
     this.execDispatcher = this.#add(new ExecDispatcher(store));
-    this.usage = this.#add(new UsageCollector({ store, clock }));
+    this.usage = this.#add(new UsageCollector(options));
     this.maintenance = this.#add(new Maintenance(store, clock));
-    this.volumeHosts = this.#add(new VolumeHosts({ store, propose, clock, log }));
+    this.volumeHosts = this.#add(new VolumeHosts(options));
     this.routes = this.#add(new RoutePublisher(options));
     const progress = (token: string) => this.routes.progress(token);
     if (options.ordering) this.#add(new CertificateOrders({ ...options, ...options.ordering, progress }));
@@ -145,12 +142,8 @@ export class Leader {
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
     this.#loop = new ReconcileLoop({
-      store,
-      propose,
-      clock,
-      random,
-      log,
-      // Entries are applied in order: when an empty one has been applied, so have all before it.
+      ...options,
+      // Entries are applied in order, so once an empty entry is applied, all earlier entries are applied too.
       settle: () => propose([]),
       ...(options.decide ?? decisions)(this.usage.usageOf),
     });
@@ -191,7 +184,7 @@ export class Leader {
     });
   }
 
-  /** One step of matching nodes' roles and the feature version with the Raft group. Failed changes are tried again in the next step. */
+  /** Runs one step of syncing nodes' roles and the feature version with the Raft group. The next step retries failed changes. */
   async #matchRoles(): Promise<void> {
     if (this.#isMatchingRoles || this.#stopped) return;
     this.#isMatchingRoles = true;
@@ -206,7 +199,7 @@ export class Leader {
       if (!isShoalError(error, 'not-leader'))
         log.warn(
           { error: messageOf(error) },
-          'can’t match nodes’ roles with the Raft group yet; trying again',
+          'can’t update the Raft members to match the nodes’ roles yet; trying again',
         );
     } finally {
       this.#isMatchingRoles = false;
@@ -227,7 +220,7 @@ export class Leader {
       );
   }
 
-  /** An object that was changed at the same time is handled by the next step. */
+  /** Proposes `changes` and ignores conflicts. The next step handles an object that was changed concurrently. */
   async #proposeUnlessChanged(changes: readonly Change[]): Promise<void> {
     try {
       await this.#options.propose(changes);
@@ -236,10 +229,7 @@ export class Leader {
     }
   }
 
-  /**
-   * Removes a manager from the group. When that is not possible yet because the quorum would be lost, the others are
-   * removed all the same.
-   */
+  /** Removes a manager from the Raft group. If that would lose the quorum, the manager is skipped and other removals continue. */
   async #removeFromGroup(nodeId: string): Promise<void> {
     const { raft, selfNodeId, log } = this.#options;
     try {
@@ -248,16 +238,16 @@ export class Leader {
       else if (this.#mayLeave(nodeId)) await raft.removeMember(nodeId);
     } catch (error) {
       if (isShoalError(error, 'not-leader')) throw error;
-      // A change in progress has removed it already.
+      // A membership change in progress has already removed the manager.
       if (isShoalError(error, 'not-found')) return;
       log.warn(
         { node: nodeId, error: messageOf(error) },
-        'a manager can’t be removed from the group yet; trying again',
+        'a manager can’t be removed from the Raft group yet; trying again',
       );
     }
   }
 
-  /** A node that was removed from the cluster is not asked for anything. */
+  /** A node that was removed from the cluster may always leave the group. */
   #mayLeave(nodeId: string): boolean {
     const { store, mayLeave } = this.#options;
     return !store.get('node', asId<NodeId>(nodeId)) || (mayLeave?.(nodeId) ?? true);
@@ -278,7 +268,7 @@ export class Leader {
   }
 }
 
-/** Whether a node's change needs a role step at once. Other changes are handled by the periodic one. */
+/** Whether a node's change must trigger a role step at once. The periodic step handles all other changes. */
 function changesRole({ op, object, previous }: Extract<StoreEvent, { kind: 'node' }>): boolean {
   if (op === 'create' && isSettledWorker(object)) return false;
   return object.Spec.Role !== previous?.Spec.Role || object.Private.Role !== previous?.Private.Role;

@@ -50,12 +50,12 @@ export class Leadership {
         return this.#leadsIn(term);
       } catch (error) {
         if (!this.#leadsIn(term)) return false;
-        // The log is long or the disk is slow. No other manager takes over, because the others follow this one.
+        // Catching up is slow because of a long log or a slow disk. No other manager takes over, because all follow this leader.
         const { appliedIndex, lastIndex } = this.#options.raft.status();
         const fields = { term, appliedIndex, lastIndex, error: messageOf(error) };
         log.warn(
           fields,
-          'this manager leads, but has not applied its log yet; it schedules no tasks until then',
+          'this manager is the leader, but has not applied its log yet; it schedules no tasks until then',
         );
         await delay(clock, leadRetryMs);
       }
@@ -63,14 +63,14 @@ export class Leadership {
     return false;
   }
 
-  /** Starts the leader's components when everything acknowledged before is applied here. */
+  /** Starts the leader's components once this manager has applied all acknowledged entries. */
   async #startLeading(term: number): Promise<void> {
     if (this.#startingTerm === term) return;
     this.#startingTerm = term;
     const { store, clock, log } = this.#options;
     const hasCaughtUp = await this.#catchUpToLead(term);
-    // The components read all objects at once. With a million objects that were not decoded yet, that would block the
-    // event loop for long.
+    // Objects are decoded in slices first. The components read all objects at once, and decoding a million would block the event
+    // loop.
     if (hasCaughtUp) await runInSlices(clock, store.readSteps(), () => !this.#leadsIn(term));
     if (this.#startingTerm === term) this.#startingTerm = undefined;
     if (this.#leader || !hasCaughtUp || !this.#leadsIn(term)) return;

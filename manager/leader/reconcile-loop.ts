@@ -1,15 +1,17 @@
 /**
- * The loop that runs the reconcilers: it collects the keys that committed changes concern, calls the reconcilers for
- * them, and proposes their changes, one proposal at a time.
+ * The loop that runs the reconcilers: it collects the keys that committed changes affect, calls the reconcilers for those keys,
+ * and proposes their changes, one proposal at a time.
  *
- * The reconcilers take turns, and each proposal contains the changes of one: the next one sees the store with these
- * changes applied. So decisions in a proposal never contradict each other, and a busy reconciler can't starve the
+ * The reconcilers take turns. Each proposal contains the changes of a single reconciler, and the next reconciler sees the store
+ * with these changes applied. So decisions in a proposal never contradict each other, and a busy reconciler can't starve the
  * others.
  */
 import { newId } from '../../proto/objects/ids.ts';
+import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Random, Timer } from '../../proto/runtime/runtime.ts';
-import type { Change, Propose } from '../model/change.ts';
+import type { Random, Timer } from '../../proto/runtime/runtime.ts';
+import type { Change } from '../model/change.ts';
+import type { ComponentOptions } from '../model/component-options.ts';
 import type { Reconciler, Reconciliation } from '../model/reconciler-interface.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
@@ -17,30 +19,26 @@ import type { Store } from '../store/store.ts';
 import { ClockStepDetector } from './clock-step-detector.ts';
 import { WakeQueue } from './wake-queue.ts';
 
-export interface LoopOptions {
-  readonly store: Store;
-  readonly propose: Propose;
-  readonly clock: Clock;
+export interface LoopOptions extends ComponentOptions<Store> {
   readonly random: Random;
-  readonly log: Log;
   /** The reconcilers take turns in this order. */
   readonly reconcilers: readonly Reconciler[];
   /**
-   * Completes changes before they are proposed, e.g. with addresses for new tasks. It keeps their order and appends
-   * changes of other objects. It may replace a change by one that stores why it is impossible, or leave it out.
+   * Completes changes before they are proposed, e.g. with addresses for new tasks. It keeps their order and appends changes of
+   * other objects. It may drop an impossible change, or replace it with a change that stores the reason.
    */
   readonly finish?: (view: View, changes: readonly Change[], now: number) => readonly Change[];
   /**
-   * Resolves when everything proposed before the call is stored or never will be. Called at the start and after each
-   * failed proposal: such a proposal, or one of an earlier term, may still be applied, and a decision without it
-   * would repeat it.
+   * Resolves when every earlier proposal is either stored or certain never to be stored. Called at the start and after each
+   * failed proposal, because a failed proposal or a proposal of an earlier term may still be applied, and the reconcilers would
+   * then duplicate it.
    */
   readonly settle: () => Promise<unknown>;
 }
 
 /** The maximum number of changes in a proposal. */
 const maximumChanges = 2_000;
-/** The time for which a reconciler handles keys before the event loop may do other work. */
+/** How long a reconciler may handle keys before it yields to the event loop. */
 const sliceMs = 20;
 /**
  * A reconciliation that takes longer is followed by a pause of the same length, because heartbeats and requests come
@@ -48,13 +46,13 @@ const sliceMs = 20;
  */
 const longReconciliationMs = 100;
 const maximumPauseMs = 1_000;
-/** After a round, events are collected for this time. After a quiet period an event is handled at once. */
+/** After a round, events are collected for this long. The first event after an idle period is handled at once. */
 const debounceMs = 10;
 const firstBackoffMs = 50;
 const maximumBackoffMs = 5_000;
 /** The time after which a reconciler that threw an error is called again. */
 const errorRetryMs = 5_000;
-/** The maximum delay of timers, so that a step of the clock is noticed. */
+/** Timers wait at most this long, so that a jump of the clock is noticed. */
 const maximumSleepMs = 60_000;
 
 /** The changes of one reconciler for one proposal. */
@@ -69,7 +67,7 @@ interface Batch {
 
 type NextBatch = NonNullable<Reconciliation['rest']>;
 
-/** The next batch of a reconciler for a key. */
+/** A reconciler's next batch of changes for one key. */
 interface Remaining {
   readonly key: string;
   readonly ask: NextBatch;
@@ -79,14 +77,11 @@ export class ReconcileLoop {
   readonly #options: LoopOptions;
   /** Keys to reconcile, by reconciler. */
   readonly #dirty: Set<string>[];
-  /** The keys of the present round, in reverse order. */
+  /** Each reconciler's keys for the current round, in reverse order. */
   readonly #due: string[][];
-  /**
-   * The next batches of each reconciler, by key. They come before the same key is reconciled again, and take turns
-   * with other keys.
-   */
+  /** Each reconciler's remaining batches, by key. They run before that key is reconciled again, taking turns with other keys. */
   readonly #nextBatches: Map<string, NextBatch>[];
-  /** Reconcilers that continued with a batch in their last turn. */
+  /** The reconcilers that processed a remaining batch in their last turn. */
   readonly #continued = new Set<number>();
   /** Incremented when everything has to be reconciled again, which discards all remaining batches. */
   #restarts = 0;
@@ -112,7 +107,7 @@ export class ReconcileLoop {
     this.#stepDetector = new ClockStepDetector(options.clock.now(), options.clock.monotonicMs());
   }
 
-  /** Reconciles everything once, and then whatever changes. */
+  /** Reconciles all objects once, and afterwards each object that changes. */
   start(): void {
     if (this.#isStarted) return;
     this.#isStarted = true;
@@ -123,7 +118,7 @@ export class ReconcileLoop {
     this.#wake();
   }
 
-  /** Stops. Resolves when a proposal in progress has ended. */
+  /** Stops the loop. Resolves once any proposal in progress has finished. */
   async stop(): Promise<void> {
     this.#isStarted = false;
     this.#unsubscribe?.();
@@ -185,7 +180,7 @@ export class ReconcileLoop {
     return this.#dirty[at]!.size > 0 || this.#due[at]!.length > 0 || this.#nextBatches[at]!.size > 0;
   }
 
-  /** Starts a round: at once after a quiet period, else after a short delay. */
+  /** Starts a round: at once after an idle period, and otherwise after a short delay. */
   #wake(): void {
     if (this.#round || this.#debounceTimer || !this.#isDue()) return;
     const { clock } = this.#options;
@@ -201,12 +196,12 @@ export class ReconcileLoop {
   }
 
   async #run(): Promise<void> {
-    // Commits are reported while the store applies an entry, which has to finish first.
+    // Waits for the store to finish applying the entry, because commits are reported in the middle of that work.
     await Promise.resolve();
     try {
       for (;;) {
         while (this.#isUnsettled && this.#isStarted) await this.#settle();
-        // The timer is set when a round ends, which takes long while changes keep coming.
+        // Keys whose wake-up time has passed are marked here too: the timer is set only after a round, and rounds can be long.
         this.#markDue();
         const batch = this.#nextChanges();
         if (!batch || !this.#isStarted) break;
@@ -237,7 +232,7 @@ export class ReconcileLoop {
     }
   }
 
-  /** The changes of the next reconciler that has any. */
+  /** Returns the changes of the next reconciler that has changes. */
   #nextChanges(): Batch | undefined {
     const { reconcilers } = this.#options;
     for (let step = 0; this.#isStarted && step < reconcilers.length; step += 1) {
@@ -251,9 +246,7 @@ export class ReconcileLoop {
     return undefined;
   }
 
-  /**
-   * The time of the clock's last step. After a step the wake-up times are invalid, so everything is reconciled again.
-   */
+  /** Returns the time of the clock's last jump. A jump invalidates the wake-up times, so everything is reconciled again. */
   #checkClock(): number {
     const { clock } = this.#options;
     const before = this.#stepDetector.since;
@@ -262,7 +255,7 @@ export class ReconcileLoop {
     return since;
   }
 
-  /** Calls a reconciler for its keys until there are enough changes for a proposal, or its time is over. */
+  /** Calls a reconciler for its keys until there are enough changes for a proposal, or its time slice is used up. */
   #callReconciler(at: number): Batch {
     const steadySince = this.#checkClock();
     const { reconcilers, store, clock, random } = this.#options;
@@ -291,14 +284,14 @@ export class ReconcileLoop {
     return { reconciler: at, keys, changes, rest, tookMs: clock.monotonicMs() - startedMs };
   }
 
-  /** Whether a reconciler continues with a batch now: every other time when there are other keys, too. */
+  /** Whether a reconciler continues with a remaining batch in this turn. If other keys are due too, it does so every second turn. */
   #shouldContinue(at: number): boolean {
     if (this.#nextBatches[at]!.size === 0) return false;
     if (!this.#continued.delete(at) || this.#takeDue(at).length === 0) this.#continued.add(at);
     return this.#continued.has(at);
   }
 
-  /** The keys of the present round, in reverse order. Keys with remaining batches have to wait for these. */
+  /** Returns the keys of the current round, in reverse order. A key with remaining batches waits until they are done. */
   #takeDue(at: number): string[] {
     const [due, dirty, rests, reconciler] = [
       this.#due[at]!,
@@ -326,20 +319,20 @@ export class ReconcileLoop {
         if (finished.length > 0) await propose(finished);
       }
       this.#failures = 0;
-      // A batch without changes has nothing to wait for, so the event loop gets time for other work here.
+      // A batch without changes doesn't await a proposal, so only this pause lets the event loop do other work.
       if (batch.tookMs >= longReconciliationMs) await this.#pause(Math.min(batch.tookMs, maximumPauseMs));
       else if (batch.changes.length === 0) await this.#pause(0);
       return true;
     } catch (error) {
       for (const key of batch.keys) this.#dirty[batch.reconciler]!.add(key);
-      // After a conflict the store's state is known.
+      // A conflict is a definite refusal, so the proposal can't be applied later.
       this.#isUnsettled = !isConflict(error);
       await this.#backOff(error, batch);
       return false;
     }
   }
 
-  /** Waits before the keys are reconciled again: not at all after a first conflict, else longer each time. */
+  /** Waits before the keys are reconciled again. A first conflict is retried at once; otherwise the delay grows with each failure. */
   async #backOff(error: unknown, batch: Batch): Promise<void> {
     const { log, random, reconcilers } = this.#options;
     this.#failures += 1;
@@ -353,7 +346,7 @@ export class ReconcileLoop {
     };
     if (isExpected) log.info(fields, 'a proposal was refused; trying again');
     else log.error(fields, 'a proposal failed; trying again');
-    const ceilingMs = Math.min(maximumBackoffMs, firstBackoffMs * 2 ** Math.min(this.#failures, 10));
+    const ceilingMs = backoffMs(this.#failures, firstBackoffMs, maximumBackoffMs);
     await this.#pause(ceilingMs * (0.5 + random.float() / 2));
   }
 

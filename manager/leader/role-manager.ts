@@ -1,6 +1,6 @@
 /**
- * Matches nodes' objects with the Raft group: their ManagerStatus, and changes of their role. In: the nodes and the
- * group's status on the leader. Out: changes, and members to remove from the group. Pure; leader.ts carries it out.
+ * Keeps nodes' ManagerStatus and roles in sync with the Raft group. In: the nodes and the group's status on the leader. Out:
+ * changes, and members to remove from the group. Pure; leader.ts applies the result.
  */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
@@ -13,9 +13,8 @@ import type { RaftStatus } from '../raft/raft-node.ts';
 export interface RolePlan {
   readonly changes: readonly Change[];
   /**
-   * Changes of roles: those for which nodes' next certificates will be issued, and that of a replaced manager. Each
-   * is a log entry of its own, which is refused when the node has changed in the meantime, because a certificate that
-   * was issued at that moment must stay recorded.
+   * Changes to the role for a node's next certificate, and to the role of a replaced manager. Each inner list is a separate log
+   * entry. It is refused if the node has changed meanwhile, so that it can't overwrite a concurrently issued certificate.
    */
   readonly roles: readonly (readonly Change[])[];
   /** Demoted nodes to remove from the group, in order. */
@@ -24,12 +23,12 @@ export interface RolePlan {
 
 type ManagerStatus = NonNullable<ClusterNode['ManagerStatus']>;
 
-/** Compares the nodes' objects with the group. */
+/** Compares the node objects with the members of the Raft group. */
 export function planRoles(view: View, status: RaftStatus): RolePlan {
   const memberIds = status.members.map((member) => member.nodeId);
   const changes: Change[] = [];
   const roles: (readonly Change[])[] = [];
-  // Members whose nodes were removed: a node's object is removed before its member.
+  // A node's object is removed before its Raft member, so members without a node must be removed from the group.
   const removals = memberIds.filter((id) => view.get('node', asId<NodeId>(id)) === undefined);
   for (const node of view.list('node')) {
     if (isSettledWorker(node) && !memberIds.includes(node.ID)) continue;
@@ -59,7 +58,7 @@ export function planRoles(view: View, status: RaftStatus): RolePlan {
   return { changes, roles, removals };
 }
 
-/** True for nearly all nodes of a large cluster, which are looked at twice a second. */
+/** This check is a fast path: nearly all nodes of a large cluster pass it, and every node is checked twice a second. */
 export function isSettledWorker({ Spec, Private, ManagerStatus }: ClusterNode): boolean {
   return (
     Spec.Role === 'worker' && Private.Role === 'worker' && !ManagerStatus && Private.Replaces === undefined
@@ -67,9 +66,9 @@ export function isSettledWorker({ Spec, Private, ManagerStatus }: ClusterNode): 
 }
 
 /**
- * The changes that end a replacement (`shoal node promote A --demote B`). When A has its vote, B becomes a worker.
- * When either got another role or was removed in the meantime, the replacement is cancelled and B stays a manager.
- * Undefined while A is still catching up.
+ * Returns the changes that finish a replacement (`shoal node promote A --demote B`). Once A is a voter, B becomes a worker. If
+ * either node changed its role or was removed meanwhile, the replacement is cancelled and B stays a manager. Returns undefined
+ * while A is still catching up.
  */
 function replacementChanges(
   view: View,
@@ -104,8 +103,8 @@ export function refuseReplaced(view: View, status: RaftStatus, nodeId: string): 
 }
 
 /**
- * A node's ManagerStatus; undefined when it is no member. The leader counts as reachable. A learner is `unknown`: it
- * responds but has no vote yet, and must not be counted on before another manager is stopped.
+ * Returns a node's ManagerStatus; undefined if the node is not a member. The leader counts as reachable. A learner is `unknown`:
+ * it responds but has no vote yet, so users must not rely on it when they stop another manager.
  */
 function managerStatusOf(node: ClusterNode, status: RaftStatus): ManagerStatus | undefined {
   const member = status.members.find((candidate) => candidate.nodeId === node.ID);

@@ -1,6 +1,6 @@
 /**
- * Brings the stored state up to this release. In: the store and the Raft group on the leader. Out: the next entry,
- * which completes the migration for the present feature version or raises that version. Pure.
+ * Upgrades the stored state to this release. In: the store and the Raft group on the leader. Out: the next entry, which completes
+ * the migration for the current feature version or raises that version. Pure.
  */
 import { userMigration } from '../model/access/users.ts';
 import type { Change } from '../model/change.ts';
@@ -13,8 +13,8 @@ export function otherMembers({ members, raftId }: RaftStatus): MemberStatus[] {
 }
 
 /**
- * Empty when there is nothing to do. The new version is an entry of its own, which older managers can apply: only
- * after it are their links closed, so none of them receives the migration.
+ * Returns no changes when there is nothing to do. The feature version is raised in a separate entry that older managers can
+ * apply. Their connections are closed after that entry, so no older manager receives the migration.
  */
 export function upgradeStep(view: View, status: RaftStatus): Change[] {
   const migration = userMigration(view);

@@ -1,4 +1,4 @@
-/** The times at which keys have to be reconciled again: a binary heap by time, with the valid time of each key. */
+/** Schedules the times at which keys must be reconciled again, with a binary heap and a map of each key's current time. */
 import TinyQueue from 'tinyqueue';
 
 export interface WakeKey {
@@ -8,7 +8,7 @@ export interface WakeKey {
 }
 
 interface Entry extends WakeKey {
-  /** ms since the epoch. */
+  /** The wake-up time, in ms since the epoch. */
   readonly at: number;
 }
 
@@ -17,7 +17,7 @@ export class WakeQueue {
   readonly #heap = new TinyQueue<Entry>([], (one, other) => one.at - other.at);
   readonly #current = new Map<string, Entry>();
 
-  /** Sets the time of a key; `undefined` removes it. */
+  /** Sets a key's wake-up time; `undefined` cancels the wake-up. */
   set(reconciler: number, key: string, at: number | undefined): void {
     const name = nameOf({ reconciler, key });
     if (at === undefined) {
@@ -30,7 +30,7 @@ export class WakeQueue {
     this.#heap.push(entry);
   }
 
-  /** The earliest time; undefined when there is none. */
+  /** Returns the earliest wake-up time, or undefined when the queue is empty. */
   earliest(): number | undefined {
     for (let top = this.#heap.peek(); top; top = this.#heap.peek()) {
       if (this.#current.get(nameOf(top)) === top) return top.at;

@@ -18,23 +18,25 @@ import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { millisecondsOf, wireTime } from '../../proto/rpc/wire-values.ts';
 import { leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Random, Timer } from '../../proto/runtime/runtime.ts';
+import type { WatchedView } from '../model/component-options.ts';
 import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
+import { nodeNameById } from '../model/view.ts';
+import { NodeStreams } from '../node-streams/node-streams.ts';
 import { LogCursor } from './log-cursor.ts';
 import { noticeAttribute, streamOf, textOfTime } from './message-conversion.ts';
 
 export interface LogBrokerOptions {
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
+  readonly store: WatchedView;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-/** The time after which a node that has sent nothing is reported and no longer waited for. */
+/** How long the broker waits for a silent node before it reports the node as missing and continues. */
 export const nodeTimeoutMs = 10_000;
 
 /** A reader's subscription. */
 export interface LogSubscription extends StreamHandle {
-  /** The reasons for missing lines so far, for users, e.g. `node alpha is not available`. */
+  /** Messages for users that explain why lines are missing so far, such as `node alpha is not available`. */
   readonly problems: readonly string[];
 }
 
@@ -42,24 +44,22 @@ export interface LogSubscription extends StreamHandle {
 export interface Publisher {
   /** Resolves when the reader is ready for more; rejects when there is no such reader. */
   publish(message: WirePublish): Promise<void>;
-  /** The stream ended, whether or not the agent has announced that in a message. */
+  /** Call this when the stream ends, whether or not the agent announced the end in a message. */
   end(): void;
 }
 
 /** The state of one node in a subscription. */
 interface Source {
-  /** `away`: not connected. `asked`: publishing. `done`: has sent everything. */
+  /** The node is either not connected (`away`), publishing (`asked`), or has sent all its lines (`done`). */
   state: 'away' | 'asked' | 'done';
-  /** The position in each of its tasks' logs, from which it continues after a reconnection. */
+  /** The position in each task's log, from which the node continues after a reconnection. */
   readonly progress: LogCursor;
   wasAsked: boolean;
   /** Set while the broker waits for the node. */
   timer?: Timer | undefined;
-  /**
-   * The node's first task for this subscription was created after the subscription, so the reader gets all its lines.
-   */
+  /** Whether the node's first matching task was created after the subscription began. If so, the reader gets all the node's lines. */
   isNew?: boolean;
-  /** One of the subscription's tasks on the node. */
+  /** The id of any task on this node that matches the subscription. */
   readonly taskId?: TaskId | undefined;
 }
 
@@ -81,7 +81,7 @@ export class LogBroker {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #subscriptions = new Map<string, Subscription>();
-  readonly #listeners = new Map<NodeId, Sink<WireSubscription>>();
+  readonly #listeners = new NodeStreams<WireSubscription>(({ nodeId }) => this.#onDisconnected(nodeId));
   #unsubscribe: (() => void) | undefined;
 
   constructor(options: LogBrokerOptions) {
@@ -103,9 +103,8 @@ export class LogBroker {
       stopTimers(subscription);
       subscription.sink.end(error);
     }
-    for (const sink of this.#listeners.values()) sink.end(error);
     this.#subscriptions.clear();
-    this.#listeners.clear();
+    this.#listeners.stop(error);
   }
 
   /**
@@ -128,28 +127,17 @@ export class LogBroker {
   /** Sends an agent the subscriptions that concern its node. Replaces an earlier stream of the node. */
   listen(nodeId: NodeId, sink: Sink<WireSubscription>): StreamHandle {
     this.#requireStarted();
-    const previous = this.#listeners.get(nodeId);
-    if (previous) {
-      this.#onDisconnected(nodeId);
-      previous.end(new ShoalError('conflict', 'the node opened a newer stream'));
-    }
-    this.#listeners.set(nodeId, sink);
+    const handle = this.#listeners.open({ nodeId, sink });
     for (const subscription of this.#subscriptions.values()) {
       if (subscription.sources.get(nodeId)?.state === 'away') this.#requestLines(subscription, nodeId);
     }
-    return {
-      close: () => {
-        if (this.#listeners.get(nodeId) !== sink) return;
-        this.#listeners.delete(nodeId);
-        this.#onDisconnected(nodeId);
-      },
-    };
+    return handle;
   }
 
   /** Handles one PublishLogs stream of a node. */
   publisher(nodeId: NodeId): Publisher {
     this.#requireStarted();
-    /** Subscriptions for which the stream has sent lines and not yet its last message. */
+    /** The subscriptions for which this stream has sent lines but no final message yet. */
     const open = new Set<string>();
     return {
       publish: async (message) => {
@@ -159,7 +147,7 @@ export class LogBroker {
         else open.add(id);
         if (subscription === undefined) {
           if (message.close) return;
-          throw new ShoalError('not-found', 'this log has no reader any more');
+          throw new ShoalError('not-found', 'no client is reading this log any more');
         }
         await this.#forwardLines(subscription, nodeId, message);
       },
@@ -202,8 +190,8 @@ export class LogBroker {
     }
     for (const id of subscription.services) {
       for (const task of this.#store.find('task', 'service', id)) {
-        // A task is `starting` until its health check passes, and its lines say why that takes long. Tasks in
-        // earlier states have no lines, and only a following reader waits for them.
+        // A task is `starting` until its health check passes, and its log may explain the delay. Tasks in earlier states have no
+        // log, and only a reader with `follow` waits for them.
         const hasLines = taskStateRank[task.Status.State] >= taskStateRank.starting;
         if (subscription.follow || hasLines) this.#addSource(subscription, task);
       }
@@ -226,14 +214,14 @@ export class LogBroker {
 
   #requestLines(subscription: Subscription, nodeId: NodeId): void {
     const source = subscription.sources.get(nodeId);
-    const listener = this.#listeners.get(nodeId);
     if (source === undefined || source.state !== 'away') return;
-    // Even with a listener: the connection of a host without power stays open for some time.
+    // The node's status is checked even if its stream is open, because the connection of a powered-off host stays open for a
+    // while.
     if (!subscription.follow && !this.#isUp(nodeId)) {
       this.#reportMissing(subscription, nodeId);
       return;
     }
-    if (listener === undefined) {
+    if (!this.#listeners.byNode.has(nodeId)) {
       // After a change of leader, agents of nodes that are up connect within moments.
       this.#startTimeout(subscription, nodeId);
       return;
@@ -242,7 +230,7 @@ export class LogBroker {
     const { selector, options } = subscription.request;
     const resumed = source.wasAsked ? resumeOptions(subscription, source) : source.isNew ? { tail: '0' } : {};
     source.wasAsked = true;
-    notify(listener, { id: subscription.id, selector, options: { ...options, ...resumed } });
+    this.#listeners.notify(nodeId, { id: subscription.id, selector, options: { ...options, ...resumed } });
     if (subscription.follow) source.timer?.cancel();
     else this.#startTimeout(subscription, nodeId);
   }
@@ -255,7 +243,7 @@ export class LogBroker {
     source.timer = this.#clock.after(nodeTimeoutMs, () => this.#reportMissing(subscription, nodeId));
   }
 
-  /** Reports the node and continues without it. A following reader gets its lines when it comes back. */
+  /** Reports the node as missing and continues without it. A reader with `follow` gets the node's lines when the node returns. */
   #reportMissing(subscription: Subscription, nodeId: NodeId): void {
     const source = subscription.sources.get(nodeId);
     if (source === undefined || source.state === 'done') return;
@@ -273,13 +261,12 @@ export class LogBroker {
     const seconds = nodeTimeoutMs / 1000;
     const reason = source.state === 'away' ? 'is not available' : `did not answer within ${seconds} s`;
     subscription.problems.push(`node ${name} ${reason}`);
-    const listener = this.#listeners.get(nodeId);
-    if (source.state === 'asked' && listener) this.#cancelOnNode(subscription, listener);
+    if (source.state === 'asked') this.#cancelOnNode(subscription, nodeId);
     source.state = 'done';
     this.#endIfDone(subscription);
   }
 
-  /** Reports it to a following reader as a line on standard error, because such a stream can carry nothing else. */
+  /** Sends a notice to a reader with `follow` as a line on stderr, because the log stream can carry nothing but lines. */
   #sendNotice(subscription: Subscription, nodeId: NodeId, source: Source, text: string): void {
     const streams = subscription.request.options?.streams ?? [];
     const task = this.#store.get('task', source.taskId);
@@ -299,9 +286,9 @@ export class LogBroker {
     return node !== undefined && node.Status.State !== 'down';
   }
 
-  #cancelOnNode(subscription: Subscription, listener: Sink<WireSubscription>): void {
+  #cancelOnNode(subscription: Subscription, nodeId: NodeId): void {
     const { selector, options } = subscription.request;
-    notify(listener, { id: subscription.id, selector, options, close: true });
+    this.#listeners.notify(nodeId, { id: subscription.id, selector, options, close: true });
   }
 
   async #forwardLines(subscription: Subscription, nodeId: NodeId, message: WirePublish): Promise<void> {
@@ -313,7 +300,7 @@ export class LogBroker {
       ...line,
       context: { ...line.context, node_id: nodeId },
     }));
-    // While the reader receives lines, the node's time limit does not run.
+    // The node's timeout is suspended while the reader receives lines.
     source.timer?.cancel();
     const newLines = subscription.follow
       ? messages.filter((line) => isNewLine(subscription, source, line))
@@ -326,7 +313,7 @@ export class LogBroker {
     else if (!subscription.follow && source.state === 'asked') this.#startTimeout(subscription, nodeId);
   }
 
-  /** The node's stream ended; `problem` is the reason when that was unexpected. */
+  /** Handles the end of a node's stream. `problem` is the reason if the end was unexpected. */
   #onDone(subscription: Subscription, nodeId: NodeId, problem: string | undefined): void {
     const source = subscription.sources.get(nodeId);
     if (source === undefined || source.state !== 'asked') return;
@@ -338,7 +325,7 @@ export class LogBroker {
     this.#endIfDone(subscription);
   }
 
-  /** The node's agent disconnected and sends nothing until it reconnects. */
+  /** Handles the disconnection of a node's agent, which sends nothing until it reconnects. */
   #onDisconnected(nodeId: NodeId): void {
     for (const subscription of [...this.#subscriptions.values()]) {
       const source = subscription.sources.get(nodeId);
@@ -364,8 +351,7 @@ export class LogBroker {
     if (!this.#subscriptions.delete(subscription.id)) return;
     stopTimers(subscription);
     for (const [nodeId, source] of subscription.sources) {
-      const listener = this.#listeners.get(nodeId);
-      if (source.state === 'asked' && listener) this.#cancelOnNode(subscription, listener);
+      if (source.state === 'asked') this.#cancelOnNode(subscription, nodeId);
     }
   }
 
@@ -385,7 +371,7 @@ export class LogBroker {
   }
 
   #nameOf(nodeId: NodeId): string {
-    return this.#store.get('node', nodeId)?.Description.Hostname || nodeId;
+    return nodeNameById(this.#store, nodeId);
   }
 
   #requireStarted(): void {
@@ -394,8 +380,8 @@ export class LogBroker {
 }
 
 /**
- * The options for a node that reconnects: lines from some time before its last received one, because lines of
- * different tasks are not in order. Lines that are sent again are dropped.
+ * Returns the options for a node that reconnects. The node restarts some time before its last received line, because lines of
+ * different tasks are not ordered. Duplicate lines are dropped.
  */
 function resumeOptions({ request }: Subscription, { progress, isNew }: Source) {
   const sinceMs = progress.resume();
@@ -404,7 +390,7 @@ function resumeOptions({ request }: Subscription, { progress, isNew }: Source) {
   return { tail: '0', since: asked && millisecondsOf(asked) > sinceMs ? asked : wireTime(sinceMs) };
 }
 
-/** Whether a line is new to the reader, which this records. */
+/** Returns whether a line is new to the reader, and records the line as seen. */
 function isNewLine({ request }: Subscription, { progress, isNew }: Source, line: WireLine): boolean {
   const mark = {
     taskId: line.context?.task_id ?? '',
@@ -417,11 +403,6 @@ function isNewLine({ request }: Subscription, { progress, isNew }: Source, line:
 
 function stopTimers(subscription: Subscription): void {
   for (const source of subscription.sources.values()) source.timer?.cancel();
-}
-
-/** These messages are few and small, so a slow agent needs no backpressure. */
-function notify(listener: Sink<WireSubscription>, message: WireSubscription): void {
-  void listener.send(message).catch(() => undefined);
 }
 
 function incomplete(reasons: readonly string[]): ShoalError {

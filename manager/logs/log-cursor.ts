@@ -1,7 +1,6 @@
 /**
- * The position of a log reader, so that it can continue through another leader, and of a node's logs, so that the
- * node can continue after a reconnection. Pure. Lines of one stream of one task are sorted by time; lines of
- * different tasks are not.
+ * Tracks a position in logs, so that a reader can continue through another leader and a node can continue after a reconnection.
+ * Pure. Lines of one stream of one task are sorted by time; lines of different tasks are not.
  */
 
 /** The fields that identify a line. */
@@ -14,15 +13,15 @@ interface Mark {
   readonly count: number;
 }
 
-/** Lines have times from different nodes' clocks, and the loss of a leader is noticed late. */
+/** A resumed read starts this much earlier, because nodes' clocks differ and the loss of a leader is noticed late. */
 const resumeMarginMs = 60_000;
-/** After a pause of this length, or this time since the start, a following reader has received all past lines. */
+/** A reader with `follow` is assumed to have all past lines after a pause of this length, or this long after it started reading. */
 const quietMs = 3_000;
 const maximumCatchUpMs = 60_000;
 
 export class LogCursor {
   readonly #marks = new Map<string, Mark>();
-  /** Positions at the start of the present subscription, for streams that have not passed them again. */
+  /** Each stream's position when the current subscription began. An entry is removed once the stream has passed that position. */
   #resumedFrom = new Map<string, { last: string; left: number }>();
   readonly #startedMs: number;
   #idleSinceMs: number | undefined;
@@ -36,7 +35,7 @@ export class LogCursor {
     this.#startedText = new Date(nowMs).toISOString();
   }
 
-  /** All lines that were sent have been received. */
+  /** Call this when the reader has received all lines that were sent. */
   onIdle(nowMs: number): void {
     this.#caughtUpMs = nowMs;
     this.#idleSinceMs ??= nowMs;
@@ -45,8 +44,8 @@ export class LogCursor {
   }
 
   /**
-   * Whether `line` is new to the reader. `skipsPast`: the reader asked for the last lines only, so lines from before
-   * its start are dropped in streams without any received line.
+   * Returns whether `line` is new to the reader. `skipsPast` means that the reader asked only for the last lines. In that case,
+   * lines from before the reader started are dropped if their stream has not delivered any line yet.
    */
   take(line: LineMark, skipsPast: boolean): boolean {
     this.#idleSinceMs = undefined;

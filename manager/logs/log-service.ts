@@ -11,7 +11,7 @@ import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity
 import type { RpcChannel } from '../../proto/rpc/grpc.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { fromGrpcError, streamHandler, toGrpcStatus } from '../../proto/rpc/grpc-status.ts';
-import { closeWith, type Sink, type StreamHandle, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { closeWith, type Sink, type StreamHandle, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import type { LogBroker } from './broker.ts';
 
 /** Registers docker.swarmkit.v1.LogBroker and docker.swarmkit.v1.Logs. `broker` throws on a follower. */
@@ -25,7 +25,7 @@ export function registerLogs(
       const { nodeId } = requireCaller(call, 'worker', 'manager');
       // Headers are sent at once, so that the agent knows that the stream is open before the first subscription.
       call.sendMetadata(new grpc.Metadata());
-      closeWith(call, broker().listen(asId<NodeId>(nodeId), sinkOf(call)));
+      closeWith(call, broker().listen(asId<NodeId>(nodeId), streamSink(call)));
     }),
     PublishLogs: (
       call: grpc.ServerReadableStream<WirePublish, object>,
@@ -40,12 +40,12 @@ export function registerLogs(
   server.addService('Logs', {
     SubscribeLogs: streamHandler((call) => {
       requireCaller(call, 'manager');
-      closeWith(call, broker().subscribe(call.request, sinkOf(call)));
+      closeWith(call, broker().subscribe(call.request, streamSink(call)));
     }),
   });
 }
 
-/** Handles a PublishLogs stream with backpressure from its reader. */
+/** Handles a PublishLogs stream, with backpressure from the log's reader. */
 async function handlePublish(
   call: grpc.ServerReadableStream<WirePublish, object>,
   broker: () => LogBroker,

@@ -9,13 +9,13 @@ export interface LogOptions {
   readonly follow: boolean;
   readonly stdout: boolean;
   readonly stderr: boolean;
-  /** Lines of each task to begin with. */
+  /** How many past lines of each task to send first. */
   readonly tail: number | 'all';
-  /** Only lines from this time on; absent for all. */
+  /** Selects only lines from this time on. When absent, all lines are selected. */
   readonly since?: WireTimestamp | undefined;
 }
 
-/** SwarmKit's encoding of `tail`: 0 is every line, and -(n+1) the last n lines, so that -1 is none. */
+/** Converts to SwarmKit's options, where a `tail` of 0 selects all lines and -(n+1) the last n lines, so -1 selects none. */
 export function wireLogOptions(options: LogOptions): WireLogOptions {
   const streams: WireLogStream[] = [];
   if (options.stdout) streams.push('LOG_STREAM_STDOUT');
@@ -28,7 +28,7 @@ export function wireLogOptions(options: LogOptions): WireLogOptions {
   };
 }
 
-/** RFC 3339 with nanoseconds, so that texts sort by time. */
+/** Formats a time as RFC 3339 with nanoseconds, so that the strings sort by time. */
 export function textOfTime(time: WireTimestamp | null | undefined): string {
   const second = new Date(Number(time?.seconds ?? 0) * 1000).toISOString().slice(0, 19);
   return `${second}.${String(time?.nanos ?? 0).padStart(9, '0')}Z`;
@@ -38,5 +38,5 @@ export function streamOf(line: WireLine): 'stdout' | 'stderr' {
   return line.stream === 'LOG_STREAM_STDERR' ? 'stderr' : 'stdout';
 }
 
-/** Attribute of lines that no container wrote, but the managers as notices to following readers. */
+/** This attribute marks the notices that managers insert into the log for readers with `follow`. */
 export const noticeAttribute = 'shoal.notice';

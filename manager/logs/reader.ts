@@ -1,7 +1,4 @@
-/**
- * Reads logs for the API: a simple query in, lines as an async iterable out. They come from this manager's broker or,
- * on a follower, from the leader's.
- */
+/** Reads logs for the API, and returns the lines as an async iterable. They come from the leader's broker, which may be remote. */
 import type { LogMessage__Output as WireLine } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
 import type { SubscribeLogsMessage__Output as WireLines } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscribeLogsRequest__Output as WireLogRequest } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsRequest.ts';
@@ -23,18 +20,18 @@ export interface LogQuery {
   readonly stderr: boolean;
   readonly follow: boolean;
   readonly sinceMs?: number;
-  /** Only the last n lines of each task; undefined: all. */
+  /** Selects only the last n lines of each task. When undefined, all lines are selected. */
   readonly tail?: number;
 }
 
-/** The time for which a reader tries to find the leader. A following reader has no limit. */
+/** How long a reader tries to find the leader. A reader with `follow` tries without a limit. */
 const retryTimeoutMs = 10_000;
 const retryEveryMs = 250;
 
 /**
- * The lines of `query`, with backpressure. Ends when the nodes have sent everything or `signal` aborts. Throws at the
- * end, in Docker's words, when lines of some nodes are missing. When the leader changes, it continues through the
- * next one without losing or repeating a line.
+ * Yields the lines of `query`, with backpressure. Ends when the nodes have sent everything or `signal` aborts. Throws Docker's
+ * error at the end if lines of some nodes are missing. When the leader changes, reading continues through the new leader without
+ * losing or repeating a line.
  */
 export async function* readLogs(
   open: OpenLogs,
@@ -66,7 +63,7 @@ export async function* readLogs(
   }
 }
 
-/** Whether the connection was interrupted, as opposed to lines being missing. */
+/** Whether the error reports an interrupted connection rather than missing lines. */
 function isInterruption(error: unknown): boolean {
   return isShoalError(error) && error.retriable && error.details.incomplete === undefined;
 }
@@ -151,7 +148,7 @@ class MessageQueue implements Sink<WireLines> {
     this.#wake?.();
   }
 
-  /** The reader stopped: releases all waiting senders. */
+  /** Releases all waiting senders after the reader has stopped. */
   drop(): void {
     this.end();
     for (const { taken } of this.#waiting.splice(0)) taken();
@@ -162,7 +159,7 @@ class MessageQueue implements Sink<WireLines> {
     for (;;) {
       const next = this.#waiting.shift();
       if (next) {
-        // Until now the reader had received everything.
+        // The reader was waiting, so it had received all earlier messages.
         if (this.#isWaiting) this.#onIdle();
         this.#isWaiting = false;
         next.taken();

@@ -1,4 +1,4 @@
-/** One check of all hosts. In: the store, and a way to send requests to agents. Out: what was measured, not judged. */
+/** Runs one check of all hosts. In: the store, and a way to send requests to agents. Out: the raw measurements, without a verdict. */
 import pLimit from 'p-limit';
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
@@ -13,8 +13,7 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
 import type { View } from '../model/view.ts';
 import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
-import { portPaths } from './port-paths.ts';
-import { closedRoutePorts, routePaths } from './route-ports.ts';
+import { closedRoutePorts, portPaths, routePaths } from './port-paths.ts';
 
 const nodesAtATime = 200;
 
@@ -22,7 +21,7 @@ export class HostCheckRun {
   readonly #store: View;
   readonly #clock: Clock;
   readonly #ask: AskHost;
-  /** A node that has failed is not asked again, and no port is reported as blocked because of it. */
+  /** A node whose request failed is not queried again, and its failure doesn't cause any port to be reported as blocked. */
   readonly #errors = new Map<NodeId, string>();
 
   constructor(store: View, clock: Clock, ask: AskHost) {
@@ -77,7 +76,7 @@ export class HostCheckRun {
     return {
       NodeID,
       Clock: { AheadMs: now_ms + WithinMs - this.#clock.now(), WithinMs },
-      // The node's own, because it may have failed to save the one that was issued last.
+      // Uses the certificate that the node reports, because the node may have failed to save the last issued certificate.
       Certificate: lifetimeOf(certificate_pem),
       ...(unmeasured_disk ? { UnmeasuredDisk: unmeasured_disk } : {}),
       Disks: disks.map((disk) => ({

@@ -1,9 +1,9 @@
-/** gRPC bindings of the maintenance of hosts. They check roles and have no state. */
+/** gRPC bindings for host maintenance. They check roles and have no state. */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
-import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { duplexHandler, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import type { Maintenance } from './maintenance.ts';
 
 /** Registers shoal.v1.Maintenance for callers that `requireCaller` accepts. `maintenance` throws on a follower. */
@@ -16,11 +16,11 @@ export function registerMaintenance(
   server.addService('Maintenance', {
     Watch: duplexHandler((call) => {
       const { nodeId } = requireCaller(call, 'worker', 'manager');
-      return maintenance().watch(asId<NodeId>(nodeId), sinkOf(call));
+      return maintenance().watch(asId<NodeId>(nodeId), streamSink(call));
     }),
     Needed: unaryHandler(async (request, call) => {
       requireCaller(call, 'worker', 'manager');
-      // A leader that has been replaced would not know the newest services.
+      // The barrier ensures that this manager is still the leader. A replaced leader would not know the newest services.
       await readBarrier();
       return maintenance().needed(request);
     }),

@@ -1,6 +1,6 @@
 /**
- * The leader's part in checking and cleaning hosts. In: agents' streams, the cluster's settings and revisions. Out: the
- * cleanup policy and requests to agents, and what they must not remove. It has no timer while nothing is asked.
+ * The leader's part in checking and cleaning hosts. In: agents' streams, the cluster's settings and revisions. Out: the cleanup
+ * policy and requests to agents, and what agents must not remove. No timer runs while no request is pending.
  */
 
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
@@ -14,39 +14,33 @@ import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
+import { nodeNameById, type View } from '../model/view.ts';
+import { RequestStreams } from '../node-streams/request-streams.ts';
 import { canBeChecked, HostCheckRun } from './host-check-run.ts';
 import { imageMatcher } from './needed-images.ts';
 
 const checkTimeoutMs = 15_000;
 const planTimeoutMs = 60_000;
 const pruneTimeoutMs = 240_000;
-/** A node is ready a moment before its stream is open. */
 const streamWaitMs = 2_000;
-
-interface Watcher {
-  readonly sink: Sink<HostRequest>;
-  /** By the id of the request. */
-  readonly pending: Map<number, (response: HostResponse) => void>;
-}
 
 export class Maintenance {
   readonly #store: View;
   readonly #clock: Clock;
-  readonly #watchers = new Map<NodeId, Watcher>();
-  #lastRequestId = 0;
+  readonly #streams: RequestStreams<HostRequest, HostResponse>;
   #isNeededImage: ((name: string) => boolean) | undefined;
   #checking: Promise<HostChecks> | undefined;
 
   constructor(store: View, clock: Clock) {
     this.#store = store;
     this.#clock = clock;
+    this.#streams = new RequestStreams({ clock, describe: () => 'the node' });
   }
 
   stop(): void {
-    for (const nodeId of [...this.#watchers.keys()]) this.#close(nodeId);
+    this.#streams.stop();
   }
 
   /** Must be called with each commit. */
@@ -54,24 +48,19 @@ export class Maintenance {
     const concerns = (kind: string) =>
       commit.kind === 'restored' || commit.events.some((event) => event.kind === kind);
     if (concerns('revision') || concerns('service')) this.#isNeededImage = undefined;
-    if (concerns('cluster')) for (const { sink } of this.#watchers.values()) this.#sendPolicy(sink);
+    if (concerns('cluster')) this.#streams.notifyAll(this.#policy());
   }
 
-  /** Opens a node's stream, which replaces an earlier one. */
+  /** Opens a node's stream, and ends an earlier stream without an error. */
   watch(nodeId: NodeId, sink: Sink<HostRequest>): DuplexHandle<HostResponse> {
-    this.#close(nodeId);
-    const watcher: Watcher = { sink, pending: new Map() };
-    this.#watchers.set(nodeId, watcher);
-    this.#sendPolicy(sink);
-    return {
-      report: (response) => watcher.pending.get(response.id ?? 0)?.(response),
-      close: () => {
-        if (this.#watchers.get(nodeId) === watcher) this.#close(nodeId);
-      },
-    };
+    this.#streams.close(nodeId);
+    const stream = { nodeId, sink };
+    const { close } = this.#streams.open(stream);
+    this.#streams.notify(nodeId, this.#policy());
+    return { report: (response) => this.#streams.onResponse(stream, response.id ?? 0, response), close };
   }
 
-  /** Those of the items that must stay: images of every spec that a rollback can return to, and tasks that have not ended. */
+  /** Returns the items that must be kept: images of every spec that a rollback can return to, and tasks that have not ended. */
   needed({ images = [], task_ids = [] }: CleanupItems): CleanupItems {
     const store = this.#store;
     this.#isNeededImage ??= imageMatcher(
@@ -89,7 +78,7 @@ export class Maintenance {
     };
   }
 
-  /** Simultaneous calls share one run, because a node counts the probes of one at a time. */
+  /** Concurrent calls share one run, because a node can count the probes of only one run at a time. */
   checkHosts(): Promise<HostChecks> {
     this.#checking ??= new HostCheckRun(this.#store, this.#clock, (id, request) => this.#ask(id, request))
       .run()
@@ -99,31 +88,31 @@ export class Maintenance {
     return this.#checking;
   }
 
-  /** Removes a node's images without a tag that nothing needs. Resolves with their number. */
+  /** Removes a node's untagged images that nothing needs. Resolves with the number of removed images. */
   async pruneImages(nodeId: NodeId): Promise<number> {
     const node = this.#store.get('node', nodeId);
     if (!node || !canBeChecked(node)) {
       throw new ShoalError(
         'failed-precondition',
-        `node ${node?.Description.Hostname || nodeId} is not ready, or runs a stock engine or an older shoald: remove images on its host`,
+        `node ${nodeNameById(this.#store, nodeId)} is not ready, or runs a stock engine or an older shoald: remove images on its host`,
       );
     }
-    const watcher = this.#watchers.get(nodeId);
+    const stream = this.#streams.byNode.get(nodeId);
     const prune = () => this.#ask(nodeId, { prune_images: true }, pruneTimeoutMs);
-    // A node reports that its disk is full, or no longer full, in a new session, which replaces its stream.
+    // Retries the prune, because a node replaces its session and stream to report that its disk is full or no longer full.
     const response = await prune().catch((error) =>
-      this.#watchers.get(nodeId) === watcher ? Promise.reject(error) : prune(),
+      this.#streams.byNode.get(nodeId) === stream ? Promise.reject(error) : prune(),
     );
     return response.removed_images ?? 0;
   }
 
-  /** What `policy` would remove on a node. */
+  /** Returns what `policy` would remove from a node. */
   async planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan> {
     const node = this.#store.get('node', nodeId);
     const refusal = (reason: string) =>
-      new ShoalError('failed-precondition', `node ${node?.Description.Hostname || nodeId} ${reason}`);
+      new ShoalError('failed-precondition', `node ${nodeNameById(this.#store, nodeId)} ${reason}`);
     if (node?.Status.State !== 'ready') throw refusal('is not ready: start it, and try again');
-    // Stock engines and agents of 0.1.0 follow no policy.
+    // Docker Engine workers and agents of Shoal 0.1.0 don't support cleanup policies.
     if (!canBeChecked(node)) return { Items: [] };
     if (!hasCapability(node.Description.Engine.Labels, 'cleanup-plans'))
       throw refusal(
@@ -134,29 +123,13 @@ export class Maintenance {
   }
 
   async #ask(nodeId: NodeId, request: HostRequest, timeoutMs = checkTimeoutMs): Promise<HostResponse> {
-    if (!this.#watchers.has(nodeId)) await delay(this.#clock, streamWaitMs);
-    const watcher = this.#watchers.get(nodeId);
-    if (!watcher) throw new ShoalError('unavailable', 'the node is not connected to the leader');
-    const id = ++this.#lastRequestId;
-    const responded = new Promise<HostResponse>((resolve) => watcher.pending.set(id, resolve));
-    void watcher.sink.send({ ...request, id });
-    const response = await within(this.#clock, timeoutMs, responded);
-    watcher.pending.delete(id);
-    if (!response) throw new ShoalError('timeout', `the node did not answer within ${timeoutMs / 1000} s`);
+    if (!this.#streams.byNode.has(nodeId)) await this.#streams.awaitOpen(nodeId, streamWaitMs);
+    const response = await this.#streams.request(nodeId, (id) => ({ ...request, id }), { timeoutMs });
     if (response.error) throw new ShoalError('unavailable', response.error);
     return response;
   }
 
-  #sendPolicy(sink: Sink<HostRequest>): void {
-    void sink.send({ policy: cleanupPolicyOf(this.#store.cluster()?.Spec) });
-  }
-
-  #close(nodeId: NodeId): void {
-    const watcher = this.#watchers.get(nodeId);
-    if (!watcher) return;
-    this.#watchers.delete(nodeId);
-    watcher.sink.end();
-    for (const respond of watcher.pending.values())
-      respond({ error: 'the node’s connection to the leader ended' });
+  #policy(): HostRequest {
+    return { policy: cleanupPolicyOf(this.#store.cluster()?.Spec) };
   }
 }

@@ -1,14 +1,14 @@
-/** Which images services need, now or for a rollback. Pure. */
+/** Finds the images that services need, now or for a rollback. Pure. */
 import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { fullImageName } from '../../proto/images/references.ts';
 
 /**
- * A test of whether an engine's name for an image (its id, a name with a tag, or one with a digest) is meant by one of
- * `references`, the images as users wrote them into specs.
+ * Returns a predicate that says whether an engine's name for an image (its id, a name with a tag, or a name with a digest)
+ * matches any of `references`, which are the images as users wrote them in specs.
  */
 export function imageMatcher(references: readonly string[]): (name: string) => boolean {
   const keys = new Set(references.map(engineImageName).flatMap(keysOf));
-  // Engines accept the beginning of an id in place of a name.
+  // Engines accept an id prefix in place of a name.
   const idPrefixes = references.flatMap((one) => /^(?:sha256:)?([0-9a-f]+)$/.exec(one)?.[1] ?? []);
   return (name) =>
     keys.has(name) ||

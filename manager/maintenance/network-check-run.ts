@@ -1,6 +1,6 @@
 /**
- * One check of the networks from inside of tasks. In: the store, and a way to send requests to agents. Out: the probes
- * that failed twice, and what the hosts' firewalls contain. What failed once may be a task or a rule that was changing.
+ * Runs one check of the networks from inside tasks. In: the store, and a way to send requests to agents. Out: the probes that
+ * failed twice, and the contents of the hosts' firewalls. A single failure may come from a task or a rule that was just changing.
  */
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
@@ -13,27 +13,27 @@ import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import type { View } from '../model/view.ts';
 import {
+  buildPresenceRequest,
+  buildProbeRequest,
   failuresOf,
   isServing,
   networksWithoutNat,
   type PlannedProbe,
   planProbes,
-  presenceRequestOf,
-  requestOf,
 } from './network-probe-plan.ts';
 
 /** The kernel repeats a SYN after 1 s and after 3 s. */
 const firstTimeoutMs = 1_500;
 const secondTimeoutMs = 4_000;
-/** For the report of a task that has just ended, and for rules that are on their way. */
+/** During this pause, a task that has just exited can report its status, and pending rules can be programmed. */
 const pauseMs = 2_000;
-/** Each probe is a process on the node. */
+/** Concurrent probes are limited, because each probe is a process on the node. */
 const probesAtATime = 4;
-/** A node starts no further probes after this time of a round. */
+/** A node starts no further probes once a round has lasted this long. */
 const roundMs = 15_000;
 
 export type AskHost = (nodeId: NodeId, request: HostRequest) => Promise<HostResponse>;
-/** Runs `work` for the nodes that have not failed yet, and records its errors. */
+/** Runs `work` for each node that has not failed yet, and records the errors. */
 type OnEachNode = (ids: readonly NodeId[], work: (id: NodeId) => Promise<void>) => Promise<void>;
 type Plan = ReadonlyMap<NodeId, readonly PlannedProbe[]>;
 type Results = Map<PlannedProbe, NetworkProbeResult>;
@@ -93,7 +93,7 @@ export class NetworkCheckRun {
     });
   }
 
-  /** What `run` has found out about a node besides failed probes. */
+  /** Returns what `run` has found out about a node, apart from failed probes. */
   resultOf(id: NodeId): Pick<HostCheck, 'Firewall' | 'NetworksWithoutNat' | 'ProbeError'> {
     const Firewall = this.#firewalls.get(id);
     const masqueraded = Firewall?.MasqueradedSubnets;
@@ -114,7 +114,7 @@ export class NetworkCheckRun {
     return firewalls;
   }
 
-  /** Asks the nodes whether the tasks at both ends of failed probes are still there. */
+  /** Asks the nodes whether the source and target tasks of failed probes still exist. */
   async #findGoneTasks(results: Results): Promise<void> {
     const ends = [...results].flatMap(([probe, result]) => {
       const failures = failuresOf(probe, result, this.#isAlive);
@@ -127,7 +127,7 @@ export class NetworkCheckRun {
       for (let at = 0; at < own.length; at += probesAtATime) {
         const batch = own.slice(at, at + probesAtATime);
         const { network_probes = [] } = await this.#ask(id, {
-          probe_networks: { probes: batch.map(presenceRequestOf) },
+          probe_networks: { probes: batch.map(buildPresenceRequest) },
         });
         for (const [index, { task }] of batch.entries()) {
           if (network_probes[index]?.task_gone) this.#gone.add(task.ID);
@@ -147,7 +147,9 @@ export class NetworkCheckRun {
           return;
         }
         const batch = probes.slice(at, at + probesAtATime);
-        const request = { probe_networks: { probes: batch.map((probe) => requestOf(probe, timeoutMs)) } };
+        const request = {
+          probe_networks: { probes: batch.map((probe) => buildProbeRequest(probe, timeoutMs)) },
+        };
         const { network_probes = [] } = await this.#ask(id, request);
         for (const [index, result] of network_probes.entries()) {
           results.set(batch[index]!, result);
@@ -159,7 +161,7 @@ export class NetworkCheckRun {
   }
 }
 
-/** The later firewalls with only those rules of DOCKER-USER that matched packets while the probes ran. */
+/** Returns the later firewall states, keeping only the DOCKER-USER rules that matched packets while the probes ran. */
 function withMatchesSince(
   earlier: ReadonlyMap<NodeId, HostFirewall>,
   later: ReadonlyMap<NodeId, HostFirewall>,

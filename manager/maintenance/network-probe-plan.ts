@@ -1,18 +1,18 @@
-/** Which tasks send a DNS query and connections for `shoal doctor`, where to, and what the results mean. Pure. */
+/** Plans the DNS queries and connections that tasks send for `shoal doctor`, and interprets their results. Pure. */
 import type { NetworkProbe } from '../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { FailedProbe } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
-import { type ClusterNode, encryptedOption, type Network, type Task } from '../../proto/objects/objects.ts';
+import { type ClusterNode, isEncrypted, type Network, type Task } from '../../proto/objects/objects.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { View } from '../model/view.ts';
 
-/** Each node connects to this many others on a network, so that the work grows linearly with the cluster. */
+/** Each node connects to this many other nodes per network, so that the work grows linearly with the cluster. */
 const maxPeers = 8;
-/** A task may have a firewall of its own, so another node counts as reached when one of its tasks is. */
+/** A task may have its own firewall, so a node counts as reachable when any of its probed tasks is reachable. */
 const tasksPerNode = 2;
-/** The discard port. Programs hardly ever listen on it, so they see nothing, and the kernel's refusal proves the path. */
+/** The discard port. Programs rarely listen on it, so they don't notice the probe, and the kernel's refusal proves that the path works. */
 const probePort = 9;
 
 /** A running task and its address on one network. */
@@ -25,13 +25,13 @@ export interface Member {
 export interface PlannedProbe {
   readonly network: Network;
   readonly source: Member;
-  /** Empty on the ingress network, which has no names. */
+  /** The DNS name to look up; empty on the ingress network, which has no names. */
   readonly name: string;
   readonly virtualAddress: string | undefined;
   readonly peers: readonly Member[];
 }
 
-/** The probes of `senders`, one for each network on which the node has a running task. */
+/** Plans the probes for each node in `senders`: one for each network on which the node has a running task. */
 export function planProbes(view: View, senders: readonly ClusterNode[]): Map<NodeId, PlannedProbe[]> {
   const plan = new Map<NodeId, PlannedProbe[]>(senders.map(({ ID }) => [ID, []]));
   for (const [networkId, byNode] of membersOf(view)) {
@@ -59,7 +59,7 @@ export function planProbes(view: View, senders: readonly ClusterNode[]): Map<Nod
   return plan;
 }
 
-/** The running tasks that have been running longest, by network and node. */
+/** Returns the longest-running tasks, by network and node. */
 function membersOf(view: View): Map<NetworkId, Map<NodeId, Member[]>> {
   const members = new Map<NetworkId, Map<NodeId, Member[]>>();
   for (const node of view.list('node').filter((one) => dataPlaneOf(one).kind === 'vxlan')) {
@@ -79,14 +79,14 @@ function membersOf(view: View): Map<NetworkId, Map<NodeId, Member[]>> {
   return members;
 }
 
-/** Whether the task runs now and is meant to, on a node that is up. */
+/** Whether the task is running, is meant to run, and is on a node that is up. */
 export function isServing(view: View, { ID }: Task): boolean {
   const task = view.get('task', ID);
   if (task?.Status.State !== 'running' || task.DesiredState !== 'running') return false;
   return view.get('node', task.NodeID)?.Status.State === 'ready';
 }
 
-export function requestOf(
+export function buildProbeRequest(
   { source, name, virtualAddress, peers }: PlannedProbe,
   timeoutMs: number,
 ): NetworkProbe {
@@ -101,12 +101,12 @@ export function requestOf(
   };
 }
 
-/** A probe that sends nothing, and only finds out whether the task's process still has its address. */
-export function presenceRequestOf({ task, address }: Member): NetworkProbe {
+/** Builds a probe that sends no packets and only checks whether the task's process still has its address. */
+export function buildPresenceRequest({ task, address }: Member): NetworkProbe {
   return { pid: task.Status.ContainerStatus?.PID ?? 0, own_address: address };
 }
 
-/** What has failed. Tasks that have stopped since the plan was made prove nothing. */
+/** Returns the failed probes. Tasks that have stopped since the probes were planned are ignored. */
 export function failuresOf(
   probe: PlannedProbe,
   result: NetworkProbeResult,
@@ -117,7 +117,7 @@ export function failuresOf(
   const From = source.task.NodeID as NodeId;
   const failure = (Kind: FailedProbe['Kind'], Address: string, To = From): FailedProbe => ({
     ...{ Kind, From, To, Address, Network: network.Spec.Name },
-    IsEncrypted: network.Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined,
+    IsEncrypted: isEncrypted(network),
   });
   const hasArrived = (at: number) => ['accepted', 'refused'].includes(result.connections?.[at] ?? '');
   const reached = new Set(peers.filter((_, at) => hasArrived(at)).map(({ task }) => task.NodeID));
@@ -126,9 +126,9 @@ export function failuresOf(
       .filter(({ task }) => !reached.has(task.NodeID) && isAlive(task))
       .map(({ task, address }) => [task.NodeID as NodeId, address]),
   );
-  // The virtual address leads to other nodes too, so it is a fault of its own only when these are reached.
+  // The virtual address leads to other nodes too, so its failure is a separate fault only if all those nodes are reachable.
   const isVirtualBroken = !hasArrived(peers.length) && peers.every((_, at) => hasArrived(at));
-  // A server that doesn't know the name of a task that has just started has still been reached.
+  // An unknown name is not a failure: the DNS server responded, and may not yet know a task that has just started.
   const isDnsBroken = ['timeout', 'refused', 'failed'].includes(result.lookup ?? '');
   return [
     ...(isDnsBroken ? [failure('dns', result.dns_server ?? '')] : []),
@@ -137,7 +137,7 @@ export function failuresOf(
   ];
 }
 
-/** The names of the probes' networks that reach the outside, but whose IPv4 subnet is not among the masqueraded ones. */
+/** Returns the names of the probed networks that have outside access but whose IPv4 subnet is not masqueraded. */
 export function networksWithoutNat(
   probes: readonly PlannedProbe[],
   masqueraded: readonly string[],

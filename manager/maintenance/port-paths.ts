@@ -1,25 +1,24 @@
-/** Which ports are tested between which nodes. Pure. */
+/** Decides which ports are tested between which nodes. Pure. */
 
 import { canEncrypt, dataPlaneOf } from '../../proto/networks/data-plane.ts';
-import type { PortPath } from '../../proto/objects/host-checks.ts';
+import type { HostCheck, PortPath } from '../../proto/objects/host-checks.ts';
 import { dataPathLabel } from '../../proto/objects/node-labels.ts';
-import { type ClusterNode, encryptedOption } from '../../proto/objects/objects.ts';
+import { type ClusterNode, isEncrypted } from '../../proto/objects/objects.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
+import { httpPort, httpsPort, trustedProxiesOf } from '../../proto/routes/settings.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { View } from '../model/view.ts';
 
-/** Each node sends to and receives from this many others, so that the work grows linearly with the cluster. */
+/** Each node exchanges probes with this many other nodes, so that the work grows linearly with the cluster. */
 const maxPeers = 16;
 
-/** The paths that the cluster needs, as far as the agents of `testers` can test them. */
+/** Returns the network paths that the cluster needs and that the agents on `testers` can test. */
 export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath[] {
   const ready = view.list('node').filter((node) => node.Status.State === 'ready');
   const managers = ready.filter((node) => node.ManagerStatus?.Addr);
   const stock = ready.filter((node) => dataPlaneOf(node).kind === 'docker');
   const overlay = testers.filter((node) => dataPlaneOf(node).kind === 'vxlan');
-  const isEncrypting = view
-    .list('network')
-    .some(({ Spec }) => Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined);
+  const isEncrypting = view.list('network').some(isEncrypted);
   const encrypting = overlay.filter((node) => isEncrypting && canEncrypt(node, dataPlaneOf(node)));
   return [
     ...testers.flatMap((from) =>
@@ -64,4 +63,34 @@ function udpPaths(nodes: readonly ClusterNode[], Port: number, Use: PortPath['Us
       };
     }),
   );
+}
+
+/** Each node that serves routes is tested from one other node, so that the work grows linearly with the cluster. */
+export function routePaths(testers: readonly ClusterNode[]): PortPath[] {
+  if (testers.length < 2) return [];
+  return testers.flatMap((to, at) =>
+    to.RouteServer?.IsServing
+      ? [httpPort, httpsPort].map((port) => tcpPath(testers.at(at - 1)!, to, to.Status.Addr, port, 'routes'))
+      : [],
+  );
+}
+
+/**
+ * Returns the node's closed route ports. `paths` were probed, and `blocked` lists the failed paths. The firewall's rules count
+ * too, because they may admit only other nodes. Behind trusted proxies, a blocked path or a missing rule alone may be
+ * intentional.
+ */
+export function closedRoutePorts(
+  view: View,
+  { NodeID, Firewall }: Pick<HostCheck, 'NodeID' | 'Firewall'>,
+  paths: readonly PortPath[],
+  blocked: readonly PortPath[],
+): HostCheck['ClosedRoutePorts'] {
+  if (!view.get('node', NodeID)?.RouteServer?.IsServing) return undefined;
+  const hasProxies = trustedProxiesOf(view.cluster()?.Spec.Labels ?? {}).length > 0;
+  return [httpPort, httpsPort].filter((port) => {
+    const hasNoRule = Firewall?.PortsWithoutRule?.includes(port) ?? false;
+    const isBlocked = blocked.some(({ To, Port }) => To === NodeID && Port === port);
+    return hasProxies ? hasNoRule && (isBlocked || paths.length === 0) : hasNoRule || isBlocked;
+  });
 }

@@ -1,6 +1,6 @@
 /**
- * Changes of objects, which the Raft log consists of. An entry is a list of changes made at the same time. They are
- * applied in order, all or none, with the same result on every manager.
+ * The changes of objects that make up the Raft log. An entry is a list of changes, which are applied in order, all or none, with
+ * the same result on every manager.
  */
 import { Packr } from 'msgpackr';
 import type { AuditRecord } from '../../proto/objects/access.ts';
@@ -12,13 +12,12 @@ import type { IdOf, Kind, ObjectOf } from './tables.ts';
  * The operations:
  *
  * - `create`: the id must be new and, if the table requires it, the name too. The store sets version and times.
- * - `update`: replaces an object; refused when its Version.Index is not the stored one.
- * - `merge`: replaces top-level fields of an object regardless of its version, for writers that each own a field
- *   (the dispatcher a task's Status, an orchestrator its DesiredState). Does nothing when the object is gone. A
- *   task's Status and DesiredState never go backwards by a merge. With `whileServes` it also does nothing when that
- *   task has stopped running since the decision, or its node was lost, so that the last running task is never
- *   stopped for one that has just failed. With `whileRevision` it does nothing when the task's service has another
- *   revision by then. Only managers with feature version 2 know that condition.
+ * - `update`: replaces an object. It is refused when Version.Index differs from the stored version.
+ * - `merge`: replaces top-level fields regardless of the object's version, for writers that each own a field (the dispatcher owns
+ * a task's Status, an orchestrator its DesiredState). It does nothing when the object is gone, and never moves a task's Status or
+ * DesiredState backwards. With `whileServes`, it also does nothing if the named task has stopped running or lost its node, so
+ * that the last running task is never stopped in favour of a task that has just failed. With `whileRevision`, it does nothing if
+ * the task's service has another revision by then. Only managers with feature version 2 know `whileRevision`.
  * - `remove`: does nothing when the object is gone.
  */
 export type ChangeOf<K extends Kind> =
@@ -31,7 +30,7 @@ export type ChangeOf<K extends Kind> =
       readonly fields: Partial<ObjectOf[K]>;
       readonly whileServes?: TaskId;
       readonly whileRevision?: RevisionId;
-      /** The reason for the task's history. */
+      /** The reason to record in the task's history. */
       readonly because?: string;
     }
   | { readonly op: 'remove'; readonly kind: K; readonly id: IdOf<K> };
@@ -42,7 +41,7 @@ export type Change = { [K in Kind]: ChangeOf<K> }[Kind];
 export interface Entry {
   readonly now: number;
   readonly changes: readonly Change[];
-  /** For the audit log, if the changes are applied. Managers of 0.1.0 ignore this field. */
+  /** Records that are added to the audit log if the changes are applied. Managers of 0.1.0 ignore this field. */
   readonly audit?: readonly AuditRecord[];
 }
 
@@ -52,23 +51,20 @@ export interface Entry {
  */
 export type Propose = (changes: readonly Change[]) => Promise<number>;
 
-/** Decodes entries of both forms. */
+/** This instance decodes entries with and without msgpackr's records. */
 const packr = new Packr({ useRecords: false, moreTypes: false });
-/**
- * Writes the field names of equal objects, and values that several changes share, once per entry, which is quicker
- * for many changes.
- */
+/** Writes repeated field names and shared values only once per entry, which is faster for entries with many changes. */
 const recordPackr = new Packr({ useRecords: true, moreTypes: false, structuredClone: true });
 const manyChanges = 256;
 
-/** The bytes of a log entry (msgpack; a long one with msgpackr's records). */
+/** Encodes a log entry as msgpack. Long entries use msgpackr's records. */
 export function encodeEntry(entry: Entry): Uint8Array {
   return entry.changes?.length >= manyChanges ? recordPackr.pack(entry) : packr.pack(entry);
 }
 
 /**
- * Decodes an entry of encodeEntry. The only key that changes is `__proto__`, which msgpackr reads as `__proto_`:
- * the API and compose files refuse it, and nothing depends on one in agents' reports.
+ * Decodes the output of encodeEntry. Everything round-trips except the key `__proto__`, which msgpackr reads as `__proto_`. The
+ * API and compose files refuse that key, and nothing depends on it in agents' reports.
  */
 export function decodeEntry(data: Uint8Array): Entry {
   return packr.unpack(data) as Entry;
@@ -92,12 +88,12 @@ const desiredStateRank: Record<DesiredState, number> = {
   remove: 3,
 };
 
-/** Whether a task's desired state may change from one to the other: it only ever moves towards the task's end. */
+/** Whether a task's desired state may change from `from` to `to`. The state only ever moves towards shutdown. */
 export function mayBecomeDesired(from: DesiredState, to: DesiredState): boolean {
   return desiredStateRank[to] >= desiredStateRank[from];
 }
 
-/** The fields of a merge on a task, without those that would go backwards. */
+/** Returns the fields of a merge on a task, without the fields that would move its state backwards. */
 export function monotonicTaskFields(
   task: ObjectOf['task'],
   fields: Partial<ObjectOf['task']>,

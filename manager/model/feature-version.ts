@@ -1,16 +1,15 @@
 /**
- * The cluster's feature version, which says what its log and snapshots may contain. The leader raises it when all
- * managers support a higher one, and it is never lowered. Managers learn from the protocol of their links what the
- * others support, and from then on they accept no link with a lower version.
+ * The cluster's feature version, which says what its log and snapshots may contain. The leader raises the version when all
+ * managers support a higher one, and never lowers it. Managers learn what their peers support from the protocol version of their
+ * links. After a raise, they accept no link with a lower version.
  */
 
-import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from './change.ts';
 import { type Kind, tables } from './tables.ts';
-import type { View } from './view.ts';
+import { nodeNameById, type View } from './view.ts';
 
 /** The first release with each feature version. A new version also needs its number in link-version.ts. */
 const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0', 3: '0.4.0' };
@@ -21,7 +20,7 @@ export const latestFeatureVersion = Math.max(...Object.keys(releases).map(Number
 export interface OtherManager {
   readonly nodeId: string;
   readonly address: string;
-  /** The version of the link to it; undefined while there is no link. */
+  /** The protocol version of the link to that manager; undefined while there is no link. */
   readonly linkVersion?: number | undefined;
 }
 
@@ -33,12 +32,12 @@ export function canStore(view: Pick<View, 'cluster'>, kind: Kind): boolean {
   return tables[kind].since <= featureVersionOf(view);
 }
 
-/** The managers that are not known to support `version`. One that is down may come back with an older release. */
+/** Returns the managers that are not known to support `version`. A down manager counts, as it may return with an older release. */
 function lacking(others: readonly OtherManager[], version: number): OtherManager[] {
   return others.filter(({ linkVersion = 0 }) => linkVersion < version);
 }
 
-/** The change to the next feature version, if all `others` than this manager support it. */
+/** Returns the change to the next feature version, if all other managers support that version. */
 export function raiseFeatureVersion(view: View, others: readonly OtherManager[]): Change[] {
   const cluster = view.cluster();
   const FeatureVersion = featureVersionOf(view) + 1;
@@ -58,7 +57,7 @@ export function requireFeatures(
   if (kind === undefined) return;
   const { since } = tables[kind];
   const steps = lacking(others(), since).map(({ nodeId, address, linkVersion }) => {
-    const name = view.get('node', asId<NodeId>(nodeId))?.Description.Hostname || nodeId;
+    const name = nodeNameById(view, nodeId);
     return linkVersion
       ? `upgrade ${name} (${address})`
       : `start or demote ${name} (${address}), which does not respond`;

@@ -16,32 +16,32 @@ export interface Reconciliation {
   readonly changes: readonly Change[];
   readonly wakeAt?: number;
   /**
-   * Continues when there are more changes than fit into one proposal. Called once these changes are stored, with
-   * the present time (ms since the epoch). Dropped when they are refused; the key is then reconciled again.
+   * Returns the next batch when the changes don't fit into one proposal. Called with the current time (ms since the epoch) once
+   * these changes are stored. If they are refused, this function is dropped and the key is reconciled again.
    */
   readonly rest?: (now: number) => Reconciliation;
 }
 
 /**
- * Brings a part of the stored objects to the desired state. Each part has a key, chosen by the reconciler; one that
- * always handles everything has a single constant key.
+ * Brings stored objects to their desired state. A reconciler divides its objects into parts, and identifies each part by a key. A
+ * reconciler that always handles everything has a single constant key.
  */
 export interface Reconciler {
   readonly name: string;
-  /** The keys of the parts that an event may concern. `view` already contains the event's change. */
+  /** Returns the keys that an event may affect. `view` already contains the event's change. */
   keysFor(event: StoreEvent, view: View): readonly string[];
-  /** All keys: used at the start, and after a snapshot was restored. */
+  /** Returns all keys. Called when the loop starts, and after a snapshot was restored. */
   allKeys(view: View): readonly string[];
-  /** Removes keys whose part is included in another due key's. Default: none. */
+  /** Removes keys whose objects are already covered by another due key. By default, no keys are removed. */
   distinct?(keys: ReadonlySet<string>): Iterable<string>;
   /**
-   * Pure: the same view, key and time give the same changes, and none once they are applied. `steadySince`: since
-   * when (ms since the epoch) the leader's clock has run without a step; absent: always.
+   * Must be pure: the same view, key and time give the same changes, and no changes once those are applied. `steadySince` is the
+   * time (ms since the epoch) since which the leader's clock has not jumped. When it is absent, the clock has never jumped.
    */
   reconcile(view: View, key: string, now: number, newId: NewId, steadySince?: number): Reconciliation;
 }
 
-/** No changes, and no time for another call. */
+/** A result without changes and without a wake-up time. */
 export const nothing: Reconciliation = { changes: [] };
 
 /** The earlier of two times, either of which may be absent. */
@@ -50,7 +50,7 @@ export function earlier(left: number | undefined, right: number | undefined): nu
   return Math.min(left, right);
 }
 
-/** A reconciliation with `changes`, and a time for another call if there is one. */
+/** Creates a result with `changes` and an optional wake-up time. */
 export function reconciliation(changes: readonly Change[], wakeAt: number | undefined): Reconciliation {
   return wakeAt === undefined ? { changes } : { changes, wakeAt };
 }

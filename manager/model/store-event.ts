@@ -2,18 +2,18 @@
 import type { Labels } from '../../proto/objects/objects.ts';
 import type { Kind, ObjectOf } from './tables.ts';
 
-/** The change of one object. `object` is the object after it (for remove: the last one). */
+/** The change of one object. `object` is the state after the change, or the last state for a removal. */
 export type StoreEvent = {
   [K in Kind]: {
     readonly kind: K;
     readonly op: 'create' | 'update' | 'remove';
     readonly object: ObjectOf[K];
-    /** The object before; absent for create. */
+    /** The object's state before the change; absent for a creation. */
     readonly previous?: ObjectOf[K];
   };
 }[Kind];
 
-/** The result of one log entry. `kind: 'restored'`: a snapshot was restored, so everything may have changed. */
+/** The result of one log entry. The kind 'restored' means that a snapshot was restored, so anything may have changed. */
 export type Commit =
   | {
       readonly kind: 'changed';
@@ -35,6 +35,6 @@ export interface ClusterEvent {
   readonly id: string;
   /** The object's name, and `field.old` and `field.new` for important changes. */
   readonly attributes: Readonly<Record<string, string>>;
-  /** The object's labels, for filters only; they are not sent. */
+  /** The object's labels. They are used only for filters and are not sent to clients. */
   readonly labels: Labels;
 }

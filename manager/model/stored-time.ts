@@ -1,33 +1,26 @@
 /**
- * Waits that start at a stored time. That time may come from another leader, whose clock may have been ahead:
- * without a correction the wait would last until that time has come, and longer. These functions limit it to its
- * intended duration. Pure.
+ * Computes waits that start at a stored time. An earlier leader whose clock was ahead may have stored that time, which would
+ * prolong the wait. These functions limit a wait to its intended duration. Pure.
  */
 
-/** Both in ms since the epoch. */
+/** The leader's current time. Both fields are in ms since the epoch. */
 export interface Present {
   readonly now: number;
-  /** Since when the leader's clock has run without a step; undefined: not known. */
+  /** The time since which the leader's clock has not jumped; undefined if unknown. */
   readonly steadySince?: number | undefined;
 }
 
-/**
- * The start time of a wait. A stored time in the future is replaced by the time since which the present clock has
- * run.
- */
+/** Returns the start time of a wait. A stored time in the future is replaced by `steadySince`. */
 export function beganAt(storedMs: number, { now, steadySince = now }: Present): number {
   return storedMs > now ? steadySince : storedMs;
 }
 
-/**
- * Whether a stored time is less than `durationMs` ago, or at most as far in the future, as two machines' clocks
- * differ.
- */
+/** Whether a stored time is within `durationMs` of now. Future times count too, because machines' clocks differ. */
 export function isRecent(storedMs: number, durationMs: number, now: number): boolean {
   return Math.abs(now - storedMs) < durationMs;
 }
 
-/** The end of a wait of `durationMs` that was stored as ending at `storedMs`. */
+/** Returns when a wait of `durationMs` ends, given its stored end time `storedMs`. */
 export function endsAt(storedMs: number, durationMs: number, present: Present): number {
   return beganAt(storedMs - durationMs, present) + durationMs;
 }

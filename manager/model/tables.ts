@@ -1,4 +1,4 @@
-/** The list of stored kinds, each declared in kinds/, and the types that follow from it. */
+/** Lists the kinds of stored objects, each declared in kinds/, and derives types from that list. */
 
 import { acmeAccount, certificate } from './kinds/certificates.ts';
 import { cluster, node, user } from './kinds/cluster.ts';
@@ -12,7 +12,7 @@ import { webhook } from './kinds/webhooks.ts';
 export { modeName, slotKey, volumeKey } from './kinds/services.ts';
 export type { TableIndex };
 
-/** In the order of snapshots. */
+/** Snapshots store the kinds in this order. */
 const declared = {
   cluster,
   node,
@@ -34,7 +34,7 @@ const declared = {
 
 export type Kind = keyof typeof declared;
 type Objects = { [K in Kind]: (typeof declared)[K] extends StoredKind<infer T> ? T : never };
-/** An interface, so that the compiler knows the common fields of ObjectOf[K] in generic code. */
+/** This is an interface so that the compiler knows the common fields of ObjectOf[K] in generic code. */
 export interface ObjectOf extends Objects {}
 export type AnyObject = ObjectOf[Kind];
 export type IdOf<K extends Kind> = ObjectOf[K]['ID'];
@@ -42,7 +42,7 @@ export type IdOf<K extends Kind> = ObjectOf[K]['ID'];
 export const tables: { readonly [K in Kind]: StoredKind<ObjectOf[K]> } = declared;
 export const kinds = Object.keys(declared) as readonly Kind[];
 
-/** An index by name; undefined when the kind has none of that name. */
+/** Returns the kind's index with this name, or undefined if there is no such index. */
 export function indexOf<K extends Kind>(kind: K, name: string): TableIndex<ObjectOf[K]> | undefined {
   return tables[kind].indexes[name];
 }

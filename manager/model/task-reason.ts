@@ -6,25 +6,30 @@
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal, taskStates } from '../../proto/objects/task-state.ts';
+import {
+  compareTaskStates,
+  isActive,
+  isLive,
+  isTerminal,
+  taskStates,
+} from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { isRecent } from './stored-time.ts';
 import { slotKey } from './tables.ts';
-import type { View } from './view.ts';
+import { nodeNameById, type View } from './view.ts';
 import { volumeOnNodeOf } from './volumes/location.ts';
 import { ownerDown } from './volumes/wait-reasons.ts';
 
 const defaultStopGraceNs = 10e9;
 
 /**
- * The reason of a task's state:
+ * The reason for a task's state:
  *
- * - `none`: it runs as desired, or ended as it should.
- * - `step`: the managers or the node have to act next. That is normal for a moment, and a problem only when it
- *   lasts.
- * - `cause`: what it waits for, or what went wrong.
+ * - `none`: the task runs as desired, or ended as it should.
+ * - `step`: the managers or the node have to act next. That is normal for a moment, and a problem only when it lasts.
+ * - `cause`: says what the task waits for, or what went wrong.
  */
 export type Reason =
   | { readonly kind: 'none' }
@@ -33,22 +38,22 @@ export type Reason =
 
 const none: Reason = { kind: 'none' };
 
-/** Messages of agents that only name the step that was begun, and not what delays it. */
+/** Agents' messages that only name the current step, without saying what delays it. */
 const stepWords: ReadonlySet<string> = new Set([...taskStates, 'prepared', 'started', '']);
 
 /** The reason as text; empty for a task that runs as desired, or ended as it should. */
-export function reasonOf(view: View, task: Task, now: number): string {
+export function explainTask(view: View, task: Task, now: number): string {
   const reason = explain(view, task, now);
   return reason.kind === 'none' ? '' : reason.text;
 }
 
-/** The reason of a task's state. `now` in ms since the epoch. */
+/** Returns the reason for a task's state. `now` is in ms since the epoch. */
 export function explain(view: View, task: Task, now: number): Reason {
   const { State, Err, Message } = task.Status;
   if (isTerminal(State)) return endReason(task);
   const unresponsive = unresponsiveNodeReason(view, task);
   if (unresponsive !== undefined) return cause(unresponsive);
-  if (isStopRequested(task)) return cause(stoppingReason(view, task));
+  if (!isActive(task)) return cause(stoppingReason(view, task));
   if (Err) return cause(Err);
   const delayed = task.DesiredState === 'ready' ? startDelayReason(view, task, now) : undefined;
   switch (State) {
@@ -70,7 +75,7 @@ export function explain(view: View, task: Task, now: number): Reason {
     case 'ready':
       if (delayed !== undefined) return cause(delayed);
       return task.DesiredState === 'ready'
-        ? { kind: 'step', by: 'managers', text: 'waiting for the managers to let it start' }
+        ? { kind: 'step', by: 'managers', text: 'waiting for the managers to start the task' }
         : waitingForNode(view, task, 'start it');
     default:
       return stepWords.has(Message) ? waitingForNode(view, task, 'start its container') : cause(Message);
@@ -87,7 +92,7 @@ function pullWarning(view: View, { ServiceID, Status }: Task): string | undefine
 
 function preparingReason(view: View, task: Task): Reason {
   const problem = networkProblem(view, task);
-  if (problem !== undefined) return cause(`on node ${nodeNameOf(view, task)}, ${problem}`);
+  if (problem !== undefined) return cause(`on node ${nodeNameById(view, task.NodeID)}, ${problem}`);
   return stepWords.has(task.Status.Message)
     ? waitingForNode(view, task, 'prepare its networks, files and container')
     : cause(`${task.Status.Message} since ${task.Status.Timestamp}`);
@@ -103,13 +108,12 @@ function networkProblem(view: View, { NodeID, NetworksAttachments = [] }: Task):
   )?.Message;
 }
 
-/** A reason of kind `cause`. */
 export function cause(text: string): Reason {
   return { kind: 'cause', text };
 }
 
 function waitingForNode(view: View, task: Task, step: string): Reason {
-  const text = `waiting for node ${nodeNameOf(view, task)} to ${step} since ${task.Status.Timestamp}`;
+  const text = `waiting for node ${nodeNameById(view, task.NodeID)} to ${step} since ${task.Status.Timestamp}`;
   return { kind: 'step', by: 'node', text };
 }
 
@@ -119,19 +123,19 @@ function endReason({ Status: { State, Err } }: Task): Reason {
   return { kind: 'step', by: 'node', text: `${State}, and its node reported no reason` };
 }
 
-/** Like reasonOf, for lists of tasks: empty for a step that began a moment ago. */
+/** Works like explainTask, but for task lists: returns an empty string for a step that has only just begun. */
 export function reasonForList(view: View, task: Task, now: number): string {
   if (task.Status.Err) return task.Status.Err;
   const isQuick = isRecent(Date.parse(task.Status.Timestamp), quickStepMs, now);
   const isSlowStart = task.Status.State === 'starting' && !stepWords.has(task.Status.Message);
   const waits = task.DesiredState === 'ready' || isSlowStart;
   const isSteady = task.Status.State === 'running' && task.DesiredState === 'running';
-  return isQuick && !waits && !isSteady ? '' : reasonOf(view, task, now);
+  return isQuick && !waits && !isSteady ? '' : explainTask(view, task, now);
 }
 
 const quickStepMs = 1_000;
 
-/** A problem of the task's node with the service: the task runs, but can't be reached from everywhere. */
+/** Returns the problem that the task's node has with the service. Such a task runs, but can't be reached from everywhere. */
 function nodeProblem(view: View, task: Task): string {
   const problem = view
     .get('node', task.NodeID)
@@ -144,7 +148,7 @@ function nodeProblem(view: View, task: Task): string {
   return networkProblem(view, task) ?? problem?.Message ?? '';
 }
 
-/** Explains a service with fewer tasks than it asks for: it was stored before the cluster had its limit. */
+/** Explains why a service has fewer tasks than requested: the service was stored before the cluster's limit was set. */
 export function explainLimit(view: View, { Spec: { Mode } }: Service): string | undefined {
   const { Replicated, ReplicatedJob } = Mode;
   const wanted = Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions ?? 1;
@@ -153,13 +157,13 @@ export function explainLimit(view: View, { Spec: { Mode } }: Service): string | 
   return `it asks for ${wanted} tasks, and the cluster allows ${limit} per service: no more are created (scale it down, or raise the limit with "shoal swarm update --max-replicas <count>")`;
 }
 
-/** The same for the last task within the limit: a list of tasks has no other line for it. */
+/** Returns explainLimit's text for the task in the last allowed slot, because a task list has no other row to show it in. */
 function limitReason(view: View, { ServiceID, Slot }: Task): string | undefined {
   const service = Slot === maxReplicasOf(view.cluster()?.Spec) && view.get('service', ServiceID);
   return service ? explainLimit(view, service) : undefined;
 }
 
-/** Problems of all nodes with a service, also of those without a task of it: every node answers published ports. */
+/** Returns all nodes' problems with a service. Nodes without its tasks count too, because every node serves published ports. */
 export function problemsWith(view: View, service: Service): string[] {
   return view
     .list('node')
@@ -172,26 +176,22 @@ export function problemsWith(view: View, service: Service): string[] {
     );
 }
 
-/** The reason of a task whose node does not respond. */
+/** Explains a task's state when its node does not respond. */
 function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   if (task.NodeID === undefined || compareTaskStates(task.Status.State, 'assigned') < 0) return undefined;
   const node = view.get('node', task.NodeID);
   if (!node) return `node ${task.NodeID} was removed`;
   const { State, RestartingUntil } = node.Status;
   if (State === 'ready') return undefined;
-  const volume = State === 'down' && !isStopRequested(task) && volumeOnNodeOf(view, task);
+  const volume = State === 'down' && isActive(task) && volumeOnNodeOf(view, task);
   if (volume) return ownerDown(view, volume, node);
   const since = node.Private.DownSince;
   const words = since === undefined ? '' : ` (silent since ${time(since)})`;
-  const wish = isStopRequested(task) ? 'to confirm that the task has stopped' : 'to answer';
+  const wish = isActive(task) ? 'to answer' : 'to confirm that the task has stopped';
   const state = RestartingUntil
     ? `its daemon is restarting, and its tasks stay there until ${RestartingUntil} unless its host is lost`
     : `it is ${State}${words}`;
   return `waiting for node ${nodeName(node)} ${wish}: ${state}`;
-}
-
-function isStopRequested(task: Task): boolean {
-  return task.DesiredState === 'shutdown' || task.DesiredState === 'remove';
 }
 
 function stoppingReason(view: View, task: Task): string {
@@ -199,7 +199,7 @@ function stoppingReason(view: View, task: Task): string {
   const graceNs = specOf(view, task)?.TaskTemplate.ContainerSpec.StopGracePeriod ?? defaultStopGraceNs;
   const why = task.Private.History?.findLast((moment) => moment.Desired === task.DesiredState)?.Text;
   const order = why ? ` (${why})` : '';
-  return `stopping${order}: waiting for it to exit within its stop grace period of ${graceNs / 1e9} s${since === undefined ? '' : ` since ${time(since)}`}`;
+  return `stopping${order}: waiting for the task to exit within its stop grace period of ${graceNs / 1e9} s${since === undefined ? '' : ` since ${time(since)}`}`;
 }
 
 /** Why a task with the desired state `ready` is not started yet. */
@@ -210,7 +210,7 @@ function startDelayReason(view: View, task: Task, now: number): string | undefin
     .find('task', 'slot', slotKey(task))
     .find((other) => other.ID !== task.ID && isStopping(other));
   if (before) {
-    return `waiting for task ${before.ID}, which it replaces, to stop on node ${nodeNameOf(view, before)}`;
+    return `waiting for task ${before.ID}, which it replaces, to stop on node ${nodeNameById(view, before.NodeID)}`;
   }
   const service = view.get('service', task.ServiceID);
   if (!service) return undefined;
@@ -219,7 +219,7 @@ function startDelayReason(view: View, task: Task, now: number): string | undefin
     .some(
       (other) => other.ID !== task.ID && other.Status.State === 'running' && isOnDrainedNode(view, other),
     );
-  return (isMove ? startingDependencies(view, service) : unmetOf(view, service))[0];
+  return (isMove ? startingDependencies(view, service) : describeUnmetDependencies(view, service))[0];
 }
 
 function isOnDrainedNode(view: View, task: Task): boolean {
@@ -230,10 +230,10 @@ function isOnDrainedNode(view: View, task: Task): boolean {
 function drainReason(view: View, task: Task, now: number): string | undefined {
   const service = isOnDrainedNode(view, task) ? view.get('service', task.ServiceID) : undefined;
   if (!service) return undefined;
-  const drained = `node ${nodeNameOf(view, task)} is drained`;
+  const drained = `node ${nodeNameById(view, task.NodeID)} is drained`;
   const slot = view.find('task', 'slot', slotKey(task));
   const later = slot.slice(slot.findIndex((other) => other.ID === task.ID) + 1);
-  const next = later.findLast((other) => !isStopRequested(other) && !isTerminal(other.Status.State));
+  const next = later.findLast(isLive);
   if (next) {
     const reason = explain(view, next, now);
     const why = reason.kind === 'none' ? '' : `: ${reason.text}`;
@@ -250,21 +250,19 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
   const { Parallelism = 1 } = service.Spec.UpdateConfig ?? {};
   const turn =
     Parallelism > 0
-      ? `its turn: ${Parallelism} of the service’s tasks at a time`
-      : 'the managers to replace it';
+      ? `its turn: the service moves ${Parallelism} of its tasks at a time`
+      : 'the managers to replace the task';
   return `${drained}; waiting for ${turn}`;
 }
 
-/** The unmet dependencies of a service, as the orchestrators see them. */
-export function unmetOf(view: View, service: Service): string[] {
+/** Describes a service's unmet dependencies, by the same rules that the orchestrators use. */
+export function describeUnmetDependencies(view: View, service: Service): string[] {
   return unmetDependencies(view, service, (service.JobStatus?.JobIteration.Index ?? 0) > 0);
 }
 
 function isStopping(task: Task): boolean {
   return (
-    isStopRequested(task) &&
-    !isTerminal(task.Status.State) &&
-    compareTaskStates(task.Status.State, 'assigned') >= 0
+    !isActive(task) && !isTerminal(task.Status.State) && compareTaskStates(task.Status.State, 'assigned') >= 0
   );
 }
 
@@ -278,11 +276,6 @@ function pendingReason(view: View, task: Task): string {
 
 function specOf(view: View, task: Task) {
   return view.get('revision', task.RevisionID)?.Spec ?? view.get('service', task.ServiceID)?.Spec;
-}
-
-function nodeNameOf(view: View, task: Task): string {
-  const node = view.get('node', task.NodeID);
-  return node ? nodeName(node) : (task.NodeID ?? '(none)');
 }
 
 function time(atMs: number): string {

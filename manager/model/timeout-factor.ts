@@ -1,12 +1,12 @@
 import type { View } from './view.ts';
 
 const nodesPerStep = 1_000;
-/** Raft's heartbeats must still come twice within the election timeout of a manager that does not apply the factor. */
+/** At this maximum, two Raft heartbeats still fit into the election timeout of a manager that doesn't use the factor. */
 const maxFactor = 5;
 
 /**
- * How many times longer than usual managers and agents wait for each other. In a large cluster single steps of the leader
- * take a second, and each needless election or reconnection adds the load that causes the next one.
+ * Returns the factor by which managers and agents extend their timeouts. In a large cluster, a single step of the leader can take
+ * a second, and each needless election or reconnection adds load that causes the next.
  */
 export function timeoutFactorOf(view: Pick<View, 'count'>): number {
   return Math.max(1, Math.min(maxFactor, Math.floor(view.count('node') / nodesPerStep)));

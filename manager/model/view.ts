@@ -1,5 +1,6 @@
 /** The read-only interface to the replicated objects. */
-import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
+import type { NetworkId, NodeId, ServiceId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { Family } from '../../proto/syntax/ip-address.ts';
 import type { IdOf, Kind, ObjectOf } from './tables.ts';
 
@@ -15,11 +16,17 @@ export interface View {
   find<K extends Kind>(kind: K, index: string, key: string): ObjectOf[K][];
   /** The cluster object; undefined before the first entry. */
   cluster(): ObjectOf['cluster'] | undefined;
-  /** What only one object may have at a time: addresses, ports, vxlan ids. */
+  /** The resources that only one object may hold at a time: addresses, ports and vxlan ids. */
   readonly claims: ClaimsView;
 }
 
-/** How long a released address is not assigned again while there are others. */
+/** The hostname of a node, or its id when the node is unknown or has no hostname yet. */
+export function nodeNameById(view: Pick<View, 'get'>, id = '(none)'): string {
+  const node = view.get('node', id as NodeId);
+  return node ? nodeName(node) : id;
+}
+
+/** How long a released address is not reused, as long as other addresses are free. */
 export const addressCooldownMs = 10 * 60_000;
 
 export interface Holder {
@@ -29,20 +36,17 @@ export interface Holder {
 
 /** The read-only interface to the claims. */
 export interface ClaimsView {
-  /** The object with a claim, in the form of claimsOf. */
+  /** Returns the object that holds a claim. `claim` has the format that claimsOf returns. */
   holder(claim: string): Holder | undefined;
-  /** The object with an address (without prefix) on a network. */
+  /** Returns the object that holds an address (without prefix) on a network. */
   holderOfAddress(network: NetworkId, address: string): Holder | undefined;
   /** The number of addresses in use on a network. */
   countAddresses(network: NetworkId): number;
-  /**
-   * Recently released addresses with the time of their release (ms since the epoch), the earliest first. For some
-   * the cooldown may be over.
-   */
+  /** Returns recently released addresses with their release times (ms since the epoch), earliest first. Some may be past their cooldown. */
   releasedAddresses(network: NetworkId): ReadonlyMap<string, number>;
-  /** The address of a family that was assigned last on a network. */
+  /** Returns the most recently assigned address of an IP family on a network. */
   lastAddress(network: NetworkId, family: Family): string | undefined;
-  /** The object with a vxlan id. */
+  /** Returns the object that holds a vxlan id. */
   holderOfVxlanId(id: number): Holder | undefined;
   /** The highest vxlan id ever assigned; 0 before the first. */
   readonly lastVxlanId: number;

@@ -1,4 +1,4 @@
-/** Describes volumes for clients: their state, users and copies. Pure. */
+/** Describes volumes for clients: their state, the services that use them, and their copies. Pure. */
 
 import type {
   InspectedVolume,
@@ -10,6 +10,7 @@ import type {
 } from '../../proto/api/volumes.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../proto/objects/objects.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { advised } from '../../proto/problems/remedies.ts';
 import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
@@ -18,10 +19,9 @@ import type { View } from './view.ts';
 import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
 import { copyOn, damageOf, isRemovedCopy, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
 import { candidatesFor } from './volumes/location.ts';
-import { presentUsersOf } from './volumes/present-users.ts';
-import { boundUsersOf, namesPlacedWith } from './volumes/users.ts';
+import { boundUsersOf, namesPlacedWith, presentUsersOf } from './volumes/users.ts';
 
-/** The recorded volumes, and the names that wait for a choice. */
+/** Lists the recorded volumes, and the volume names for which the user must choose between copies. */
 export function listedVolumes(view: View): ListedVolume[] {
   return [
     ...view.list('volume').map((volume) => listedVolume(view, volume)),
@@ -59,7 +59,7 @@ export function listedVolume(view: View, volume: Volume): ListedVolume {
   };
 }
 
-/** Undefined when the name has no record and no node reports it. */
+/** Returns undefined when the name has no record and no node reports such a volume. */
 export function inspectedVolume(view: View, name: string): InspectedVolume | undefined {
   const volume = volumeNamed(view, name);
   const Copies = copiesOf(view, name);
@@ -79,7 +79,7 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
   const failing = (State: VolumeState, Message: string) => ({ State, Problem: problemWith(Message) });
   if (!node) {
-    // The record was made with the node's removal, and the volume may never have belonged to a service.
+    // Reports no problem: the record was created when its node was removed, and no service may ever have used the volume.
     if (!volume.Seen && !isSlotPin(name) && listedUsers(view, name).length === 0)
       return { State: 'node-removed' };
     return failing('node-removed', `it is on node ${owner}, which is not in the cluster`);
@@ -97,7 +97,7 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   if (damage === 'replaced')
     return failing(
       damage,
-      `node ${owner} has a volume of this name, but it was created again or is an older copy`,
+      `node ${owner} has a volume of this name, but that volume was recreated or is an older copy`,
     );
   const State = volume.IsReserved ? 'reserved' : 'ready';
   if (node.Spec.Availability !== 'drain' || !listedUsers(view, name).some(({ IsBound }) => IsBound))
@@ -105,18 +105,18 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   return failing(State, `it is on node ${owner}, which is drained, so its tasks can't start`);
 }
 
-/** The list of problems has the remedies, and the API adds them from there. */
+/** The remedies are left empty here, because the API adds them from the list of problems. */
 function problemWith(Message: string) {
   return { Message, ...advised([]) };
 }
 
-/** The names without a record for which tasks wait because several nodes have data. */
+/** Returns the unrecorded volume names for which tasks wait, because several nodes have data under the name. */
 function ambiguousNames(view: View): string[] {
   const claimed = view
     .list('service')
     .filter(({ ID, Spec }) => volumeMountsOf(Spec, ID).length > 0)
     .flatMap(({ ID }) => view.find('task', 'service', ID))
-    .filter(({ NodeID, DesiredState }) => !NodeID && DesiredState !== 'shutdown' && DesiredState !== 'remove')
+    .filter((task) => !task.NodeID && isActive(task))
     .flatMap((task) => claimsOfTask(view, task));
   return [...new Set(claimed)].filter(
     (name) => !volumeNamed(view, name) && candidatesFor(view, name).length > 1,
@@ -129,7 +129,7 @@ function ambiguousVolume(view: View, name: string): ListedVolume {
     .sort()
     .join(', ');
   const Problem = problemWith(
-    `nodes ${nodes} each have a volume of this name, and its tasks wait until one is chosen`,
+    `nodes ${nodes} each have a volume of this name, and its tasks wait until you choose a node`,
   );
   return { ...withoutRecord(view, name), State: 'ambiguous', Problem };
 }
@@ -150,7 +150,7 @@ export function listedUsers(view: View, name: string): ListedVolumeUser[] {
   }));
 }
 
-/** The volumes of the name on all nodes. The owner's is also listed when that node reports none of its volumes. */
+/** Lists the copies of a volume on all nodes. The owner's copy is listed even if the owner reports no volumes. */
 export function copiesOf(view: View, name: string): ListedCopy[] {
   const volume = volumeNamed(view, name);
   const nodes = view.find('node', 'volume', name).filter((node) => copyOn(node, name));
@@ -164,7 +164,7 @@ export function copiesOf(view: View, name: string): ListedCopy[] {
     );
 }
 
-/** The newest first. */
+/** Lists the old copies of a volume, newest first. */
 export function oldCopiesOf(view: View, name: string): ListedOldCopy[] {
   return view
     .list('node')
@@ -179,7 +179,7 @@ export function oldCopiesOf(view: View, name: string): ListedOldCopy[] {
     .sort((a, b) => b.KeptUntil.localeCompare(a.KeptUntil));
 }
 
-/** Names the newest old copy that can be read now, if there is one. */
+/** Returns advice that names the newest old copy that is currently readable, if there is one. */
 export function oldCopyAdvice(view: View, name: string): string[] {
   const copy = oldCopiesOf(view, name).find(({ IsNodeDown }) => !IsNodeDown);
   return copy ? [`go back to the old copy ${copy.Name} on ${copy.Node} (docs/volumes.md, "Old copies")`] : [];

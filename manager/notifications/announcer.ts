@@ -1,30 +1,28 @@
-/** Follows one list of problems, and carries out what plan.ts decides for each webhook, independently of the others. */
+/** Watches one list of problems, and sends each webhook the messages that plan.ts chooses. Webhooks are independent. */
 import type { Delivery, Notification } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
 import { deliveryField, type Webhook } from '../model/kinds/webhooks.ts';
 import { maxAttempts, type Observation, observe, type Plan, planMessage, retryDelayMs } from './plan.ts';
 
-export interface AnnouncerOptions {
-  readonly clock: Clock;
-  readonly log: Log;
+export interface AnnouncerOptions extends ClockAndLog {
   readonly compose: (content: Plan['content']) => Notification;
   readonly send: (webhook: Webhook, message: Notification) => Promise<Delivery>;
-  /** What a webhook has been told. */
+  /** Returns the problems that were already announced to a webhook. */
   readonly announced: (webhook: Webhook) => readonly Problem[];
   /** Records the result of a request. `Announced` is absent while the message is still to be retried. */
   readonly save: (webhook: Webhook, fields: Partial<Webhook>) => Promise<unknown>;
 }
 
-/** A message on its way to a webhook. */
+/** A message that is being delivered to a webhook. */
 interface Outgoing {
   readonly message: Notification;
   readonly announced: readonly Problem[];
   failures: number;
   dueMs: number;
   isBusy: boolean;
-  /** Set when the message is delivered or given up: all that is left is to save this. */
+  /** Set once the message is delivered or abandoned. Only saving this result remains to be done. */
   result?: Partial<Webhook>;
 }
 
@@ -37,7 +35,7 @@ export class Announcer {
     this.#options = options;
   }
 
-  /** Called regularly. It has no timers of its own, so nothing is retried once the calls end. */
+  /** Call this regularly. The announcer has no timers of its own, so nothing is retried once the calls stop. */
   update(webhooks: readonly Webhook[], problems: readonly Problem[]): void {
     const { clock } = this.#options;
     const seen = observe(this.#seen, problems, { now: clock.now(), monotonicMs: clock.monotonicMs() });
@@ -79,7 +77,7 @@ export class Announcer {
     if (!delivery.IsDelivered) {
       outgoing.failures += 1;
       const delayMs = retryDelayMs(outgoing.failures);
-      const progress = delayMs ? `attempt ${outgoing.failures} of` : 'given up after attempt';
+      const progress = delayMs ? `attempt ${outgoing.failures} of` : 'gave up after attempt';
       delivery = { ...delivery, Answer: `${delivery.Answer} (${progress} ${maxAttempts})` };
       log.warn({ webhook: webhook.Spec.Name, reason: delivery.Answer }, 'a notification was not delivered');
       outgoing.dueMs = clock.monotonicMs() + (delayMs ?? 0);

@@ -13,11 +13,11 @@ export interface Payload {
 const slackBytes = 3_000;
 /** ntfy turns a message of more than 4,096 bytes into an attachment. */
 const ntfyBytes = 4_000;
-/** Kept free for the line that counts the problems that don't fit. */
+/** Space reserved for the message's last line, which gives the number of omitted problems. */
 const lastLineBytes = 100;
 const json = { 'Content-Type': 'application/json' };
 
-export function payloadOf(format: WebhookFormat, message: Notification): Payload {
+export function formatPayload(format: WebhookFormat, message: Notification): Payload {
   if (format === 'json') return { headers: json, body: JSON.stringify(message) };
   return format === 'slack' ? forSlack(message) : forNtfy(message);
 }
@@ -45,7 +45,7 @@ function forNtfy(message: Notification): Payload {
   return { headers, body: fitted(message, ntfyBytes, (text) => text) };
 }
 
-/** It has only characters that mean nothing in a header or in Slack, whose headings have at most 150. */
+/** The title has only characters that are safe in an HTTP header and in Slack. Slack limits headings to 150 characters. */
 function titleOf({ Type, Began, Ended, Omitted }: Notification): string {
   const safe = (name: string) => withoutLinks(name.replace(/[^\w .:/-]/g, '_')).slice(0, 48);
   const part = (problems: readonly Problem[], count: number, what: string) => {
@@ -57,7 +57,7 @@ function titleOf({ Type, Began, Ended, Omitted }: Notification): string {
   return `Shoal: ${Type === 'test' ? 'test' : parts.join(', ')}`;
 }
 
-/** As many paragraphs as fit into `maxBytes`, and the number of the other problems. */
+/** Returns as many paragraphs as fit into `maxBytes`, followed by the number of omitted problems. */
 function fitted(message: Notification, maxBytes: number, escaped: (text: string) => string): string {
   const { Type, Cluster, Manager, Began, Ended, Omitted } = message;
   const sender = escaped(`Sent by manager ${line(Manager, 64)} of cluster ${Cluster.ID}.`);
@@ -94,12 +94,12 @@ function timeText(time: string): string {
   return time.replace(/^(.{10})T(.{8}).*Z$/, '$1 $2 UTC');
 }
 
-/** Users' text gets no line of its own, on which it could pass for a remedy or another problem. */
+/** Removes line breaks, so that text from users can't pose as a remedy or another problem on a line of its own. */
 function line(text: string, length: number): string {
   return cut(withoutLinks(text.replace(/[\s\p{Cc}\p{Cf}]+/gu, ' ').trim()), length);
 }
 
-/** The apps of Slack and ntfy show a URL as a link even in plain text. */
+/** Alters URLs so that they aren't clickable, because the Slack and ntfy apps show them as links even in plain text. */
 function withoutLinks(text: string): string {
   return text.replace(/:\/\//g, '[:]//').replace(/\b(www)\./gi, '$1[.]');
 }

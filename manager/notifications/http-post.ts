@@ -1,4 +1,4 @@
-/** The adapter that posts to webhooks. No result contains a part of the URL, or text that could repeat one. */
+/** The adapter that posts to webhooks. Its results never contain any part of the URL, or error text that might quote the URL. */
 import { once } from 'node:events';
 import http from 'node:http';
 import https from 'node:https';
@@ -8,7 +8,7 @@ import { untilAborted } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import type { Payload } from './formats.ts';
 
-/** Never rejects. It follows no redirect, and ends when `signal` aborts. */
+/** Posts a payload. Never rejects, follows no redirects, and stops when `signal` aborts. */
 export type Post = (url: string, payload: Payload, signal: AbortSignal) => Promise<Omit<Delivery, 'Time'>>;
 
 /** `environment` may name a proxy, which is not used for loopback addresses, as in Docker. */

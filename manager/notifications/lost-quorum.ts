@@ -1,8 +1,11 @@
-/** Describes what a manager without a leader knows: whom it can't reach, but not how those managers are. Pure. */
+/**
+ * Describes a lost quorum as a manager without a leader sees it. The manager knows which managers are unreachable, but not their
+ * state. Pure.
+ */
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
-import { asId, type NodeId } from '../../proto/objects/ids.ts';
-import { problemOf } from '../../proto/problems/problem.ts';
-import type { View } from '../model/view.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import { problemOf } from '../model/problem.ts';
+import { nodeNameById, type View } from '../model/view.ts';
 
 /** The part of Raft's status that says whether this manager is in a quorum. */
 export interface QuorumStatus {
@@ -16,17 +19,13 @@ export interface QuorumStatus {
   }[];
 }
 
-export function hostnameOf(view: View, nodeId: string): string {
-  return view.get('node', asId<NodeId>(nodeId))?.Description.Hostname || nodeId;
-}
-
 export function lostQuorum(view: View, self: NodeId, { members }: QuorumStatus, sinceMs: number): Problem {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ isActive }) => !isActive);
-  const names = missing.map(({ nodeId, address }) => `${hostnameOf(view, nodeId)} (${address})`).join(', ');
+  const names = missing.map(({ nodeId, address }) => `${nodeNameById(view, nodeId)} (${address})`).join(', ');
   const reached = voters.length - missing.length;
   const needed = Math.floor(voters.length / 2) + 1;
-  const Name = hostnameOf(view, self);
+  const Name = nodeNameById(view, self);
   const problem = (Cause: string, Advice: Remedy[]) =>
     problemOf({ Type: 'node', ID: self, Name }, 'no-quorum', { Cause, Advice, sinceMs });
   if (reached >= needed) {
@@ -37,7 +36,7 @@ export function lostQuorum(view: View, self: NodeId, { members }: QuorumStatus, 
   }
   const unlock = view.cluster()?.Private.UnlockKey ? ', and run "shoal swarm unlock"' : '';
   return problem(
-    `this manager has no quorum: it can't reach ${names}, and ${needed} of ${voters.length} managers are needed. Unless the others have a quorum without it, the cluster accepts no changes and replaces no tasks`,
+    `this manager has no quorum: it can't reach ${names}, and ${needed} of ${voters.length} managers are needed. Unless the other managers have their own quorum, the cluster accepts no changes and replaces no tasks`,
     [
       {
         Text: `run "shoal info" on the managers that it can't reach. If they answer, repair their connection to ${Name}; otherwise start shoald there${unlock}`,

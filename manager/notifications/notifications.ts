@@ -8,33 +8,29 @@ import type { Delivery, Notification } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import { type NodeId, newId } from '../../proto/objects/ids.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import { type Clock, type Log, type Random, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
+import { type Random, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
+import type { ComponentOptions, WatchedView } from '../model/component-options.ts';
 import type { Webhook } from '../model/kinds/webhooks.ts';
-import type { View } from '../model/view.ts';
+import { nodeNameById } from '../model/view.ts';
 import { Announcer, type AnnouncerOptions } from './announcer.ts';
-import { payloadOf } from './formats.ts';
+import { formatPayload } from './formats.ts';
 import type { Post } from './http-post.ts';
-import { hostnameOf, lostQuorum, type QuorumStatus } from './lost-quorum.ts';
+import { lostQuorum, type QuorumStatus } from './lost-quorum.ts';
 import type { Plan } from './plan.ts';
 import { QuorumRecord, type RecordDisk } from './quorum-record.ts';
 
 const checkMs = 2_000;
 const requestTimeoutMs = 10_000;
 
-export interface NotifierOptions {
-  readonly store: View & { onCommit(listener: () => void): () => void };
+export interface NotifierOptions extends ComponentOptions<WatchedView> {
   readonly nodeId: NodeId;
   readonly problems: () => readonly Problem[];
   readonly raftStatus: () => QuorumStatus;
-  /** The same object for as long as this manager leads without interruption; undefined while it does not lead. */
+  /** Returns the same object for as long as this manager leads without interruption, and undefined while it is not the leader. */
   readonly leading: () => object | undefined;
-  readonly propose: Propose;
   readonly post: Post;
   readonly disk: RecordDisk;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
 }
 
 export class Notifier {
@@ -69,8 +65,8 @@ export class Notifier {
     const before = this.#webhookCount;
     this.#webhookCount = store.count('webhook');
     if (this.#webhookCount === before) return;
-    // A disk records that an entry is committed only with the next entry. Without that record, a manager that
-    // restarts and finds no quorum would not apply this change of the webhooks.
+    // Proposes an empty entry, because an entry's commit reaches the disk only with the next entry. Without it, a manager that
+    // restarts without a quorum would not apply this webhook change.
     if (leading()) clock.after(0, () => void propose([]).catch(() => {}));
     if (before === 0) this.#start();
     else if (this.#webhookCount === 0) {
@@ -132,12 +128,11 @@ export class Notifier {
 
   #announcer({ announced, save }: Pick<AnnouncerOptions, 'announced' | 'save'>): Announcer {
     return new Announcer({
-      clock: this.#options.clock,
-      log: this.#options.log,
+      ...this.#options,
       compose: (content) => this.#compose('problems', content),
       send: async (webhook, message) => {
         const delivery = await this.#send(webhook, message);
-        // A request that was cut off by the manager's stop says nothing about the webhook.
+        // A request that was aborted because the manager stops is not the webhook's failure.
         this.#stopping.signal.throwIfAborted();
         return delivery;
       },
@@ -159,7 +154,7 @@ export class Notifier {
       Type,
       Time: new Date(clock.now()).toISOString(),
       Cluster: { ID: cluster?.ID ?? '', Name: cluster?.Spec.Name ?? '' },
-      Manager: hostnameOf(store, nodeId),
+      Manager: nodeNameById(store, nodeId),
       ...content,
     };
   }
@@ -170,7 +165,7 @@ export class Notifier {
       { clock, signal: this.#stopping.signal },
       requestTimeoutMs,
       'late',
-      (signal) => post(Private.URL, payloadOf(Spec.Format, message), signal),
+      (signal) => post(Private.URL, formatPayload(Spec.Format, message), signal),
     );
     return { Time: new Date(clock.now()).toISOString(), ...answer };
   }

@@ -1,15 +1,18 @@
 /**
- * Decides when a webhook is told of which problems. In: the problems now, what was seen of them before, what the
- * webhook was told, and the time. Out: the content of a message, and what the webhook has been told after it. Pure.
+ * Decides when to announce which problems to a webhook. In: the current problems, earlier observations, the problems already
+ * announced, and the time. Out: a message's content, and the new list of announced problems. Pure.
  */
 import type { Notification } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import { beganAt } from '../model/stored-time.ts';
 
 const announceAfterMs = 60_000;
-/** Also for an old problem: it may be unplanned only for a moment, or a new leader may be about to correct it. */
+/**
+ * Even an old problem must be observed this long before it is announced. The problem may be classified as unplanned only briefly,
+ * or a new leader may be about to correct it.
+ */
 const confirmMs = 4_000;
-/** A problem that returns within this time has not ended. */
+/** A problem counts as ended only when it has been absent for this long. */
 const endAfterMs = 15_000;
 /** A new leader finds some problems only after the nodes have reconnected. */
 const warmUpMs = 30_000;
@@ -20,13 +23,13 @@ const retryDelaysMs = [5, 10, 20, 40, 80, 160, 300].map((seconds) => seconds * 1
 
 export const maxAttempts = retryDelaysMs.length + 1;
 
-/** What a manager has seen of the problems. All times are those of its monotonic clock. */
+/** The problems that a manager has observed. All times come from the manager's monotonic clock. */
 export interface Observation {
   readonly startedMs: number;
   readonly atMs: number;
-  /** By ID. Planned problems are never due. */
+  /** The current problems, by ID. Planned problems are never due for announcement. */
   readonly present: ReadonlyMap<string, { readonly problem: Problem; readonly dueMs: number | undefined }>;
-  /** When problems have disappeared recently, by ID. */
+  /** The times at which problems recently disappeared, by ID. */
   readonly goneMs: ReadonlyMap<string, number>;
 }
 
@@ -35,7 +38,7 @@ export interface Plan {
   readonly announced: readonly Problem[];
 }
 
-/** `Since` is compared with the wall clock only once, so that a step of that clock changes no wait. */
+/** `Since` is compared with the wall clock only once, so that a clock jump doesn't change any delay. */
 export function observe(
   before: Observation | undefined,
   problems: readonly Problem[],
@@ -55,7 +58,7 @@ export function observe(
   return { startedMs: before?.startedMs ?? atMs, atMs, present, goneMs };
 }
 
-/** The message that is due for a webhook that was told of `announced`; undefined when there is none. */
+/** Returns the message that is due for a webhook, given the problems already `announced` to it, or undefined when none is due. */
 export function planMessage(seen: Observation, announced: readonly Problem[]): Plan | undefined {
   const known = new Set(announced.map(({ ID }) => ID));
   const starts = [...seen.present.values()].flatMap(({ problem, dueMs }) =>
@@ -85,13 +88,13 @@ export function planMessage(seen: Observation, announced: readonly Problem[]): P
   const due = dueOf(starts).sort((a, b) => rankOf(a) - rankOf(b));
   const Began = due.slice(0, maxAnnounced - lasting.length).map(shortened);
   return {
-    // What a manager of 0.3.0 has stored has no `Advice`.
+    // Problems stored by a Shoal 0.3.0 manager have no `Advice`.
     content: { Began, Ended: Ended.map(remembered), Omitted: due.length - Began.length },
     announced: [...lasting, ...Began.map(remembered)],
   };
 }
 
-/** The wait after a number of failed attempts; undefined after the last attempt. */
+/** Returns the retry delay after a number of failed attempts, or undefined after the last attempt. */
 export function retryDelayMs(failures: number): number | undefined {
   return retryDelaysMs[failures - 1];
 }
@@ -109,7 +112,7 @@ function remembered({ ID, Kind, Object: object, Cause, Since }: Problem): Proble
   return { ID, Kind, Object: object, Cause: cut(Cause, 300), Since, Advice: [], Remedies: [] };
 }
 
-/** At most `length` UTF-16 units of `text`, and no half of a character. */
+/** Truncates `text` to at most `length` UTF-16 units, without splitting a character. */
 export function cut(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text;
 }

@@ -1,6 +1,7 @@
 /**
- * Which webhooks this manager has told of its lost quorum. Nothing can be stored in the cluster then, so it is a file
- * beside the Raft log: after a restart or a forced recovery, the manager still reports the end. It has no URLs.
+ * Records which webhooks this manager has notified of its lost quorum, so that it can report the recovery even after a restart or
+ * a forced recovery. The record is a file beside the Raft log, because the cluster can't store anything without a quorum. The
+ * file contains no URLs.
  */
 import pLimit from 'p-limit';
 import type { Problem } from '../../proto/api/problems.ts';
@@ -55,7 +56,7 @@ export class QuorumRecord {
   #warn(error: unknown): void {
     this.#log.warn(
       { file: fileName, reason: messageOf(error) },
-      'the record of notifications about a lost quorum is unusable: after a restart, one may be repeated or missing',
+      'the record of notifications about a lost quorum is unusable: after a restart, a notification may be repeated or missing',
     );
   }
 }

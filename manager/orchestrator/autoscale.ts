@@ -1,12 +1,11 @@
 /**
- * Autoscaling (labels `shoal.autoscale.*`): changes the number of a service's replicas by its tasks' measured usage.
+ * Autoscaling (labels `shoal.autoscale.*`): sets a service's number of replicas from its tasks' measured usage.
  *
- * In: settings and state as stored, the latest samples, the time. Out: a new number of replicas (for a job, of
- * concurrent tasks), and the state from which the next decision, perhaps another leader's, continues. The rule is
- * that of Kubernetes' autoscaler: as many tasks as bring the measured average to its target, with a tolerance of a
- * tenth. It scales up to the lowest number that was recommended within the window, scales down to the highest, and
- * waits for the cooldown between changes. Without samples nothing changes. Tasks without a sample count as idle when
- * scaling up, and as being at the target when scaling down.
+ * In: stored settings and state, the latest samples, the time. Out: a new number of replicas (for a job, of concurrent tasks),
+ * and the state for the next decision, which another leader may make. As in Kubernetes' autoscaler, the recommended number brings
+ * the measured average to its target, with a tolerance of 10 %. Scaling up uses the lowest recommendation within the window,
+ * scaling down uses the highest, and changes are separated by the cooldown. Without samples nothing changes. Tasks without a
+ * sample count as idle when scaling up, and as being at the target when scaling down.
  */
 
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
@@ -27,11 +26,11 @@ import {
 import { scaleOf, withScale } from '../model/services/replica-count.ts';
 import type { View } from '../model/view.ts';
 
-/** Older samples are ignored. */
+/** Samples older than this are ignored. */
 const maximumAgeMs = 4 * measureEveryMs;
 const tolerance = 0.1;
 
-/** The reconciler. `usage` returns a task's latest sample. */
+/** Creates the autoscaling reconciler. `usage` returns a task's latest sample. */
 export function autoscaler(usage: UsageOf): Reconciler {
   return {
     name: 'autoscale',
@@ -72,7 +71,7 @@ function store(service: Service, current: number, decision: Decision): Reconcili
   return { changes: [{ op: 'update', kind: 'service', object }] };
 }
 
-// ---------------------------------------------------------------- what is measured
+// ---------------------------------------------------------------- measurements
 
 /** The tasks' usage relative to the target of one task: a load of 2 needs two tasks. */
 export interface Measured {
@@ -81,11 +80,11 @@ export interface Measured {
   readonly known: number;
   /** The sum over all tasks with a sample. */
   readonly load: number;
-  /** The average usage of a task, or the total of a source, for users: `cpu 85% of 70%`. */
+  /** Describes for users the average usage per task, or a source service's total usage, such as `cpu 85% of 70%`. */
   readonly description: string;
   /** Why samples are missing, if a reason is known. */
   readonly problem: string;
-  /** All samples are from before the last change of the number, when each task had another share of the work. */
+  /** Whether all samples predate the last scaling, when each task had a different share of the work. */
   readonly isOutdated?: boolean;
 }
 
@@ -100,11 +99,7 @@ function measure(
   const tasks = measured ? view.find('task', 'service', measured.ID).filter(isServing) : [];
   const recent = tasks.map((task) => usage(task.ID)).filter((one) => one && now - one.atMs <= maximumAgeMs);
   const samples = recent.filter((one) => one && one.atMs > shareSince(service, options, now));
-  const shares: number[] = [];
-  for (const sample of samples) {
-    const share = sample && shareOf(sample, service, options);
-    if (share !== undefined) shares.push(share);
-  }
+  const shares = samples.flatMap((sample) => (sample && shareOf(sample, service, options)) ?? []);
   const load = shares.reduce((sum, share) => sum + share, 0);
   return {
     running: tasks.length,
@@ -120,8 +115,8 @@ function measure(
 }
 
 /**
- * The time since which tasks have their present share of the work: the last change of their number. A time in the
- * future was written by a clock that was ahead, and is ignored.
+ * Returns the time of the last scaling, since which tasks have had their current share of the work. A time in the future was
+ * written by a clock that was ahead, and is ignored.
  */
 function shareSince({ Private }: Service, { source }: AutoscaleOptions, now: number): number {
   const changedAt = Private.Autoscale?.ChangedAt;
@@ -164,23 +159,25 @@ function describeUsage({ metric, target, source }: AutoscaleOptions, load: numbe
   const rounded = (value: number) => String(Number(value.toPrecision(3)));
   if (metric.kind === 'prometheus') {
     const [value, whose] =
-      source === undefined ? [each, 'a task'] : [load, `at ${source}, of ${rounded(target.value)} a task`];
+      source === undefined
+        ? [each, 'per task']
+        : [load, `at ${source}, target ${rounded(target.value)} per task`];
     const amount = rounded(value * target.value);
     return source === undefined
-      ? `${metric.name} is ${amount} a task, target ${rounded(target.value)}`
+      ? `${metric.name} is ${amount} per task, target ${rounded(target.value)}`
       : `${metric.name} is ${amount} ${whose}`;
   }
   const value = rounded(each * (target.kind === 'size' ? target.value / 2 ** 20 : target.value));
   return target.kind === 'size'
-    ? `${metric.kind} is ${value} MiB a task, target ${rounded(target.value / 2 ** 20)} MiB`
-    : `${metric.kind} is ${value}% a task, target ${target.value}%`;
+    ? `${metric.kind} is ${value} MiB per task, target ${rounded(target.value / 2 ** 20)} MiB`
+    : `${metric.kind} is ${value}% per task, target ${target.value}%`;
 }
 
-// ---------------------------------------------------------------- what follows
+// ---------------------------------------------------------------- decisions
 
 export interface Decision {
   readonly replicas: number;
-  /** The same object as before when nothing has changed. */
+  /** The state to store. If nothing has changed, this is the same object as the previous state. */
   readonly state: AutoscaleState;
 }
 
@@ -190,7 +187,7 @@ interface Advice {
   /** Identifies the reason, so that new samples with the same result are not stored. */
   readonly kind: string;
   readonly text: string;
-  /** There are no samples, so nothing changes. */
+  /** Set when there are no samples, so that nothing changes. */
   readonly isUnmeasured?: true;
 }
 
@@ -221,7 +218,7 @@ export function decide(
   if (wanted !== current || advice.replicas !== current) {
     const waits = wanted !== current ? 'cooldown' : 'window';
     const until = waits === 'cooldown' ? readyAt : windowEnd(Advice, advice.replicas, current, options);
-    const text = `${advice.text}: wants ${advice.replicas}, and waits for its ${waits} until ${new Date(until).toISOString()}`;
+    const text = `${advice.text}: plans to scale to ${advice.replicas} when the ${waits} ends at ${new Date(until).toISOString()}`;
     return keep(updated, before, `${waits} ${advice.replicas} ${until}`, text, current);
   }
   return keep(updated, before, advice.kind, advice.text, current);
@@ -259,7 +256,7 @@ function advise(options: AutoscaleOptions, current: number, measured: Measured):
     return {
       replicas,
       kind: `most ${options.max}`,
-      text: `${description}: wants ${raw}, and its maximum is ${options.max}`,
+      text: `${description}: needs ${raw} replicas, but the maximum is ${options.max}`,
     };
   const partly = known < running ? ` (${known} of ${running} measured)` : '';
   return { replicas, kind: 'steady', text: `${description}${partly}` };
@@ -269,7 +266,7 @@ function advise(options: AutoscaleOptions, current: number, measured: Measured):
 function forOwnUsage(current: number, { running, known, load }: Measured): number {
   const average = load / known;
   if (isNear(average)) return current;
-  // Tasks without a sample count so that the change is smallest.
+  // Tasks without a sample are counted in the way that gives the smallest change.
   const all = average > 1 ? load : load + (running - known);
   const ratio = all / running;
   if (isNear(ratio) || ratio > 1 !== average > 1) return current;
@@ -277,7 +274,7 @@ function forOwnUsage(current: number, { running, known, load }: Measured): numbe
   return average > 1 ? Math.max(current, count) : Math.min(current, Math.max(1, count));
 }
 
-/** The number of tasks for the work that is measured at another service. */
+/** Returns the number of tasks needed for a load that is measured at another service. */
 function forSourceUsage(current: number, load: number): number {
   if (current > 0 && load > 0 && isNear(load / current)) return current;
   return Math.ceil(round(load));
@@ -295,10 +292,7 @@ function round(value: number): number {
 
 type Recommendations = AutoscaleState['Advice'];
 
-/**
- * The recommendations with the present one added when it differs from the last, and without those that are older than
- * both windows.
- */
+/** Appends the current recommendation if it differs from the last, and drops recommendations that are older than both windows. */
 function withRecommendation(
   recommendations: Recommendations,
   replicas: number,
@@ -310,12 +304,12 @@ function withRecommendation(
       ? recommendations
       : [...recommendations, { At: now, Replicas: replicas }];
   const horizon = now - Math.max(options.upWindowMs, options.downWindowMs);
-  // A recommendation is valid until the next one.
+  // Each recommendation stays valid until the next recommendation.
   const first = added.findLastIndex(({ At }) => At <= horizon);
   return first > 0 ? added.slice(first) : added;
 }
 
-/** Recommendations that were valid at any time of the last `windowMs`. */
+/** Returns the recommendations that were valid at any time during the last `windowMs`. */
 function recommendedWithin(recommendations: Recommendations, windowMs: number, now: number): number[] {
   return recommendations
     .filter((_, index) => (recommendations[index + 1]?.At ?? Number.POSITIVE_INFINITY) > now - windowMs)
@@ -334,7 +328,7 @@ function stabilized(
   return down < current ? within(options, down) : current;
 }
 
-/** The time when the last recommendation against the change leaves the window. */
+/** Returns when the last recommendation that blocks the change leaves the window. */
 function windowEnd(
   recommendations: Recommendations,
   replicas: number,
@@ -354,10 +348,7 @@ function changed(state: AutoscaleState, replicas: number, from: number, why: str
   return { replicas, state: { ...state, ChangedAt: now, Change: Reason, Kind: 'changed', Reason } };
 }
 
-/**
- * Keeps the number of replicas, and stores a new reason. The reason of the last change stays until there is another
- * one to report.
- */
+/** Keeps the number of replicas. The stored reason for the last change is replaced only if there is a new reason to report. */
 function keep(
   state: AutoscaleState,
   before: AutoscaleState | undefined,

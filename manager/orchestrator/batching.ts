@@ -7,18 +7,15 @@ import type { Change } from '../model/change.ts';
 import { nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import type { ServiceContext } from './slot/service-context.ts';
 
-/** The changes for one slot, decided when its turn comes. */
+/** Computes one slot's changes. It is called only when the slot's batch is built. */
 export type Step = (context: ServiceContext) => readonly Change[];
 
 /** The number of changes in a batch. Deciding and applying them takes some tens of milliseconds. */
 export const changesAtATime = 1_000;
-/**
- * The number of slots that one reconciliation updates or moves when the service's settings allow all at once. The
- * next one continues.
- */
+/** The most slots that one reconciliation updates or moves when parallelism is unlimited. The next one handles the rest. */
 export const slotsAtATime = 1_000;
 
-/** `first` with as many steps as fit into a batch. The others follow in later batches. */
+/** Adds as many steps to `first` as fit into a batch. The remaining steps follow in later batches. */
 export function inBatches(
   context: ServiceContext,
   first: Reconciliation,
@@ -43,7 +40,7 @@ function nextBatch(
 ): Reconciliation {
   const { service, view, now } = context;
   if (view.get('service', service.ID)?.Version.Index !== service.Version.Index) return nothing;
-  // A wake-up time that has passed already triggers a reconciliation of its own.
+  // A wake-up time in the past is dropped, because it triggers its own reconciliation.
   const isAhead = wakeAt !== undefined && wakeAt > now;
   return inBatches(context, reconciliation([], isAhead ? wakeAt : undefined), steps);
 }

@@ -1,16 +1,17 @@
 /**
- * Jobs with a schedule (label `shoal.cron`). The time of the next run is stored with the service, and so is every
- * run, so that a new leader continues where the old one stopped. When runs were missed because there was no leader or
- * quorum, one run replaces them all. A run is an iteration of the job, which jobs.ts carries out.
+ * Runs jobs on a schedule (label `shoal.cron`). The service stores every run and the time of the next run, so that a new leader
+ * can continue. When runs were missed because there was no leader or quorum, one run replaces them all. A run is an iteration of
+ * the job, which jobs.ts carries out.
  *
- * The label `shoal.cron.overlap` says what happens when the previous run has not ended. `forbid`: the new run is
- * skipped and recorded as such. `replace`: the remaining tasks of the previous run are stopped. `allow`: they run to
- * their end beside the new run, but no further ones are started. `allow`, too, skips a run when the service would
- * exceed the cluster's limit of tasks, or the limit of stored runs.
+ * The label `shoal.cron.overlap` says what happens when the previous run has not ended:
+ * - `forbid`: the new run is recorded as skipped.
+ * - `replace`: the previous run's remaining tasks are stopped.
+ * - `allow`: the previous run's tasks finish beside the new run, but it starts no more tasks. The new run is still skipped if it
+ * would exceed the cluster's limit of tasks, or the limit of stored runs.
  */
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { CronRun, CronState, Service } from '../../proto/objects/objects.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isActive, isLive, isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { nextRunAt } from '../../proto/options/cron-schedule.ts';
 import { type CronOptions, cronOptions } from '../../proto/options/service-options.ts';
@@ -19,11 +20,10 @@ import { scaleOf } from '../model/services/replica-count.ts';
 import type { View } from '../model/view.ts';
 import { outcomeOfIteration } from './jobs.ts';
 import { makeContext, type ServiceContext } from './slot/service-context.ts';
-import { isActive } from './slot/slot.ts';
 
-/** The maximum difference between the clocks of two leaders without a time being run twice. */
+/** Two leaders' clocks may differ by this much without a scheduled run happening twice. */
 const maximumClockDifferenceMs = 60_000;
-/** All runs that have not ended are stored with the service, which is written again for each. */
+/** This limit is needed because all unfinished runs are stored in the service, which is rewritten for each run. */
 const maximumStoredRuns = 1_000;
 
 export const cron: Reconciler = {
@@ -66,7 +66,7 @@ function decide(context: ServiceContext, options: CronOptions): Reconciliation {
   const dueAt = stored.NextAt;
   if (dueAt === undefined || dueAt > now) {
     const next = nextAt(now + maximumClockDifferenceMs);
-    // The stored time was computed while a clock was ahead.
+    // Corrects a stored due time that was computed while a clock was ahead.
     if (dueAt !== undefined && next !== undefined && next < dueAt)
       return store(service, { ...stored, NextAt: next });
     const hasChanged = runs.some((run, index) => run !== stored.Runs[index]);
@@ -114,7 +114,7 @@ function markReplaced(run: CronRun, now: number): CronRun {
   return run.Outcome === 'running' ? { ...run, Outcome: 'replaced', EndedAt: now } : run;
 }
 
-/** A run with its outcome when it has ended; else the same object. */
+/** Adds the outcome to a run that has ended. Returns other runs unchanged. */
 function withOutcome(context: ServiceContext, run: CronRun): CronRun {
   if (run.Outcome !== 'running') return run;
   const { service, now, view } = context;
@@ -123,16 +123,16 @@ function withOutcome(context: ServiceContext, run: CronRun): CronRun {
   return Outcome === 'running' ? run : { ...run, Outcome, EndedAt: now };
 }
 
-/** The outcome of a run that a later one overlaps, from its existing tasks, since no further ones are started. */
+/** Returns the outcome of a run that a later run overlaps. Only its existing tasks count, because it starts no more tasks. */
 function outcomeOfEarlier(view: View, service: Service, run: CronRun): CronRun['Outcome'] {
   const tasks = view
     .find('task', 'service', service.ID)
     .filter((task) => task.JobIteration?.Index === run.Iteration);
-  if (tasks.some((task) => isActive(task) && !isTerminal(task.Status.State))) return 'running';
+  if (tasks.some(isLive)) return 'running';
   return tasks.some(({ Status }) => Status.State === 'complete') ? 'complete' : 'failed';
 }
 
-/** The newest `limit` ended runs, and all that have not ended. */
+/** Keeps all unfinished runs and the newest `limit` finished runs. */
 function withoutOldRuns(runs: readonly CronRun[], limit: number): CronRun[] {
   let over = runs.filter((run) => run.Outcome !== 'running').length;
   return runs.filter((run) => run.Outcome === 'running' || over-- <= limit);

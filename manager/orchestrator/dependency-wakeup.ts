@@ -1,11 +1,12 @@
 /** Decides which services to reconcile again because one of their dependencies changed. */
 import type { Service, ServiceMode } from '../../proto/objects/objects.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { dependentsOf, isResponsive } from '../model/services/dependencies.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 
-/** Ids of services of a mode that may no longer have to wait after an event. */
+/** Returns the ids of the services in `mode` whose wait for dependencies may be over after `event`. */
 export function servicesToWake(event: StoreEvent, view: View, mode: keyof ServiceMode): string[] {
   return affectedServices(event, view)
     .filter((service) => modeName(service.Spec.Mode) === mode)
@@ -29,8 +30,7 @@ function affectedServices(event: StoreEvent, view: View): readonly Service[] {
     case 'node': {
       const { object, previous } = event;
       const isBack = isResponsive(object) && !(previous && isResponsive(previous));
-      // Tasks that are moved wait until a dependency on a drained node has moved, too, or the node is no longer
-      // drained.
+      // Moved tasks wait until their dependencies on drained nodes have moved too, or until those nodes are no longer drained.
       const stays = previous?.Spec.Availability === 'drain' && object.Spec.Availability !== 'drain';
       if (!isBack && !stays) return [];
       const ids = new Set(view.find('task', 'node', object.ID).map((task) => task.ServiceID));
@@ -47,7 +47,7 @@ function affectedServices(event: StoreEvent, view: View): readonly Service[] {
 /** Whether a task will not run any more, so that moved tasks stop waiting for it. */
 function willNotRun({ op, object, previous }: Extract<StoreEvent, { kind: 'task' }>): boolean {
   if (op === 'remove') return true;
-  const isStopped = object.DesiredState === 'shutdown' || object.DesiredState === 'remove';
+  const isStopped = !isActive(object);
   const hasChanged = object.DesiredState !== previous?.DesiredState;
   return (isStopped && hasChanged) || (Boolean(object.Status.Err) && !previous?.Status.Err);
 }

@@ -1,17 +1,16 @@
 /**
- * Evicts tasks from nodes that can't run them any more. When a node's resources shrink, it keeps its oldest tasks as
- * far as the resources suffice. When a node's engine has not responded for half a minute, the node counts as lost
- * although its agent is connected, except for services that ask to wait longer (`shoal.partition`). Tasks are only
- * marked, with the reason (Private.Eviction); the reconcilers of their services then replace them, as on a drained
- * node. Placement constraints are checked there, too (service-context.ts).
+ * Evicts tasks from nodes that can no longer run them. When a node's resources shrink, it keeps as many of its oldest tasks as
+ * fit. When a node's engine has not responded for half a minute, the node counts as lost although its agent is connected; a
+ * service can choose a longer wait (`shoal.partition`). This reconciler only marks tasks with the reason (Private.Eviction).
+ * Their services' reconcilers then replace them, as on a drained node, and also check placement constraints (service-context.ts).
  *
- * A key is a node's id.
+ * The reconcile key is a node's id.
  */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode, GenericResource, Service, Task } from '../../proto/objects/objects.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import type { Change } from '../model/change.ts';
@@ -25,11 +24,9 @@ import {
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
-import { createdAtMs, isActive, isAssigned } from './slot/slot.ts';
+import { createdAtMs, isAssigned } from './slot/slot.ts';
 
-/**
- * A restart or upgrade of the engine takes less time. A node whose agent is gone is marked as down within seconds.
- */
+/** This is longer than an engine restart or upgrade takes. If the agent is gone too, the node is marked down within seconds. */
 export const engineLostAfterMs = 30_000;
 
 export const evictor: Reconciler = {
@@ -60,10 +57,7 @@ function nodesWithoutEngine(view: View, service: Service): NodeId[] {
   ) as NodeId[];
 }
 
-/**
- * The time in ms without a response of the engine after which this service's tasks are run elsewhere; infinite for
- * never.
- */
+/** Returns how long (ms) an engine may be unresponsive before this service's tasks are replaced; Infinity means never. */
 function toleranceMs(service: Service | undefined): number {
   const { afterMs } = serviceOption(service?.Spec.Labels ?? {}, 'partition');
   return Math.max(engineLostAfterMs, afterMs);
@@ -90,11 +84,11 @@ function evictUnreachable(view: View, node: ClusterNode, sinceMs: number, now: n
       changes.push(evict(task, { Reason, isUnreachable: true }));
     } else if (Number.isFinite(dueAt)) wakeAt = earlier(wakeAt, dueAt);
   }
-  // Tasks that are assigned to the node in the meantime are checked then.
+  // Wakes up again at the deadline, to check tasks that are assigned to the node until then.
   return reconciliation(changes, now < sinceMs + engineLostAfterMs ? sinceMs + engineLostAfterMs : wakeAt);
 }
 
-/** Active tasks that were assigned to the node, the oldest first. */
+/** Returns the active tasks that are assigned to the node, oldest first. */
 function tasksOn(view: View, node: ClusterNode): Task[] {
   return view
     .find('task', 'node', node.ID)
@@ -136,20 +130,17 @@ function evictSurplus(view: View, node: ClusterNode): Change[] {
     const missing = take(remaining, view, task);
     return missing === undefined
       ? []
-      : [evict(task, { Reason: `node ${nodeName(node)} has too few ${missing} for it now` })];
+      : [evict(task, { Reason: `node ${nodeName(node)} no longer has enough ${missing} for the task` })];
   });
 }
 
-/** Whether a task will start only when another one on the same node has stopped, and then use its resources. */
+/** Whether a task starts only after another task on the same node has stopped, and then takes over that task's resources. */
 function reusesResources(view: View, { DesiredState, NodeID, Private: { TakesOver } }: Task): boolean {
   const before = view.get('task', TakesOver);
   return DesiredState === 'ready' && before !== undefined && before.NodeID === NodeID && isActive(before);
 }
 
-/**
- * Subtracts a task's resources from the remaining ones. When there are too few of a kind, it subtracts nothing and
- * returns that kind.
- */
+/** Subtracts a task's resources from `remaining`. If a kind of resource is insufficient, subtracts nothing and returns that kind. */
 function take(remaining: Remaining, view: View, task: Task): string | undefined {
   const reserved = view.get('revision', task.RevisionID)?.Spec.TaskTemplate.Resources?.Reservations;
   const { NanoCPUs = 0, MemoryBytes = 0 } = reserved ?? {};

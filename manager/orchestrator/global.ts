@@ -1,14 +1,15 @@
 /**
- * Global services: one task on each eligible node. A node is eligible when it is not down, not drained, and satisfies
- * the constraints. A paused node keeps its task but gets no new one. A key is a service (all nodes and the rolling
- * update) or `service@node` (one node).
+ * Reconciles global services, which have one task on each eligible node. A node is eligible when it is not down, not drained, and
+ * satisfies the constraints. A paused node keeps its task but gets no new task. A reconcile key is a service (all nodes and the
+ * rolling update) or `service@node` (one node).
  */
 
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import { currentTask, isActive } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
-import { isRollingOut } from '../model/services/update-progress.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { rollOut } from './rolling-update.ts';
@@ -21,7 +22,7 @@ import {
   type ServiceContext,
   stopTask,
 } from './slot/service-context.ts';
-import { isActive, lastActiveTask, type Slot } from './slot/slot.ts';
+import type { Slot } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const global = serviceReconciler('global', 'Global', {
@@ -45,7 +46,7 @@ function keysForNode(event: EventOf<'node'>, view: View): string[] {
     const key = slotKey({ ServiceID: service.ID, NodeID: event.object.ID });
     const tasks = view.find('task', 'slot', key);
     const isOutdated = (task: Task) => task.RevisionID !== service.Private.RevisionID;
-    const relevant = tasks.filter((task) => isActive(task) || task === lastActiveTask(tasks));
+    const relevant = tasks.filter((task) => isActive(task) || task === currentTask(tasks));
     const concernsService = isRollingOut(service) || relevant.some(isOutdated);
     return concernsService ? service.ID : key;
   });
@@ -54,7 +55,7 @@ function keysForNode(event: EventOf<'node'>, view: View): string[] {
 interface NodePlan {
   readonly changes: readonly Change[];
   readonly wakeAt: number | undefined;
-  /** The slot for the rolling update; undefined when the update must ignore the node. */
+  /** The slot's repair plan, for the rolling update; undefined when the update must ignore the node. */
   readonly plan: SlotRepair | undefined;
 }
 

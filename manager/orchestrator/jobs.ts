@@ -12,7 +12,7 @@
  */
 
 import type { Service, Task } from '../../proto/objects/objects.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { currentTask, isActive, isLive, isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { cronOptions } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -38,7 +38,7 @@ import {
   type ServiceContext,
   stopTask,
 } from './slot/service-context.ts';
-import { isActive, isOfIteration, lastActiveTask, type Slot } from './slot/slot.ts';
+import { isOfIteration, type Slot } from './slot/slot.ts';
 import { awaitsStop, repairSlot } from './slot/slot-repair.ts';
 
 type JobMode = 'ReplicatedJob' | 'GlobalJob';
@@ -70,30 +70,27 @@ function waitsForSchedule({ view, service }: ServiceContext): boolean {
   const { ID, Spec, JobStatus, Private } = service;
   if (cronOptions(Spec.Labels) === undefined) return false;
   if (Private.Cron?.Runs.some((run) => run.Iteration === JobStatus?.JobIteration.Index)) return false;
-  // A node that was away catches up on the last run, also when that run is no longer in the history.
+  // A node that was offline catches up on the last run, even when that run is no longer in the history.
   return !(
     Spec.Mode.GlobalJob && view.find('task', 'service', ID).some((task) => isOfIteration(service, task))
   );
 }
 
-/** The tasks that count for the present iteration. With overlapping runs, tasks of earlier ones are ignored. */
+/** Returns the tasks that count for the current iteration. When runs may overlap, the tasks of earlier runs are ignored. */
 function relevantTasks(service: Service, tasks: readonly Task[]): readonly Task[] {
   const options = cronOptions(service.Spec.Labels);
   return options?.overlap === 'allow' ? tasks.filter((task) => isOfIteration(service, task)) : tasks;
 }
 
-/**
- * With overlapping runs, tasks of earlier ones run to their end. Exceptions are those that have not started yet and
- * those whose node is lost.
- */
+/** When runs may overlap, tasks of earlier runs are allowed to finish, unless they have not started yet or their node is lost. */
 function endEarlierRuns(context: ServiceContext): Change[] {
   const { view, service } = context;
   if (cronOptions(service.Spec.Labels)?.overlap !== 'allow') return [];
   return view
     .find('task', 'service', service.ID)
-    .filter((task) => !isOfIteration(service, task) && isActive(task) && !isTerminal(task.Status.State))
+    .filter((task) => !isOfIteration(service, task) && isLive(task))
     .flatMap((task) => {
-      if (task.DesiredState === 'ready') return [removeTask(task, 'the next run of the job has begun')];
+      if (task.DesiredState === 'ready') return [removeTask(task, 'the next run of the job has started')];
       const loss = lossReason(context, task);
       return loss === undefined ? [] : [stopTask(context, task, loss)];
     });
@@ -142,10 +139,10 @@ interface JobSlot {
   readonly changes: readonly Change[];
   readonly wakeAt: number | undefined;
   /**
-   * - complete: one of its tasks has completed
-   * - live: one of its tasks runs or will run
-   * - given-up: its tasks failed, and the restart policy allows no further attempt
-   * - open: it has had no task in this iteration, or lost it
+   * - complete: a task of the slot has completed
+   * - live: a task of the slot runs or will run
+   * - given-up: the slot's tasks failed, and the restart policy allows no further attempt
+   * - open: the slot has had no task in this iteration, or lost its task
    */
   readonly state: 'complete' | 'live' | 'given-up' | 'open';
 }
@@ -154,7 +151,7 @@ function repairJobSlot(context: ServiceContext, slot: Slot): JobSlot {
   const { service } = context;
   const current = slot.tasks.filter((task) => isOfIteration(service, task));
   const leftovers = slot.tasks
-    .filter((task) => !isOfIteration(service, task) && isActive(task) && !isTerminal(task.Status.State))
+    .filter((task) => !isOfIteration(service, task) && isLive(task))
     .map((task) => removeTask(task, 'the job is run again'));
   if (current.some((task) => task.Status.State === 'complete')) {
     const surplus = current.filter((task) => isActive(task) && task.Status.State !== 'complete');
@@ -168,7 +165,7 @@ function repairJobSlot(context: ServiceContext, slot: Slot): JobSlot {
     ...slot,
     tasks: slot.tasks.map((task) => withoutEarlierIterations(service, task)),
   });
-  const last = lastActiveTask(current);
+  const last = currentTask(current);
   const hasFailed = plan.state === 'finished' && last !== undefined && endedByItself(last);
   const state = plan.state === 'live' ? 'live' : hasFailed ? 'given-up' : 'open';
   return { changes: [...leftovers, ...plan.changes], wakeAt: plan.wakeAt, state };
@@ -179,7 +176,7 @@ function withoutEarlierIterations(service: Service, task: Task): Task {
   return isOfIteration(service, task) ? task : { ...task, DesiredState: 'remove' };
 }
 
-/** The first task of an iteration in a slot. It waits for tasks of earlier iterations that are still stopping. */
+/** Creates a slot's first task of an iteration. The task waits for tasks of earlier iterations that are still stopping. */
 function startSlot(context: ServiceContext, slot: Slot): Change {
   const past = slot.tasks.map((task) => withoutEarlierIterations(context.service, task));
   return createTask(context, slot.place, { waits: awaitsStop(context, { ...slot, tasks: past }, []) });
@@ -188,8 +185,8 @@ function startSlot(context: ServiceContext, slot: Slot): Change {
 // ---------------------------------------------------------------- replicated jobs
 
 /**
- * The completions that a replicated job needs, and its concurrent tasks; 1 by default. `slots` is limited by the
- * cluster's maximum; a job that needs more never completes.
+ * Returns how many completions a replicated job needs and how many tasks may run at once; the default is 1. `slots` is capped at
+ * the cluster's maximum, so a job that needs more never completes.
  */
 function goalOf({ view, service }: Pick<ServiceContext, 'view' | 'service'>) {
   const { MaxConcurrent = 1, TotalCompletions = MaxConcurrent } = service.Spec.Mode.ReplicatedJob ?? {};
@@ -208,7 +205,7 @@ function reconcileSlots(context: ServiceContext): Reconciliation {
   const open: Slot[] = [];
   for (let number = 0; number < slots; number += 1) {
     const tasks = bySlot.get(number) ?? [];
-    // Slots that can't start now can be skipped.
+    // Skips empty slots once there are enough open slots for the concurrency limit.
     if (tasks.length === 0 && open.length >= concurrent) continue;
     const slot: Slot = { key: `${service.ID}/${number}`, place: { Slot: number }, tasks };
     bySlot.delete(number);
@@ -220,8 +217,7 @@ function reconcileSlots(context: ServiceContext): Reconciliation {
   }
   for (const task of [...bySlot.values()].flat()) {
     if ((task.Slot ?? 0) < completions) continue;
-    if (isActive(task) && !isTerminal(task.Status.State))
-      changes.push(removeTask(task, 'the job needs fewer completions'));
+    if (isLive(task)) changes.push(removeTask(task, 'the job needs fewer completions'));
   }
   const available = Math.max(0, concurrent - live);
   const steps = open.slice(0, available).map(
@@ -248,7 +244,7 @@ function reconcileNode(context: ServiceContext, slot: Slot): Pick<JobSlot, 'chan
   if (!node || nodeProblem(node, nodeId) || constraintProblem(node, context.service.Spec)) {
     const problem =
       nodeProblem(node, nodeId) ?? constraintProblem(node!, context.service.Spec) ?? 'its node was lost';
-    const remaining = slot.tasks.filter((task) => isActive(task) && !isTerminal(task.Status.State));
+    const remaining = slot.tasks.filter(isLive);
     return { changes: remaining.map((task) => stopTask(context, task, problem)), wakeAt: undefined };
   }
   const repaired = repairJobSlot(context, slot);

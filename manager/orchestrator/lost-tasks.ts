@@ -1,12 +1,11 @@
 /**
- * Replaces tasks of replicated services that were lost with their nodes. Usually that happens at once. When many
- * nodes are lost together, they are not all marked as down at the same moment, and a replacement on a node that is
- * lost, too, would be useless. It then waits until no more nodes are found to be lost, and limits the number of
- * replacements that are starting at a time.
+ * Replaces tasks of replicated services that were lost with their nodes, usually at once. When many nodes fail together, they are
+ * marked as down at different times, and a replacement could land on another failed node. In that case replacement waits until no
+ * more nodes are marked as down, and only a limited number of replacements start at a time.
  */
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
-import { startupStates } from '../../proto/objects/task-state.ts';
+import { isActive, startupStates } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciler, reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
@@ -15,22 +14,22 @@ import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { isLostWith, lossReason } from './slot/disruption.ts';
 import { makeContext } from './slot/service-context.ts';
-import { createdAtMs, isActive } from './slot/slot.ts';
+import { createdAtMs } from './slot/slot.ts';
 import { repairSlot } from './slot/slot-repair.ts';
 
-/** Up to this number, lost tasks are replaced without a limit. */
+/** Up to this many lost tasks are replaced without throttling. */
 const unlimitedReplacements = 100;
-/** The maximum number of replacements that are starting at a time, of all services and of one. */
+/** Limits on the replacements that may be starting at once: in total, and per service. */
 const maximumStarting = 1_000;
 const maximumStartingOfService = 500;
-/** A replacement that has not started after this time no longer counts. */
+/** A replacement that has not started after this time no longer counts towards the limits. */
 const startingTimeoutMs = 30_000;
 const retryMs = 250;
-/** Many nodes are lost when at least this number, and this share of all nodes, go down within `quietMs`. */
+/** A mass failure means that at least this many nodes, and this share of all nodes, go down within `quietMs`. */
 const manyNodes = 3;
 const manyNodesShare = 0.05;
 const quietMs = 1_000;
-/** The maximum time for which a node's tasks wait for other nodes to be found lost. */
+/** The longest time that replacing a node's tasks is delayed while more nodes are marked as down. */
 const maximumQuietMs = 5_000;
 
 const keys: readonly string[] = ['lost'];
@@ -67,11 +66,11 @@ export const lostTasks: Reconciler = {
 
 /** Whether an event may mean that a task's node is down, or change how long its loss is tolerated. */
 function concernsLost(event: StoreEvent, view: View): boolean {
-  // With a node that is back or removed, the wait for further losses may be over.
+  // When a node returns or is removed, the wait for further losses may be over.
   if (event.kind === 'node') return mayHaveLost(event.object) || event.previous?.Status.State === 'down';
   if (event.op === 'remove') {
     if (event.kind !== 'task' || event.object.Slot === undefined) return false;
-    // How long a lost task is left alone depends on those before it in its slot.
+    // The delay before a lost task is replaced depends on the earlier tasks in its slot.
     return view.find('task', 'slot', slotKey(event.object)).some((task) => isActiveAndLost(task, view));
   }
   if (event.kind === 'service') return event.op === 'update';
@@ -88,7 +87,7 @@ function mayHaveLost({ Status, Private }: ClusterNode): boolean {
   return Status.State === 'down' || Private.EngineDownSince !== undefined;
 }
 
-/** Slots of replicated services with a task that was lost with its node, except on nodes that `isAwaited` accepts. */
+/** Returns the slots of replicated services whose task was lost with its node. Skips nodes for which `isAwaited` is true. */
 function lostSlots(view: View, isAwaited: (node: ClusterNode) => boolean): Map<Service, Set<string>> {
   const slots = new Map<ServiceId, Set<string>>();
   for (const node of view.list('node')) {
@@ -108,9 +107,7 @@ function lostSlots(view: View, isAwaited: (node: ClusterNode) => boolean): Map<S
   return found;
 }
 
-/**
- * The time (ms since the epoch) from which on no more nodes are expected to be found lost; 0 when only few were lost.
- */
+/** Returns the time (ms since the epoch) after which no more nodes are expected to be marked as down, or 0 when only a few were lost. */
 function quietSince(view: View, now: number): number {
   const nodes = view.list('node');
   const times = nodes.flatMap(({ Status, Private }) =>
@@ -119,7 +116,7 @@ function quietSince(view: View, now: number): number {
   const last = times
     .filter((at) => isRecent(at, quietMs, now))
     .reduce((latest, at) => Math.max(latest, at), 0);
-  // Counted from the last loss, so that the result stays the same until the wait is over.
+  // The period is counted back from the last loss, so that the result stays the same until the wait is over.
   const together = times.filter((at) => isRecent(at, quietMs, last));
   return together.length < Math.max(manyNodes, manyNodesShare * nodes.length) ? 0 : last + quietMs;
 }
@@ -129,9 +126,7 @@ function isRecentlyDown({ Private: { DownSince = 0 } }: ClusterNode, now: number
   return isRecent(DownSince, maximumQuietMs, now);
 }
 
-/**
- * Returns a function that reserves one more replacement for a service, and returns false when the limits are reached.
- */
+/** Returns a function that reserves one more replacement for a service. That function returns false when a limit is reached. */
 function limitReplacements(view: View, now: number): (service: ServiceId) => boolean {
   const counts = new Map<ServiceId, number>();
   let total = 0;
@@ -149,7 +144,7 @@ function limitReplacements(view: View, now: number): (service: ServiceId) => boo
   return reserve;
 }
 
-/** Whether a task replaces a lost one and is about to run, as far as is known. */
+/** Whether a task replaces a lost task and is expected to run soon. */
 function isStarting(view: View, task: Task, now: number): boolean {
   if (task.Private.Cause !== 'node' || !isActive(task) || task.Status.Err) return false;
   if (!isRecent(createdAtMs(task), startingTimeoutMs, now)) return false;

@@ -19,10 +19,10 @@ import { lostTasks } from './lost-tasks.ts';
 import { reaper } from './reaper.ts';
 import { replicated } from './replicated.ts';
 
-/** The reconcilers that decide which tasks a service has. A service's id is a key of each. */
+/** The reconcilers that decide which tasks a service has. Each accepts a service's id as its key. */
 export const serviceReconcilers: readonly Reconciler[] = [replicated, global, replicatedJobs, globalJobs];
 
-/** In the order in which the loop runs them, before the scheduler. */
+/** The orchestrator's reconcilers, in the order in which the loop runs them. They all run before the scheduler. */
 export const reconcilers: readonly Reconciler[] = [
   lostTasks,
   replicated,

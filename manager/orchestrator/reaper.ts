@@ -1,16 +1,17 @@
 /**
- * Removes objects that are no longer needed: tasks of removed services, tasks that have stopped and were to be
- * removed, task history beyond the limit, tasks on nodes that will not come back, revisions without a use, and empty
- * stacks. Keys say what to check: `slot:…`, `service:…`, `node:…` or `stack:…`.
+ * Removes objects that are no longer needed: tasks of removed services, stopped tasks that are marked for removal, task history
+ * beyond the limit, tasks on nodes that will not return, unused revisions, and empty stacks. Keys say what to check: `slot:…`,
+ * `service:…`, `node:…` or `stack:…`.
  */
 
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, type ServiceRevision, stackLabel, type Task } from '../../proto/objects/objects.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
-import { isAttempt, isRollingOut } from '../model/services/update-progress.ts';
+import { isAttempt } from '../model/services/update-progress.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
 import { slotKey } from '../model/tables.ts';
@@ -20,18 +21,11 @@ import { mayHaveStarted } from '../model/volumes/last-use.ts';
 import { tasksUsing } from '../model/volumes/users.ts';
 import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
-import {
-  isActive,
-  isAssigned,
-  isOfIteration,
-  isPaused,
-  lastActiveTask,
-  lastStartedTask,
-} from './slot/slot.ts';
+import { isAssigned, isOfIteration, isPaused, lastStartedTask } from './slot/slot.ts';
 
 const defaultTaskHistory = 5;
 const keptRevisions = 10;
-/** The number of a slot's replaced tasks that are kept for nodes that are down. */
+/** How many replaced tasks on down nodes are kept per slot. */
 const maximumLostTasks = 5;
 const stackParts = ['service', 'network', 'secret', 'config'] as const;
 type StackPart = (typeof stackParts)[number];
@@ -86,14 +80,14 @@ function keysFor(event: StoreEvent, view: View): string[] {
   }
 }
 
-/** The stack to which an object no longer belongs. */
+/** Returns the reconcile key of the stack that an object has just left, if any. */
 function stackKeys(event: Extract<StoreEvent, { kind: StackPart }>): string[] {
   const before = event.previous?.Spec.Labels[stackLabel];
   const isLeft = event.op === 'remove' || event.object.Spec.Labels[stackLabel] !== before;
   return before && isLeft ? [`stack:${before}`] : [];
 }
 
-/** Services with revisions that a stack referred to and may no longer. */
+/** Returns the services whose revisions the stack referred to before this event, because those revisions may now be unused. */
 function servicesOfRevisions(event: Extract<StoreEvent, { kind: 'stack' }>, view: View): string[] {
   const { Deployment, History } = event.previous ?? event.object;
   const revisions = [Deployment, ...History].flatMap((one) => one?.Revisions ?? []);
@@ -101,19 +95,14 @@ function servicesOfRevisions(event: Extract<StoreEvent, { kind: 'stack' }>, view
   return [...new Set(owners)].map((id) => `service:${id}`);
 }
 
-/**
- * Removes the object of an empty stack: a stock client's `stack rm` removes the stack's services and other objects
- * only.
- */
+/** Removes the stack object once the stack is empty, because `docker stack rm` removes only the stack's contents. */
 function cleanStack(view: View, name: string): Change[] {
   const [stack] = view.find('stack', 'name', name);
   const isEmpty = stackParts.every((kind) => view.find(kind, 'stack', name).length === 0);
   return stack && isEmpty ? [{ op: 'remove', kind: 'stack', id: stack.ID }] : [];
 }
 
-/**
- * Tasks that are kept for an update's decisions may be removed when the update has ended or another one has started.
- */
+/** Tasks that an update needs for its decisions can be removed once the update has ended or a new update has started. */
 function keysForUpdate(event: Extract<StoreEvent, { kind: 'service' }>, view: View): string[] {
   const { previous, object } = event;
   const isSame =
@@ -170,9 +159,8 @@ function cleanSlot(view: View, key: string): Change[] {
 }
 
 /**
- * The oldest replaced tasks of a slot on nodes that are down, beyond a few. Nothing reports their end while the nodes
- * are down, so their number would grow with each loss. An agent that reconnects stops tasks that are not assigned to
- * it.
+ * Returns a slot's oldest replaced tasks on down nodes that exceed the limit. Nothing reports their end while the nodes are down,
+ * so they would accumulate with each loss. Removal is safe, because a reconnecting agent stops tasks that are not assigned to it.
  */
 function lostSurplus(view: View, tasks: readonly Task[], service: Service): readonly Task[] {
   if (isFenced(service)) return [];
@@ -185,7 +173,7 @@ function lostSurplus(view: View, tasks: readonly Task[], service: Service): read
   return lost.slice(0, Math.max(0, lost.length - maximumLostTasks));
 }
 
-/** A task stays while it is the only evidence that a reserved volume has data. */
+/** Removes a task, unless the task is the only evidence that a reserved volume has data. */
 function drop(view: View, task: Task): Change[] {
   const isEvidence =
     volumesOfTask(view, task).some(({ IsReserved, NodeID }) => IsReserved && NodeID === task.NodeID) &&
@@ -199,8 +187,8 @@ function hasStopped(view: View, task: Task): boolean {
 }
 
 /**
- * The oldest tasks of a slot's history beyond the limit. As in SwarmKit the limit includes the running task, and it
- * is at least what the restart policy needs to count its attempts.
+ * Returns the oldest tasks that exceed a slot's history limit. As in SwarmKit, the limit includes the running task. The limit is
+ * raised if the restart policy needs more tasks to count its attempts.
  */
 function surplus(tasks: readonly Task[], service: Service, limit: number): Task[] {
   if (limit < 0) return [];
@@ -216,10 +204,13 @@ function isHistory(task: Task, service: Service): boolean {
   return isTerminal(task.Status.State) && (!isActive(task) || !isOfIteration(service, task));
 }
 
-/** Tests whether later decisions depend on an ended task. It reads the slot once, because a history can have thousands of tasks. */
+/**
+ * Returns a predicate for ended tasks that later decisions depend on. It reads the slot only once, because a history can have
+ * thousands of tasks.
+ */
 function neededForDecisions(tasks: readonly Task[], service: Service): (task: Task) => boolean {
-  const last = lastActiveTask(tasks);
-  const lastOfIteration = lastActiveTask(tasks.filter((task) => isOfIteration(service, task)));
+  const last = currentTask(tasks);
+  const lastOfIteration = currentTask(tasks.filter((task) => isOfIteration(service, task)));
   const attempts = service.Spec.TaskTemplate.RestartPolicy?.MaxAttempts ?? 0;
   const restarts = tasks.filter(
     (task) => task.Private.Cause === 'failure' && task.RevisionID === last?.RevisionID,
@@ -228,7 +219,7 @@ function neededForDecisions(tasks: readonly Task[], service: Service): (task: Ta
   const isOutdated = (task: Task | undefined) => task?.RevisionID !== service.Private.RevisionID;
   const isUnfinished = isRollingOut(service) || isPaused(service);
   const isUpdating = isUnfinished || isOutdated(last) || tasks.filter(isActive).some(isOutdated);
-  // It tells which version the slot keeps while the update is paused.
+  // The last started task shows which version the slot keeps while the update is paused.
   const lastStarted = isUnfinished ? lastStartedTask(tasks) : undefined;
   return (task) =>
     isOfIteration(service, task) &&
@@ -257,14 +248,12 @@ function dropRevision(revision: ServiceRevision): Change {
   return { op: 'remove', kind: 'revision', id: revision.ID };
 }
 
-/** Whether a stack's rollback needs it. */
+/** Whether the revision is needed to roll a stack back. */
 function isOfStack(view: View, revision: ServiceRevision): boolean {
   return view.find('stack', 'revision', revision.ID).length > 0;
 }
 
-/**
- * Revisions that can be removed: all except the newest ones, those that the service refers to, and those with tasks.
- */
+/** Returns the revisions that can be removed. A revision is kept if it is among the newest, the service refers to it, or it has tasks. */
 function oldRevisions(
   view: View,
   service: Service,

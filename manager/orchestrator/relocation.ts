@@ -1,25 +1,26 @@
 /**
- * Moves the tasks of one replicated service that have to leave their nodes in an orderly way (disruption.ts), with as
- * many slots at a time as its updates may change. With start-first the old task stops when the new one serves. With
- * stop-first it stops when the new one is prepared, and the new one then waits for its end (slot-repair.ts does
- * both). When no node has resources for the new task, a drained node is emptied all the same after a delay.
+ * Gracefully moves the tasks of a replicated service that must leave their nodes (disruption.ts). The service's update
+ * parallelism limits how many slots move at once. With start-first, the old task stops when the new task serves. With stop-first,
+ * the old task stops when the new task is prepared, and the new task waits for that (slot-repair.ts does both). When no node has
+ * resources for the new task, a drained node is emptied anyway after a delay.
  */
 
 import type { Task } from '../../proto/objects/objects.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { endedByItself } from '../model/services/failures.ts';
-import { isRollingOut } from '../model/services/update-progress.ts';
 import { slotsAtATime } from './batching.ts';
 import { drainReason, moveOrder } from './slot/disruption.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isActive, isPaused, isServing } from './slot/slot.ts';
+import { createdAtMs, isPaused, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 /**
- * The time for which a task on a drained node keeps serving when no node can run its replacement. As in Docker, a
- * drained node has to become empty. With an explicit `shoal.drain=start-first` there is no limit.
+ * How long a task on a drained node keeps serving when no node can run its replacement. The wait is limited because, as in
+ * Docker, a drained node must become empty. With an explicit `shoal.drain=start-first` there is no limit.
  */
 export const drainPatienceMs = 10_000;
 
@@ -50,12 +51,12 @@ export function relocate(context: ServiceContext, plans: readonly SlotRepair[]):
 /** A slot whose next task is unschedulable. */
 interface Wait {
   readonly plan: SlotRepair;
-  /** The task that serves until the next one does; undefined when none serves. */
+  /** The task that serves until the next task takes over; undefined when no task serves. */
   readonly serving: Task | undefined;
   readonly next: Task;
-  /** Whether the next task replaces one that has to leave its node. */
+  /** Whether the next task replaces a task that must leave its node. */
   readonly isForMove: boolean;
-  /** ms since the epoch. */
+  /** When the wait ends, in ms since the epoch. */
   readonly endsAt: number;
 }
 
@@ -68,7 +69,10 @@ function waitOf(context: ServiceContext, plan: SlotRepair): Wait | undefined {
   return { plan, serving, next, isForMove, endsAt: createdAtMs(next) + drainPatienceMs };
 }
 
-/** Ends a wait: a task on a drained node is stopped, and one that was only to run on a better node stays. */
+/**
+ * Ends the wait for an unschedulable replacement. The old task stops if its node is drained, and stays if it was only being moved
+ * to a better node.
+ */
 function endWait(context: ServiceContext, { serving, next, plan }: Wait): Change[] {
   const node = serving && context.view.get('node', serving.NodeID);
   if (!serving || !node || plan.changes.length > 0) return [];
@@ -81,7 +85,7 @@ function endWait(context: ServiceContext, { serving, next, plan }: Wait): Change
   return [stopTask(context, serving, why)];
 }
 
-/** Whether the slot is being moved: until its new task serves. */
+/** Whether the slot is being moved. A move lasts until the new task serves. */
 function isMoving({ view }: ServiceContext, { slot }: SlotRepair): boolean {
   const active = slot.tasks.filter(isActive);
   if (active.every(isServing) && active.length === 1) return false;
@@ -90,7 +94,7 @@ function isMoving({ view }: ServiceContext, { slot }: SlotRepair): boolean {
   return active.some((task) => task.Private.Cause === 'move') || slot.tasks.some(isLeaving);
 }
 
-/** The slot's task if it can be moved now. */
+/** Returns the slot's task if that task can be moved now. */
 function movableTask(context: ServiceContext, plan: SlotRepair): Task | undefined {
   const { service } = context;
   const { tasks } = plan.slot;

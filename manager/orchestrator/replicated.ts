@@ -4,10 +4,11 @@
  */
 
 import type { Service, Task } from '../../proto/objects/objects.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
-import { isRollingOut } from '../model/services/update-progress.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
@@ -15,7 +16,7 @@ import { relocate } from './relocation.ts';
 import { rollOut } from './rolling-update.ts';
 import { type EventOf, serviceReconciler } from './service-reconciler.ts';
 import { createTask, removeTask, type ServiceContext } from './slot/service-context.ts';
-import { isActive, type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
+import { type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const replicated = serviceReconciler('replicated', 'Replicated', {
@@ -32,7 +33,7 @@ export const replicated = serviceReconciler('replicated', 'Replicated', {
   },
 });
 
-/** Services with fewer tasks than replicas because of the cluster's limit. */
+/** Returns the keys of services that have fewer tasks than replicas because of the cluster's limit. */
 function keysForLimit({ object, previous }: EventOf<'cluster'>, view: View): string[] {
   const before = maxReplicasOf(previous?.Spec);
   if (maxReplicasOf(object.Spec) === before) return [];
@@ -43,7 +44,7 @@ function keysForLimit({ object, previous }: EventOf<'cluster'>, view: View): str
 }
 
 function keysForNode(event: EventOf<'node'>, view: View): string[] {
-  // When a node is no longer drained, moves away from it end, and others of the same service may start.
+  // When a drain ends, tasks stop moving off that node, so other tasks of the same services may start moving.
   const isDrainChange = [event.object, event.previous].some((node) => node?.Spec.Availability === 'drain');
   const keys = view.find('task', 'node', event.object.ID).map((task) => {
     const service = view.get('service', task.ServiceID);
@@ -78,7 +79,7 @@ function reconcileService(context: ServiceContext): Reconciliation {
   return inBatches(context, reconciliation(changes, wakeAt), steps);
 }
 
-/** Slots to remove: those that do not stay, except for empty ones that are filled again. */
+/** Returns the slots to remove when scaling down. Empty slots that will be refilled are not removed. */
 function surplusSlots(
   plans: readonly SlotRepair[],
   staying: readonly SlotRepair[],
@@ -99,7 +100,7 @@ function desiredSlots({ view, service }: ServiceContext, occupied: number): numb
   return Math.min(Replicas, Math.max(occupied, maxReplicasOf(view.cluster()?.Spec)));
 }
 
-/** Steps that remove surplus slots, then fill free ones up to the number `lastAdded`. */
+/** Yields steps that remove surplus slots, then fill free slots up to the number `lastAdded`. */
 function* scaleSteps(
   service: Service,
   surplus: readonly Slot[],
@@ -120,7 +121,7 @@ function* scaleSteps(
 /** Whether a task's change may mean that a move has ended, so that another task of the service can be moved. */
 function isMoving(task: Task, view: View): boolean {
   if (task.Private.Cause === 'move' || isLeaving(task, view)) return true;
-  // The task may replace a failed one whose slot is being moved.
+  // The task may be the replacement of a failed task in a slot that is being moved.
   return view.find('task', 'slot', slotKey(task)).some((other) => isLeaving(other, view));
 }
 
@@ -129,14 +130,14 @@ function isLeaving(task: Task, view: View): boolean {
   return view.get('node', task.NodeID)?.Spec.Availability === 'drain';
 }
 
-/** The slots that stay when `wanted` are needed, in the order of their numbers. */
+/** Returns the slots to keep when the service needs `wanted` slots, sorted by number. */
 function stayingSlots(occupied: readonly SlotRepair[], wanted: number): readonly SlotRepair[] {
   if (occupied.length <= wanted) return occupied;
   const staying = new Set(scaleDownOrder(occupied.map((plan) => plan.slot)).slice(0, wanted));
   return occupied.filter((plan) => staying.has(plan.slot));
 }
 
-/** The highest of the `count` lowest free slot numbers; 0 when `count` is 0. `occupied` must be sorted by number. */
+/** Returns the `count`-th free slot number, or 0 when `count` is 0. `occupied` must be sorted by number. */
 function lastFreeNumber(occupied: readonly SlotRepair[], count: number): number {
   if (count <= 0) return 0;
   let last = count;
@@ -150,7 +151,7 @@ function removeTasks(tasks: readonly Task[]): Change[] {
     .map((task) => removeTask(task, 'scaled down'));
 }
 
-/** Creates a first task for a slot. It waits for earlier ones that are still stopping. */
+/** Creates a slot's first task. The task waits for earlier tasks that are still stopping. */
 function fill(context: ServiceContext, slot: Slot): Change[] {
   return [createTask(context, slot.place, { waits: awaitsStop(context, slot, []) })];
 }

@@ -1,17 +1,19 @@
 /**
- * Rolling updates and rollbacks. All decisions depend only on stored objects, so that a new leader continues an
- * update: which tasks are dirty (dirty-task.ts), which were created by this update (Private.Cause 'update', with the
- * service's revision, after UpdateStatus.StartedAt), and when those ran and ended.
+ * Rolling updates and rollbacks. All decisions depend only on stored objects, so that a new leader can continue an update. They
+ * use which tasks are dirty (dirty-task.ts), which tasks this update created (Private.Cause 'update', with the service's
+ * revision, after UpdateStatus.StartedAt), and when those tasks ran and ended.
  *
- * Each slot is tried once in an update. It is busy until its new task runs or has ended, and for the update's delay
- * after that. At most `Parallelism` slots are busy at a time.
+ * An update tries each slot once. The slot is busy until its new task runs or has ended, plus the update's delay. At most
+ * `Parallelism` slots are busy at a time.
  *
- * A slot whose new task has no suitable node does not hold up the others, unless the update has stopped a task for it.
- * If the slot was waiting before, it is not busy. If its old task still serves, it is tried again after the others.
+ * A slot whose new task has no suitable node does not hold up other slots, unless the update has already stopped its old task.
+ * Such a slot is not busy if it was already waiting before the update. If its old task still serves, it is retried after the
+ * other slots.
  */
 
 import type { Service, Task, UpdateConfig, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
+import { currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
@@ -22,14 +24,14 @@ import { endedByItself } from '../model/services/failures.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
-import { withRecord } from '../model/services/service-changes.ts';
-import { isAttempt, isRollingOut, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
+import { buildChangeRecord, withRecord } from '../model/services/service-changes.ts';
+import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
 import { beganAt } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
 import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, isActive, isAssigned, isPaused, isServing, lastActiveTask } from './slot/slot.ts';
+import { createdAtMs, isAssigned, isPaused, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 interface SlotProgress {
@@ -40,14 +42,14 @@ interface SlotProgress {
   readonly isDirty: boolean;
   /** Tasks that this update created in the slot. */
   readonly attempts: readonly Task[];
-  /** Whether this update has withdrawn a new task that had no suitable node. That task is no attempt. */
+  /** Whether this update has withdrawn a new task that had no suitable node. That task doesn't count as an attempt. */
   readonly isPostponed: boolean;
   /** The time until which the slot is busy; infinite when unknown. */
   readonly busyUntil: number;
 }
 
 interface Settings {
-  /** Slots at a time; infinite for all at once. */
+  /** How many slots are updated at a time; Infinity means all at once. */
   readonly parallelism: number;
   readonly delayMs: number;
   readonly monitorMs: number;
@@ -60,11 +62,12 @@ interface Settings {
 export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): Reconciliation {
   const { service, view } = context;
   if (isPaused(service)) return nothing;
-  // A start in the future was written by a clock that was ahead: tasks created now would not count as this update's.
+  // A start time in the future comes from a clock that was ahead. It must be corrected, or new tasks would not count as part of
+  // this update.
   if (isRollingOut(service) && Date.parse(service.UpdateStatus?.StartedAt ?? '') > context.now) {
     return { changes: [restartAt(service, context.now)] };
   }
-  // The usual case, checked first because large services have many such slots.
+  // A slot without dirty tasks is the usual case. It is checked first, because large services have many such slots.
   const isCurrent = (plan: SlotRepair) => !plan.slot.tasks.some((task) => context.isDirty(task));
   if (!isRollingOut(service) && plans.every(isCurrent)) return nothing;
   const settings = settingsOf(service);
@@ -79,7 +82,7 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   if (service.UpdateStatus && service.UpdateStatus.Message !== message && mayChangeMessage(service)) {
     return { changes: [setStatus(service, service.UpdateStatus.State, message)] };
   }
-  // No running task is stopped for one that could not start.
+  // A running task is never stopped for a replacement that could not start.
   if (unmet.length > 0) return nothing;
   const postponed = postpone(context, slots, settings);
   if (postponed.changes.length > 0) return postponed;
@@ -89,7 +92,7 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
 
 const updatingMessage = 'update in progress';
 
-/** A rollback's message gives its reason and must not be overwritten. */
+/** Whether the status message may change. A rollback's message gives the reason for the rollback and must be kept. */
 function mayChangeMessage(service: Service): boolean {
   return service.UpdateStatus?.State === 'updating';
 }
@@ -106,17 +109,17 @@ function settingsOf(service: Service): Settings {
   };
 }
 
-// ---------------------------------------------------------------- what is known of a slot
+// ---------------------------------------------------------------- state of a slot
 
 function slotProgress(context: ServiceContext, plan: SlotRepair, settings: Settings): SlotProgress {
   const { tasks } = plan.slot;
   const active = tasks.filter(isActive);
   const outdated = active.filter((task) => context.isDirty(task));
-  // Managers' clocks differ: a task that is older than a dirty one was created by an earlier update.
+  // Timestamps are not enough, because managers' clocks differ. Any task that precedes a dirty task belongs to an earlier update.
   const recent = tasks.slice(tasks.findLastIndex((task) => context.isDirty(task)) + 1);
   const created = recent.filter((task) => isAttempt(context.service, task));
   const attempts = created.filter((task) => !task.Private.IsWithdrawn);
-  const last = lastActiveTask(tasks);
+  const last = currentTask(tasks);
   const isDirtyAndFinished = plan.state === 'finished' && last !== undefined && context.isDirty(last);
   const isOutdated = active.length === 0 ? isDirtyAndFinished : outdated.length === active.length;
   const isDirty = plan.mayReplace && isOutdated;
@@ -140,7 +143,7 @@ function isUnschedulable({ Status }: Task): boolean {
   return Status.State === 'pending' && Status.Err !== undefined;
 }
 
-/** Whether a new task waits for a node, as its slot did before the update. */
+/** Whether a new task waits for a node in a slot that was already waiting before the update. */
 function stillWaits(task: Task): boolean {
   return task.Private.WasSlotWaiting === true && isUnschedulable(task);
 }
@@ -163,9 +166,9 @@ function needsReplacement(progress: SlotProgress): boolean {
 // ---------------------------------------------------------------- failures
 
 /**
- * Acts on new tasks that would wait for ever, because the old task of their slot holds what they need. When the new one
- * was to start first, that is a failure of the update; otherwise the update can now stop the old one first. They get
- * the monitoring period to start after the last earlier task of the service has stopped.
+ * Handles new tasks that would wait forever, because their slot's old task holds resources that they need. With start-first, the
+ * update fails; otherwise it can now stop the old task first. New tasks get the monitoring period to start, counted from when the
+ * service's last earlier task stopped.
  */
 function endBlocked(
   context: ServiceContext,
@@ -173,7 +176,7 @@ function endBlocked(
   { monitorMs, isStartFirst }: Settings,
 ): Reconciliation {
   const tasks = slots.flatMap(({ plan }) => plan.slot.tasks);
-  // The task that follows a rejected task keeps waiting, so that the slot does not create tasks without end.
+  // A task that replaces a rejected task keeps waiting, so that the slot does not create tasks endlessly.
   const blocked = tasks.filter(
     (task) =>
       isActive(task) && isBlockedByReplaced(task) && !(isStartFirst && task.Private.Cause === 'failure'),
@@ -199,11 +202,11 @@ function isStopping({ view }: ServiceContext, task: Task): boolean {
   return view.get('node', task.NodeID)?.Status.State === 'ready';
 }
 
-/** The task whose failure exceeds the allowed ratio, if there is one. */
+/** Returns the task whose failure exceeds the allowed failure ratio, if any. */
 function failureToActOn(slots: readonly SlotProgress[], settings: Settings): Task | undefined {
   if (settings.failureAction === 'continue') return undefined;
   const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(task, settings)));
-  // Slots that only wait would hide the failure of all slots that ran.
+  // The failure ratio ignores slots that are only waiting, because they could hide that every slot that ran has failed.
   const tried = slots.filter(({ isDirty, attempts }) => isDirty || !attempts.every(stillWaits));
   if (failed.length === 0 || failed.length / tried.length <= settings.maxFailureRatio) return undefined;
   return failed.reduce((last, task) =>
@@ -255,13 +258,15 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
     Private: {
       ...privateRest,
       RevisionID: PreviousRevisionID,
-      History: withRecord(service, {
-        Number: view.get('revision', PreviousRevisionID)!.Number,
-        RevisionID: PreviousRevisionID,
-        At: new Date(now).toISOString(),
-        By: 'the managers',
-        What: `update rolled back ${cause}`,
-      }),
+      History: withRecord(
+        service,
+        buildChangeRecord(
+          view.get('revision', PreviousRevisionID)!,
+          now,
+          { by: 'the managers' },
+          `update rolled back ${cause}`,
+        ),
+      ),
     },
     UpdateStatus: {
       State: 'rollback_started',
@@ -284,8 +289,8 @@ function begin({ service, now }: ServiceContext): Reconciliation {
 }
 
 /**
- * Withdraws new tasks that have had no suitable node for the monitoring period while the old task serves, so that other
- * slots get their turn. If they stayed, too many old tasks would stop at the moment when their nodes become suitable.
+ * Withdraws new tasks that have had no suitable node for the monitoring period while their old task serves, so that other slots
+ * get their turn. If the new tasks stayed, too many old tasks would stop at once when nodes become suitable.
  */
 function postpone(
   context: ServiceContext,
@@ -293,7 +298,7 @@ function postpone(
   settings: Settings,
 ): Reconciliation {
   const { Spec } = context.service;
-  // In other services, no slot has a suitable node if one slot has none.
+  // Only in these services can slots have different requirements. In other services, a node suits all slots or none.
   const slotsDiffer = Spec.Mode.Global || mayClaim(Spec) || Spec.TaskTemplate.Resources?.Reservations;
   const hasOthers = slotsDiffer && slots.some((progress) => isUntried(progress) && !progress.isPostponed);
   const waiting = slots
@@ -307,7 +312,7 @@ function postpone(
     .slice(0, slotsAtATime)
     .flatMap((task): Change[] => [
       { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, IsWithdrawn: true } } },
-      stopTask(context, task, 'it has no suitable node, so its slot is updated later'),
+      stopTask(context, task, 'no node is suitable for the task, so its slot will be updated later'),
     ]);
   return reconciliation(changes, waiting.map(dueAt).reduce<number | undefined>(earlier, undefined));
 }
@@ -319,8 +324,8 @@ function advance(
 ): Reconciliation {
   const busy = slots.filter((progress) => progress.busyUntil > context.now);
   const open = slots.filter(isUntried);
-  // A slot that is being repaired is not updated until that is done. If it does not serve, it still counts towards
-  // the parallelism: otherwise stopping another task would leave fewer serving than the settings allow.
+  // A slot that is being repaired is updated only after the repair. If the slot is not serving, it counts towards the
+  // parallelism, because stopping another task would leave fewer serving tasks than the settings allow.
   const repairing = open.filter((progress) => progress.plan.changes.length > 0 && !isServingNow(progress));
   const available = Math.max(0, settings.parallelism - busy.length - repairing.length);
   const next = open
@@ -339,21 +344,21 @@ function advance(
   const isPending = slots.some(
     (progress) => needsReplacement(progress) || progress.busyUntil === Number.POSITIVE_INFINITY,
   );
-  // An update is not complete before one of its tasks has shown that the new spec works.
+  // An update is not complete until one of its tasks has shown that the new spec works.
   const isUnproven = slots.length > 0 && slots.every(({ attempts }) => attempts.some(stillWaits));
   if (isPending || isUnproven) return reconciliation(changes, delayEndsAt);
   return complete(context, slots, settings);
 }
 
-/** Whether a slot serves. Slots that don't are updated first, because that interrupts nothing. */
+/** Whether a slot has a serving task. Slots without such a task are updated first, because that interrupts nothing. */
 function isServingNow(progress: SlotProgress): boolean {
   return progress.outdated.some(isServing);
 }
 
 function replace(context: ServiceContext, progress: SlotProgress, settings: Settings): Change[] {
   const { slot } = progress.plan;
-  // Also with stop-first the old task serves until the new one is prepared: an image that can't be pulled then stops
-  // nothing, and one that can is present when the old task stops.
+  // Even with stop-first, the old task serves until the new task is prepared. A failed image pull then stops nothing, and a
+  // successful pull finishes before the old task stops.
   const stopped = progress.outdated.filter((task) => !isServing(task));
   const serving = progress.outdated.find(isServing);
   const replaced = progress.outdated.at(-1) ?? slot.tasks.at(-1);
@@ -381,7 +386,8 @@ function complete(
   if (completeAt > now) return { changes: [], wakeAt: completeAt };
   const { State, Message = '' } = service.UpdateStatus ?? {};
   const isRollback = State === 'rollback_started';
-  // An automatic rollback, which leaves no previous spec, may complete before anyone has read its reason.
+  // Keeps the reason of an automatic rollback (which leaves no previous spec), because it may complete before anyone has read the
+  // reason.
   const why = service.PreviousSpec === undefined ? ` (${Message})` : '';
   const CompletedAt = new Date(now).toISOString();
   return {

@@ -1,6 +1,6 @@
 /**
- * What the reconcilers of the four service modes share. A key is a service's id, or that id followed by `/slot` or
- * `@node` for one slot.
+ * Code shared by the reconcilers of the four service modes. A key is a service's id, or that id followed by `/slot` or `@node`
+ * for one slot.
  */
 
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
@@ -16,7 +16,7 @@ import type { Slot } from './slot/slot.ts';
 
 export type EventOf<Kind extends StoreEvent['kind']> = Extract<StoreEvent, { kind: Kind }>;
 
-/** The decisions of one mode. They are called only for services of that mode, and for node changes that affect tasks. */
+/** The rules for one service mode. They are called only for services of that mode, and for node changes that affect tasks. */
 interface ModeRules {
   keyForTask(event: EventOf<'task'>, service: Service, view: View): string;
   keysForNode(event: EventOf<'node'>, view: View): readonly string[];
@@ -54,7 +54,7 @@ function serviceOf(key: string): ServiceId {
   return asId<ServiceId>(end < 0 ? key : key.slice(0, end));
 }
 
-/** A slot for each node of the cluster, and for each removed node that still has one of `all`. */
+/** Returns a slot for each node of the cluster, and for each removed node that still has a task in `all`. */
 export function slotsByNode({ view, service }: ServiceContext, all: readonly Task[]): Slot[] {
   const byNode = new Map<NodeId, Task[]>(view.list('node').map((node) => [node.ID, []]));
   for (const task of all) if (task.NodeID !== undefined) addTo(byNode, task.NodeID, task);
@@ -65,7 +65,7 @@ export function slotsByNode({ view, service }: ServiceContext, all: readonly Tas
   }));
 }
 
-/** Whether a node's change affects placement: its state, availability, or what constraints refer to. */
+/** Whether a node's change affects placement: its state, its availability, or a property that constraints can test. */
 function concernsTasks(event: EventOf<'node'>): boolean {
   const { previous, object, op } = event;
   if (op !== 'update' || !previous) return true;

@@ -1,6 +1,6 @@
 /**
- * A manager's cluster as its API sees it. What only the leader knows is answered here on the leader, and otherwise
- * requested from the leader over the cluster's port.
+ * The cluster interface that a manager's API uses. A follower forwards leader-only queries to the leader over the cluster's port,
+ * and the leader answers them locally.
  */
 
 import { newId } from '../../proto/objects/ids.ts';
@@ -18,7 +18,7 @@ import { moveTargets } from '../volumes/operations/move-targets.ts';
 import { removeManager } from './membership.ts';
 import { callManager, type ManagerCall, type PortContext } from './port-context.ts';
 
-/** Added to the usual time for a call, because the leader waits for nodes. */
+/** This time is added to a call's usual timeout when the leader has to wait for responses from nodes. */
 const nodesWaitMs = 300_000;
 const volumeRequestMs = 60_000;
 
@@ -99,18 +99,19 @@ function leaderQueries(context: PortContext): Pick<ManagedCluster, 'dataPlanes' 
   };
 }
 
+/** Calls a method that leaders of older releases may lack. */
+function callNewerLeader<T>(context: PortContext, address: string, call: ManagerCall<T>): Promise<T> {
+  return callManager(context, address, call).catch((error: unknown) => {
+    if (!isShoalError(error, 'not-supported')) throw error;
+    throw new ShoalError('not-supported', `the leader (${address}) runs an older shoald: upgrade it`);
+  });
+}
+
 function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'] {
   const { manager } = context;
   const forward = async <T>(call: ManagerCall<T>): Promise<T> => {
     const address = leaderAddress(manager, 'connections to the hosts');
-    try {
-      return await callManager(context, address, (channel, deadline) =>
-        call(channel, deadline + nodesWaitMs),
-      );
-    } catch (error) {
-      if (!isShoalError(error, 'not-supported')) throw error;
-      throw new ShoalError('not-supported', `the leader (${address}) runs an older shoald: upgrade it`);
-    }
+    return callNewerLeader(context, address, (channel, deadline) => call(channel, deadline + nodesWaitMs));
   };
   return {
     checkHosts: () =>
@@ -142,12 +143,9 @@ function volumeHostsOfLeader(context: PortContext): ManagedCluster['volumeHosts'
       if (hosts) return hosts.request(node_id, kind, request, { timeoutMs });
       const address = leaderAddress(manager, 'connections to the nodes’ volumes');
       const question = { node_id, kind, json: JSON.stringify(request), timeout_ms: timeoutMs };
-      const { reply = {} } = await callManager(context, address, (channel, deadline) =>
+      const { reply = {} } = await callNewerLeader(context, address, (channel, deadline) =>
         channel.call('Volumes', 'Ask', question, { deadline: deadline + timeoutMs }),
-      ).catch((error: unknown) => {
-        if (!isShoalError(error, 'not-supported')) throw error;
-        throw new ShoalError('not-supported', `the leader (${address}) runs an older shoald: upgrade it`);
-      });
+      );
       return resultOf(reply);
     },
   };
@@ -160,7 +158,7 @@ function logsOfLeader({ manager, identity }: PortContext): OpenLogs {
     const address = leaderAddress(manager, 'the logs of tasks');
     const channel = managerChannel(address, identity());
     const handle = subscribeThrough(channel, request, sink);
-    // A leader that lost power closes no connection. This ends the stream as soon as another leader is elected.
+    // A leader that loses power doesn't close its connections, so the stream is ended as soon as another leader is elected.
     const stopWatching = manager.raft.onChange(() => {
       const now = manager.leaderMember();
       if (now && now.address !== address) sink.end(notLeader(now.address));

@@ -1,7 +1,6 @@
-/** How a manager enters and leaves the Raft group: both sides of shoal.v1.Membership, and the ways to start. */
+/** Implements joining and leaving the Raft group: the client and server of shoal.v1.Membership, and a manager's start modes. */
 import type { NodeId } from '../../proto/objects/ids.ts';
-import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
-import { requireRole } from '../../proto/rpc/caller-identity.ts';
+import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
@@ -25,7 +24,7 @@ export type ManagerStart =
       readonly changes: readonly Change[];
       readonly unlockKey: string | undefined;
     }
-  /** A new group of this member only, with a backup's state. */
+  /** Starts a new group with only this member, from a backup's state. */
   | { readonly kind: 'restore'; readonly plan: RestorePlan; readonly unlockKey: string | undefined }
   | { readonly kind: 'join'; readonly remotes: readonly string[] }
   | { readonly kind: 'resume'; readonly unlockKey: string | undefined }
@@ -45,7 +44,7 @@ export function registerMembership(server: RpcServer, manager: Manager, requireC
   server.addService('Membership', {
     Join: unaryHandler(async (request, call) => {
       requireRole(call, 'manager');
-      // The caller is not a member of the group yet, so its certificate and the store decide.
+      // The caller is not a Raft member yet, so it is authorized by its certificate and the store.
       const caller = requireCaller(call, 'manager', 'worker');
       requireLeader();
       const admitted = await manager.admit(caller.nodeId, request.address ?? '', request.release);
@@ -67,7 +66,7 @@ export function registerMembership(server: RpcServer, manager: Manager, requireC
   });
 }
 
-/** Removes a member from the group, on any manager. A leader that is removed transfers its leadership first. */
+/** Removes a member from the Raft group. Works on any manager. A leader that is removed transfers its leadership first. */
 export async function removeManager(context: PortContext, nodeId: NodeId, force: boolean): Promise<void> {
   const { manager, clock } = context;
   if (manager.isLeader() && nodeId === manager.nodeId) await manager.raft.transferLeadership();
@@ -83,7 +82,7 @@ export async function removeManager(context: PortContext, nodeId: NodeId, force:
         );
         return;
       } catch (error) {
-        // An earlier call whose response was lost, or the leader itself, has removed it already.
+        // The member was already removed, by the leader itself or by an earlier call whose response was lost.
         if (isShoalError(error, 'not-found')) return;
         if (isLate || !isShoalError(error) || !error.retriable) throw error;
       }
@@ -122,7 +121,7 @@ export async function raftStart(
   }
 }
 
-/** Asks the leader to add this node to the group. Tries all known managers until it is found or the time is over. */
+/** Asks the leader to add this node to the group. Tries all known managers until it finds the leader or times out. */
 async function requestJoin(
   options: StartOptions,
   remotes: readonly string[],
@@ -164,7 +163,7 @@ async function requestJoin(
   );
 }
 
-/** The error for a manager without our services. */
+/** Returns the error for a Docker manager, which lacks Shoal's gRPC services. */
 function dockerManagerError(address: string, nodeId: NodeId): ShoalError {
   return new ShoalError(
     'not-supported',

@@ -1,9 +1,9 @@
-/** What the services of the cluster's port and the API get from a running manager. */
+/** The interface that a running manager provides to the API and to the services on the cluster's port. */
 
 import type { ClusterId } from '../../proto/objects/ids.ts';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { withManagerChannel } from '../../proto/rpc/manager-channel.ts';
-import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { ExecSessions } from '../exec/exec-sessions.ts';
 import type { BlobCopies } from '../images/copies.ts';
 import type { LocalBlobs } from '../images/images.ts';
@@ -12,7 +12,7 @@ import type { TransferRelay } from '../volumes/operations/transfer-relay.ts';
 
 export const callTimeoutMs = 10_000;
 
-export interface PortContext {
+export interface PortContext extends Runtime {
   readonly manager: Manager;
   readonly clusterId: ClusterId;
   readonly commands: ExecSessions;
@@ -21,9 +21,6 @@ export interface PortContext {
   readonly copies: BlobCopies;
   /** The present certificate and trusted roots. */
   readonly identity: () => NodeIdentity;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
 }
 
 export type ManagerCall<T> = (channel: RpcChannel, deadline: number) => Promise<T>;

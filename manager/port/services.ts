@@ -1,4 +1,4 @@
-/** The list of the gRPC services that a manager offers to agents and to other managers, apart from Raft. */
+/** Lists the gRPC services, except Raft, that a manager offers to agents and other managers. */
 
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';

@@ -1,10 +1,9 @@
-/** Backups that failed, are overdue, or can't run. Pure. */
+/** Finds backups that failed, are overdue, or can't run. Pure. */
 import type { BackupStatus } from '../../proto/api/backups.ts';
 import type { Problem, ProblemObject, Remedy } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { problemOf, theCluster } from '../../proto/problems/problem.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { serviceObject } from '../../proto/problems/shared-rules.ts';
+import { problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { unsavedData } from '../model/volumes/mount-warnings.ts';
 
@@ -31,22 +30,22 @@ export function backupProblems(status: BackupStatus): Problem[] {
     }),
   ];
   const Command = Volume ? `shoal volume backup ${Volume}` : 'shoal backup upload';
-  const lastGood = LastSuccess ? `the last good one is of ${LastSuccess.At}` : 'none has succeeded yet';
+  const lastGood = LastSuccess ? `the last success was at ${LastSuccess.At}` : 'none has succeeded yet';
   if (LastError) {
     const cause = `its backup failed at ${LastError.At}, and ${lastGood}: ${LastError.Message}`;
     return found(cause, LastError.DueSince ?? LastError.At, { Text: 'fix the cause, then run', Command });
   }
   if (IsOverdue && Schedule) {
-    const cause = `its backup was due at ${Schedule.DueAt} and has not been made; ${lastGood}`;
-    const look = Volume ? [readOnly('see what holds it up', `shoal volume inspect --pretty ${Volume}`)] : [];
-    return found(cause, Schedule.DueAt, ...look, { Text: 'to make it now', Command });
+    const cause = `its backup was due at ${Schedule.DueAt} and has not run; ${lastGood}`;
+    const look = Volume ? [readOnly('see what delays it', `shoal volume inspect --pretty ${Volume}`)] : [];
+    return found(cause, Schedule.DueAt, ...look, { Text: 'to run the backup now', Command });
   }
   if (!LastSuccess?.Warning) return [];
   const cause = `its last backup succeeded, but old snapshots were not removed: ${LastSuccess.Warning}`;
   return found(cause, LastSuccess.At, { Text: 'the next backup tries again', Command });
 }
 
-/** By name, because a volume can have a problem before it has a record. */
+/** The volume is identified by name, because it can have a problem before it has a record. */
 export function volumeObject(Name: string): ProblemObject {
   return { Type: 'volume', ID: '', Name };
 }

@@ -12,17 +12,17 @@ import type { View } from '../model/view.ts';
 import { problemsOf, type VolumeAdviser } from './problems.ts';
 import { isSettled } from './service-problems.ts';
 
-/** Without a commit, the list is reused for this long. */
+/** The cached list is reused for this long if there was no commit. */
 const reuseMs = 1_000;
 const refreshMs = 5_000;
-/** In a very large cluster, refreshing takes at most this share of the time. */
+/** The maximum fraction of time to spend on refreshing the list, which matters in very large clusters. */
 const refreshShare = 0.002;
 
 export class ProblemList {
   readonly #view: View;
   readonly #clock: Clock;
   readonly #adviser: VolumeAdviser | undefined;
-  /** Undefined: all services. */
+  /** The services that need examining; undefined means all services. */
   #unsettled: Set<ServiceId> | undefined;
   #last: { readonly problems: readonly Problem[]; readonly index: number; readonly atMs: number } | undefined;
   #timer: Timer | undefined;
@@ -53,7 +53,7 @@ export class ProblemList {
       for (const event of commit.events) for (const id of this.#servicesOf(event)) this.#unsettled.add(id);
   }
 
-  /** Looks from time to time also when nobody asks, because the state does not have the start of every problem. */
+  /** Refreshes the list periodically even without readers, because the store doesn't record when every problem began. */
   keepCurrent(log: Log, waitMs = refreshMs): void {
     this.#timer = this.#clock.after(waitMs, async () => {
       const startMs = this.#clock.monotonicMs();
@@ -61,7 +61,7 @@ export class ProblemList {
         await runInSlices(this.#clock, this.#dropSettled(), () => this.#isStopped);
         if (!this.#isStopped) this.list();
       } catch (error) {
-        // All managers have the same state, so an error here would end them all.
+        // All managers have the same state, so an uncaught error here would crash all of them.
         log.error({ error: messageOf(error) }, "can't update the list of problems; trying again");
       }
       if (this.#isStopped) return;

@@ -1,29 +1,36 @@
 /**
- * The list of problems. In: the store and the time. Out: what is wrong, each with its object, cause, start and
- * remedies. `doctor`, `why`, the dashboard, metrics and notifications all show this list. Pure.
+ * Builds the list of problems. In: the store and the time. Out: each problem with its object, cause, start time and remedies.
+ * `doctor`, `why`, the dashboard, metrics and notifications all show this list. Pure.
  */
+
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
-import { problemOf } from '../../proto/problems/problem.ts';
-import { serviceObject, sharedProblems } from '../../proto/problems/shared-rules.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { expiryOf } from '../../proto/syntax/duration.ts';
 import { listUsers } from '../model/access/users.ts';
+import { namedNodes } from '../model/named-nodes.ts';
+import { problemOf, serviceObject } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { volumesWithProblems } from '../model/volume-descriptions.ts';
 import { backupStatuses } from '../model/volumes/backup-status.ts';
 import { mountWarnings } from '../model/volumes/mount-warnings.ts';
 import { backupProblems, scheduleProblems, volumeObject } from './backup-problems.ts';
+import { clusterProblems } from './cluster-problems.ts';
+import { nodeProblems } from './node-problems.ts';
 import { repositoryProblems } from './repository-problems.ts';
 import { routeProblems } from './route-problems.ts';
 import { serviceProblems } from './service-problems.ts';
+import { subnetProblems } from './subnet-problems.ts';
 
-/** The remedies for volumes depend on the scheduler, so they are passed in. One call serves one list. */
+const userWarningMs = 14 * 24 * 3_600_000;
+
+/** The remedies for volumes depend on the scheduler, so they are passed in. The adviser is created once per list. */
 export type VolumeAdviser = (view: View) => (name: string, state: VolumeState) => Remedy[];
 
 /**
- * The most likely causes of other problems come first. `unsettled`: the services whose tasks have to be examined.
- * `before`: the list of a moment ago.
+ * Problems that most likely cause other problems come first. `unsettled` lists the services whose tasks must be examined, and
+ * `before` is the previous list.
  */
 export function problemsOf(
   view: View,
@@ -37,18 +44,12 @@ export function problemsOf(
       .filter(({ Kind }) => Kind === 'missing-replicas' || Kind === 'addresses-exhausted')
       .map((one) => one.Object.ID),
   );
-  const examined = {
-    nodes: view.list('node'),
-    networks: view.list('network').map(({ ID, Spec, IPAMOptions }) => ({
-      ID,
-      Name: Spec.Name,
-      isIngress: Spec.Ingress === true,
-      configs: IPAMOptions.Configs,
-    })),
-    users: listUsers(view).map(({ Name, Certificate }) => ({ Name, ExpiresAt: Certificate.ExpiresAt })),
-  };
+  const nodes = namedNodes(view.list('node'));
   const all = [
-    ...sharedProblems(examined, now),
+    ...clusterProblems(nodes, now),
+    ...nodes.flatMap((node) => nodeProblems(node, nodes, now)),
+    ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
+    ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...routeProblems(view, now),
@@ -63,9 +64,25 @@ export function problemsOf(
   return withKnownStarts([...groupBy(all, ({ ID }) => ID).values()].flatMap(numbered), before, now);
 }
 
-/** An object can have several problems on one topic. */
+/** Makes the ids unique, because an object can have several problems with the same topic. */
 function numbered(problems: readonly Problem[]): Problem[] {
   return problems.map((problem, at) => (at === 0 ? problem : { ...problem, ID: `${problem.ID}/${at + 1}` }));
+}
+
+/** Users' certificates are not renewed automatically, so their expiry is reported. */
+function userProblems(Name: string, expiresAt: string, nowMs: number): Problem[] {
+  const expiresMs = Date.parse(expiresAt);
+  if (expiresMs - nowMs > userWarningMs) return [];
+  return [
+    problemOf({ Type: 'user', ID: '', Name }, 'certificate', {
+      Cause: `its certificate ${expiryOf(expiresMs - nowMs)}`,
+      Advice: [
+        { Text: 'to issue a new certificate and revoke the old one', Command: `shoal user renew ${Name}` },
+        { Text: 'if it is no longer needed', Command: `shoal user rm ${Name}` },
+      ],
+      sinceMs: expiresMs - userWarningMs,
+    }),
+  ];
 }
 
 function volumeProblems(view: View, now: number, adviser: VolumeAdviser | undefined): Problem[] {
@@ -100,7 +117,7 @@ function constraintRemedy({ Spec }: Service, constraint: string): Remedy {
   };
 }
 
-/** A problem that lasts keeps the earliest start that was known for it. No start is in the future. */
+/** A continuing problem keeps its earliest known start time. Start times are never in the future. */
 function withKnownStarts(problems: readonly Problem[], before: readonly Problem[], now: number): Problem[] {
   const known = new Map(before.filter(({ IsPlanned }) => !IsPlanned).map(({ ID, Since }) => [ID, Since]));
   const present = new Date(now).toISOString();

@@ -1,9 +1,9 @@
-/** Repositories that are damaged or could not be checked. Pure. */
+/** Finds backup repositories that are damaged or could not be checked. Pure. */
 import type { BackupStatus } from '../../proto/api/backups.ts';
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import { backupSettingsOf } from '../../proto/options/backup-options.ts';
-import { problemOf, theCluster } from '../../proto/problems/problem.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
+import { problemOf, theCluster } from '../model/problem.ts';
 import type { View } from '../model/view.ts';
 import { refusalOfCheck } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
@@ -40,7 +40,7 @@ export function repositoryProblems(view: View, { Volume, Check }: BackupStatus):
   return found(
     `the repository of its backups is damaged, so restores can fail and old snapshots are not removed: ${Check.Damage.Message}`,
     Check.Damage.Since,
-    // The damage has outlasted a repair.
+    // A repair is not suggested again if an earlier repair didn't fix the damage.
     Check.Removed ? advice.slice(1) : advice,
   );
 }

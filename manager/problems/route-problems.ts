@@ -1,15 +1,16 @@
-/** Nodes that don't serve routes, and host names whose certificates fail or expire. Pure. */
+/** Finds nodes that fail to serve routes, and host names whose certificates fail or expire. Pure. */
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import type { RouteNode } from '../../proto/api/routes.ts';
+import { nodeName, type RouteCause, type RouteServerStatus } from '../../proto/objects/node.ts';
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
-import { type NamedNode, namedNodes } from '../../proto/problems/examined-nodes.ts';
-import { changedAtMs, type Details, problemOf, someOf, theCluster } from '../../proto/problems/problem.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { expiryOf, serviceObject } from '../../proto/problems/shared-rules.ts';
-import type { RouteNode } from '../../proto/routes/listing.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { expiryOf } from '../../proto/syntax/duration.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
 import type { HostCertificate } from '../model/kinds/certificates.ts';
+import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
+import { changedAtMs, type Details, problemOf, serviceObject, theCluster } from '../model/problem.ts';
 import {
   certificateOf,
   ownFailureOf,
@@ -23,7 +24,7 @@ import type { View } from '../model/view.ts';
 const startMs = 30_000;
 /** How long a program without a health check may take to open its port. */
 const listenMs = 60_000;
-/** A first failure often comes from a DNS record that is not visible yet. */
+/** A first failure gets this grace period, because it often comes from a DNS record that is not visible yet. */
 const firstFailureMs = 5 * 60_000;
 const expiryWarningMs = 14 * 24 * 3_600_000;
 
@@ -75,7 +76,7 @@ function unservedProblems(
         ...(other
           ? [
               {
-                Text: `to serve them on ${other.name}, to which their host names must then point`,
+                Text: `to serve the routes on ${other.name} (their host names must then point to that node)`,
                 Command: `shoal node update --label-add ${servesRoutesLabel}=true ${other.reference}`,
               },
             ]
@@ -86,15 +87,24 @@ function unservedProblems(
   ];
 }
 
-/** Agents send a remedy as one text, which is a command or a sentence. Only plain words pass for a command. */
-function reportedRemedy(text: string, host?: string): Remedy {
-  if (/^shoal service update [\w ./=*-]+$/.test(text)) return { Text: 'to end the conflict', Command: text };
-  if (host && /^apt-get install [\w-]+$/.test(text))
-    return { Text: 'to install it', Command: text, Host: host };
-  // The managers know whether there are other nodes, and offer that as a remedy of its own.
-  return {
-    Text: `${host ? `on ${host}: ` : ''}${text.replace(/, or serve routes on other nodes only: .*/, '')}`,
-  };
+/** These remedies replace the agent's, which also suggest using other nodes. The managers suggest that only if such nodes exist. */
+const hostRemedies = new Map<string | undefined, string>([
+  ['start-failed', 'remove the cause'],
+  ['port-denied', 'allow shoald to open it'],
+  ['port-taken', 'stop that program'],
+] satisfies [RouteCause, string][]);
+
+/** Only plain words are accepted as flags, so that an agent can't make the managers recommend an arbitrary command. */
+function reportedAdvice(
+  { Cause, UpdateFlags = '', Remedy }: RouteServerStatus['Problems'][number],
+  host?: string,
+): Remedy[] {
+  if (/^[\w ./=*-]+$/.test(UpdateFlags))
+    return [{ Text: 'to resolve the conflict', Command: `shoal service update ${UpdateFlags}` }];
+  if (host && Cause === 'not-installed')
+    return [{ Text: 'to install it', Command: 'apt-get install haproxy', Host: host }];
+  const text = hostRemedies.get(Cause) ?? Remedy;
+  return text ? [{ Text: `${host ? `on ${host}: ` : ''}${text}` }] : [];
 }
 
 function serverProblems(
@@ -104,10 +114,10 @@ function serverProblems(
   const found = (Cause: string, Advice: Remedy[], startMs = sinceMs) =>
     problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Advice, sinceMs: startMs });
   const exclude = {
-    Text: 'if it need not serve routes',
+    Text: 'if it does not need to serve routes',
     Command: `shoal node update --label-add ${servesRoutesLabel}=false ${reference}`,
   };
-  // A node that is down is listed already.
+  // A down node is already listed as a separate problem.
   if (node.Status.State !== 'ready' || isNew) return [];
   if (State === 'starting')
     return [
@@ -122,24 +132,21 @@ function serverProblems(
   }
   return (node.RouteServer?.Problems ?? [])
     .filter(({ Host }) => Host === undefined)
-    .map(({ Message, Remedy, Since }) =>
+    .map((problem) =>
       found(
-        State === 'serving' ? Message : `it does not serve routes: ${Message}`,
-        [
-          ...(Remedy ? [reportedRemedy(Remedy, nodeName(node))] : []),
-          ...(State === 'serving' || !hasOthers ? [] : [exclude]),
-        ],
-        Date.parse(Since),
+        State === 'serving' ? problem.Message : `it does not serve routes: ${problem.Message}`,
+        [...reportedAdvice(problem, nodeName(node)), ...(State === 'serving' || !hasOthers ? [] : [exclude])],
+        Date.parse(problem.Since),
       ),
     );
 }
 
-/** What is wrong with one host name. Those of a service with the same topic make one problem. */
+/** A fault of one host name. A service's faults with the same topic are combined into one problem. */
 interface HostFault extends Pick<Details, 'Advice' | 'sinceMs' | 'isPlanned'> {
   readonly topic: 'route' | 'order' | 'renewal' | 'own-certificate' | 'expiry';
   readonly service: Service;
   readonly host: string;
-  /** Of several faults, that with the lowest rank is described. */
+  /** When there are several faults, the problem describes the fault with the lowest rank. */
   readonly rank: number;
   readonly cause: (hosts: string) => string;
 }
@@ -149,14 +156,14 @@ function hostProblem(faults: readonly HostFault[]): Problem {
   const { service, topic, cause, Advice } = sorted[0]!;
   return problemOf(serviceObject(service), topic === 'route' ? 'route' : 'certificate', {
     topic,
-    Cause: cause(someOf([...new Set(sorted.map(({ host }) => host))])),
+    Cause: cause(shortList([...new Set(sorted.map(({ host }) => host))])),
     Advice,
     sinceMs: faults.reduce((first, { sinceMs }) => Math.min(first, sinceMs), Infinity),
     isPlanned: faults.every(({ isPlanned }) => isPlanned),
   });
 }
 
-/** The services that share a host name share its problems, so one of each stack has them. */
+/** Services that share a host name share its problems, so the problems are listed for only one service per stack. */
 function oneOfEachStack(services: readonly Service[]): Service[] {
   return [...groupBy(services, ({ Spec }) => Spec.Labels[stackLabel] ?? '').values()].map(
     ([first]) => first!,
@@ -168,9 +175,9 @@ function refusedHosts(view: View, servers: readonly Server[], now: number): Host
     .filter(({ State }) => State !== 'unable')
     .flatMap(({ node, name }) => node.RouteServer?.Problems.map((problem) => ({ ...problem, name })) ?? []);
   return [...groupBy(reports, ({ Host, Service }) => `${Host} ${Service}`).values()].flatMap((group) => {
-    const { Host: host, Service, Message, Remedy, Since } = group[0]!;
+    const { Host: host, Service, Message, Cause, Since } = group[0]!;
     if (host === undefined) return [];
-    const nodes = someOf([...new Set(group.map(({ name }) => name))]);
+    const nodes = shortList([...new Set(group.map(({ name }) => name))]);
     const services = Service
       ? view.find('service', 'name', Service)
       : view.find('service', 'routeHost', host);
@@ -180,7 +187,10 @@ function refusedHosts(view: View, servers: readonly Server[], now: number): Host
       host,
       rank: 0,
       cause: (hosts) => `${hosts} on ${nodes}: ${Message}`,
-      Advice: Remedy ? [reportedRemedy(Remedy.replace(/ SERVICE$/, ` ${service.Spec.Name}`))] : [],
+      Advice:
+        Cause === 'certificate'
+          ? [{ Text: `replace the certificate: ${replaceCertificateCommand(service)}` }]
+          : reportedAdvice(group[0]!),
       sinceMs: Date.parse(Since),
       isPlanned: Service !== undefined && now - Date.parse(Since) < listenMs,
     }));
@@ -192,7 +202,7 @@ function certificateFaults(view: View, now: number): HostFault[] {
     .list('certificate')
     .filter((record) => record.Failure || record.OwnFailure || warnsFromMs(record) <= now)
     .flatMap((record) => {
-      // Those that name secrets come first, because the faults of secrets are theirs.
+      // Services that name certificate secrets come first, because faults of the secrets belong to those services.
       const services = view.find('service', 'routeHost', record.ID);
       const owners = services.filter((service) => ownFailureOf(service, record));
       return oneOfEachStack([...owners, ...services]).flatMap((service) =>
@@ -201,7 +211,7 @@ function certificateFaults(view: View, now: number): HostFault[] {
     });
 }
 
-/** A short-lived certificate is renewed after two thirds of its life, which is no problem. */
+/** A short-lived certificate is normally renewed after two thirds of its lifetime, so it gets no warning before then. */
 function warnsFromMs({ Own, Issued }: HostCertificate): number {
   const served = Own ?? Issued;
   if (!served) return Infinity;
@@ -214,7 +224,7 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
   const endMs = Date.parse(Served?.NotAfter ?? '') || 0;
   const isExpiring = warnsFromMs(record) <= now;
   const shared = { service, host: record.ID, rank: endMs, Advice: Remedy ? [{ Text: Remedy }] : [] };
-  const left = Served ? `; the one in use ${expiryOf(endMs - now)}` : '';
+  const left = Served ? `; the certificate in use ${expiryOf(endMs - now)}` : '';
   const ownFailure = ownFailureOf(service, record);
   if (ownFailure) {
     const cause = (hosts: string) => `its own certificate for ${hosts} can’t be used${left}: ${Reason}`;
@@ -222,7 +232,7 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
   }
   if (State === 'failing' && record.Failure) {
     const { Since, Kind, Refusals = 0 } = record.Failure;
-    // That no node serves is one problem of the cluster.
+    // If no node serves routes, that is reported once for the cluster instead of for each host name.
     if (Kind === 'nodes' && !isExpiring) return [];
     const sinceMs = Date.parse(Since);
     return [
@@ -233,7 +243,7 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
           `the certificate for ${hosts} can’t be ${Served ? 'renewed' : 'ordered'}${left}: ${Reason}`,
         Advice: [
           ...shared.Advice,
-          ...(RetryAt ? [{ Text: `the order is tried again at ${RetryAt.replace(/\.\d+Z$/, 'Z')}` }] : []),
+          ...(RetryAt ? [{ Text: `the order is retried at ${RetryAt.replace(/\.\d+Z$/, 'Z')}` }] : []),
         ],
         sinceMs,
         isPlanned: Refusals <= 1 && now - sinceMs < firstFailureMs && !isExpiring,

@@ -1,16 +1,16 @@
-/** Problems with the tasks of a service: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
+/** Finds problems with a service's tasks: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
 
 import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
 import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
-import { changedAtMs, type Details, problemOf } from '../../proto/problems/problem.ts';
+import { isRollingOut } from '../../proto/objects/service.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { pausedUpdate, serviceObject, whyRemedy } from '../../proto/problems/shared-rules.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { counted, plural } from '../../proto/syntax/wording.ts';
+import { changedAtMs, type Details, problemOf, serviceObject } from '../model/problem.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
-import { isRollingOut } from '../model/services/update-progress.ts';
 import { isRecent } from '../model/stored-time.ts';
-import { explainLimit, reasonOf } from '../model/task-reason.ts';
+import { explainLimit, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
 import { listedVolume } from '../model/volume-descriptions.ts';
 import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
@@ -24,15 +24,15 @@ import {
   slotStates,
 } from './slot-states.ts';
 
-/** Tasks take a moment to start, and the default restart delay is 5 s. */
+/** The grace period for a missing task. Tasks take a moment to start, and the default restart delay is 5 s. */
 const graceMs = 10_000;
-/** Replicas that are missing one after the other, each for a moment, are listed after this time. */
+/** If replicas keep going missing one after another, each only briefly, the problem is listed after this time. */
 const lackingMs = 20_000;
-/** The service runs again after an automatic rollback, so nothing else would end that problem. */
+/** How long an automatic rollback is listed. The service is running again, so nothing else would clear the problem. */
 const rollbackShownMs = 60 * 60_000;
 const clockToleranceMs = 2_000;
 const failuresOfLoop = 3;
-/** A program that exits with 0 and is started again after such a delay is meant to run from time to time. */
+/** A program that exits with 0 and has at least this restart delay is assumed to run periodically on purpose. */
 const periodicDelayMs = 30_000;
 
 interface Scene {
@@ -49,20 +49,20 @@ interface Scene {
 
 type Found = Details & { readonly kind: ProblemKind };
 
-/** `isListed`: it lacked replicas a moment ago, so any replica that is missing continues that problem. */
+/** `isListed` means that the service lacked replicas in the previous list, so any missing replica continues that problem. */
 export function serviceProblems(view: View, service: Service, now: number, isListed: boolean): Problem[] {
   const scene = sceneOf(view, service, now);
   const replicas =
     crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene, isListed);
   const update = pausedUpdate(service) ?? rolledBack(scene) ?? (replicas ? undefined : waitingUpdate(scene));
   return [
-    // These kinds turn into each other while the service stays down.
+    // These kinds share one topic, because one kind can turn into another while the service stays down.
     ...(replicas ? [problemOf(serviceObject(service), replicas.kind, { topic: 'tasks', ...replicas })] : []),
     ...(update ? [update] : []),
   ];
 }
 
-/** Whether the service has no problem with its tasks, and gets none only because time passes. */
+/** Whether the service has no problem with its tasks, and can't develop one merely because time passes. */
 export function isSettled(view: View, service: Service, now: number): boolean {
   const scene = sceneOf(view, service, now);
   const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
@@ -89,7 +89,7 @@ function sceneOf(view: View, service: Service, now: number): Scene {
 
 function countOf({ service, filled, wanted }: Scene): string {
   if (service.JobStatus) return `${wanted - filled} of its ${wanted} tasks can’t run`;
-  return `${filled} of ${wanted} replicas ${filled === 1 ? 'runs' : 'run'}`;
+  return `${filled} of ${wanted} replicas ${plural(filled, 'runs', 'run')}`;
 }
 
 function earliest(slots: readonly SlotState[], timeOf: (slot: SlotState) => number): SlotState | undefined {
@@ -103,14 +103,14 @@ function emptySinceOf({ emptySinceMs }: SlotState): number {
   return emptySinceMs;
 }
 
-/** A loop has ended when a task has run more than twice as long as the one before. */
+/** A crash loop is over once a task has run more than twice as long as its predecessor. */
 function isLooping({ view, now }: Scene, { task, failures, isFinished }: SlotState): boolean {
   if (isFinished || !failures || failures.Count < failuresOfLoop || failures.Last.State === 'rejected')
     return false;
   if (task.DesiredState === 'complete' && task.Status.State === 'complete') return false;
   if (runs(view, task))
     return isRecent(task.Private.RunningSince ?? now, 2 * failures.Last.RanMs + graceMs, now);
-  // A task that can't be placed, or whose node is down, has another problem now.
+  // A task that can't be placed, or whose node is down, has a different problem than a crash loop.
   return endedByItself(task) || (!task.Status.Err && lostSince(view, task.NodeID) === undefined);
 }
 
@@ -152,7 +152,7 @@ function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined)
   };
   if (claimsOfSlot(view, task, PreviousSpec).some(isUnusable)) return false;
   if (UpdateStatus.State !== 'completed') return true;
-  // The new version has run, so it is suspect only if its tasks began to fail soon.
+  // The new version has run, so it is suspect only if its tasks began to fail soon after the update.
   const isFailing = failures !== undefined && (endedByItself(task) || !task.Status.Err);
   return isFailing && failures.Since - Date.parse(UpdateStatus.CompletedAt ?? '') < stableRunMs;
 }
@@ -160,7 +160,7 @@ function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined)
 function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
   if (!mayBeDueToUpdate(scene, slot)) return [];
   const { service, name } = scene;
-  // After a rollback of the service alone, its next deploy would use the new version again.
+  // A changed config must be rolled back too, or the service's next deploy would use the new version again.
   const before = service.PreviousSpec!.TaskTemplate.ContainerSpec.Configs ?? [];
   const rotated = service.Spec.TaskTemplate.ContainerSpec.Configs?.find(({ ConfigID, ConfigName }) =>
     before.some((one) => one.ConfigName === ConfigName && one.ConfigID !== ConfigID),
@@ -173,7 +173,7 @@ function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
   ];
 }
 
-/** Lasts until a run completes. */
+/** Reports a job's failed runs. The problem lasts until a run completes. */
 function failedRuns({ view, service, name }: Scene): Found | undefined {
   const ended = (service.Private.Cron?.Runs ?? []).filter(({ Outcome }) =>
     ['failed', 'replaced', 'complete'].includes(Outcome),
@@ -197,7 +197,7 @@ function failedRuns({ view, service, name }: Scene): Found | undefined {
 
 function noRestart(scene: Scene): Found | undefined {
   const { view, service, name, now } = scene;
-  // An update starts tasks in these slots again.
+  // Empty slots are not a problem during an update, because the update starts new tasks in them.
   if (isRollingOut(service) || scene.filled >= scene.wanted) return undefined;
   const finished = scene.empty.filter((slot) => slot.isFinished && refusingPolicy(view, slot.task));
   const failed = finished.filter((slot) => !hasDoneItsWork(view, slot));
@@ -217,13 +217,13 @@ function noRestart(scene: Scene): Found | undefined {
       { Text: 'if it is no longer needed', Command: `shoal service ${remove}` },
     ],
     sinceMs: slot.emptySinceMs,
-    // With a topic of its own, the failure before it has ended.
+    // Uses a separate topic, so that the slot's earlier failure counts as resolved.
     ...(failed.length === 0 && { isPlanned: true, topic: 'exited' }),
     TaskID: task.ID,
   };
 }
 
-/** Compose files often have a service that prepares something and exits. */
+/** Whether a task ran once and exited as intended. Compose files often have a service that prepares something and exits. */
 function hasDoneItsWork(view: View, { task, failures }: SlotState): boolean {
   const isShort =
     task.Status.State === 'complete' && failures !== undefined && failures.Last.RanMs < stableRunMs;
@@ -234,24 +234,24 @@ function policyOf(view: View, task: Task): RestartPolicy {
   return view.get('revision', task.RevisionID)?.Spec.TaskTemplate.RestartPolicy ?? {};
 }
 
-/** The part of its restart policy because of which a task has no successor. */
+/** Returns the part of the restart policy that keeps a task from being restarted. */
 function refusingPolicy(view: View, task: Task): string | undefined {
   const { Condition, MaxAttempts } = policyOf(view, task);
   if (Condition === 'none' || (Condition === 'on-failure' && task.Status.State === 'complete'))
     return `its restart condition is ${Condition}`;
   if (!MaxAttempts || !endedByItself(task)) return undefined;
-  return `its restart policy allows ${MaxAttempts} ${MaxAttempts === 1 ? 'attempt' : 'attempts'}`;
+  return `its restart policy allows ${counted(MaxAttempts, 'attempt')}`;
 }
 
 function stopReason(view: View, { task }: SlotState, now: number): string {
   const order = task.Private.History?.find(({ Desired }) => Desired === 'shutdown');
-  return order?.Text ?? (reasonOf(view, task, now) || 'it was stopped');
+  return order?.Text ?? (explainTask(view, task, now) || 'it was stopped');
 }
 
 function missingReplicas(scene: Scene, isListed: boolean): Found | undefined {
   const { view, service, name, now } = scene;
   if (scene.filled >= scene.wanted) return undefined;
-  // A start in the future was stored while a clock was ahead, and may be long ago.
+  // A start time in the future was stored while a clock was ahead, so the real start may be long ago.
   const isLate = (sinceMs: number) =>
     isListed || now - sinceMs >= graceMs || sinceMs - now > clockToleranceMs;
   const late = scene.empty.filter(
@@ -283,13 +283,13 @@ function isExpected(scene: Scene, slot: SlotState): boolean {
     : isStartingAsAsked(scene.view, slot.task, scene.now);
 }
 
-/** For a task that keeps failing, the failure says more than the restart delay that its successor waits for. */
+/** When a task keeps failing, its failure is more informative than the restart delay that its successor waits for. */
 function reasonOfSlot(view: View, { task, failures, isFinished }: SlotState, now: number): string {
   const isOnLostNode = lostSince(view, task.NodeID) !== undefined;
   const hasOwnReason = isOnLostNode || (task.Status.Err !== undefined && !endedByItself(task));
   if (failures && !hasOwnReason && (failures.Last.State !== 'complete' || endedByItself(task)))
     return `last failure: ${failures.Last.Text}`;
-  return isFinished ? 'waiting for the managers to start another task' : reasonOf(view, task, now);
+  return isFinished ? 'waiting for the managers to start another task' : explainTask(view, task, now);
 }
 
 function slotsWithoutTasks(scene: Scene): Found | undefined {
@@ -301,7 +301,7 @@ function slotsWithoutTasks(scene: Scene): Found | undefined {
   return { kind: 'missing-replicas', Cause, Advice: [whyRemedy(name)], sinceMs };
 }
 
-/** Only an automatic rollback leaves no previous spec. */
+/** Reports an automatic rollback. Unlike a manual rollback, it leaves the service without a previous spec. */
 function rolledBack({ service, name, now }: Scene): Problem | undefined {
   const { State, Message = '', CompletedAt = '' } = service.UpdateStatus ?? {};
   const sinceMs = Date.parse(CompletedAt);
@@ -311,13 +311,13 @@ function rolledBack({ service, name, now }: Scene): Problem | undefined {
     Cause: `it runs its previous version: ${Message}`,
     Advice: [
       whyRemedy(name),
-      { Text: 'correct the update and deploy it again; this entry ends then, or after an hour' },
+      { Text: 'correct the update and deploy it again; otherwise this problem is cleared after an hour' },
     ],
     sinceMs,
   });
 }
 
-/** The old tasks still run, and no new one starts. */
+/** Reports a stuck update, in which the old tasks still run and no new task starts. */
 function waitingUpdate(scene: Scene): Problem | undefined {
   const { view, service, name, now } = scene;
   if (!isRollingOut(service)) return undefined;
@@ -336,7 +336,26 @@ function waitingUpdate(scene: Scene): Problem | undefined {
   const slot = earliest(waiting, waitsSince);
   if (slot) return stuck(reasonOfSlot(view, slot, now), waitsSince(slot), slot);
   const [dependency] = unmetDependencies(view, service, true);
-  // The dependency may be starting in the same deploy. How long it has been missing is not known.
+  // The update gets a grace period, because the dependency may be starting in the same deploy, and it is unknown how long it has
+  // been down.
   const isLate = !isRecent(Date.parse(StartedAt), longestStartMs, now);
   return dependency && isLate ? stuck(dependency, now) : undefined;
+}
+
+function whyRemedy(service: string, Text = 'to see the history of its tasks'): Remedy {
+  return readOnly(Text, `shoal service why ${service}`);
+}
+
+export function pausedUpdate(service: Omit<Service, 'Private'>): Problem | undefined {
+  const { Spec, PreviousSpec, UpdateStatus } = service;
+  if (UpdateStatus?.State !== 'paused' && UpdateStatus?.State !== 'rollback_paused') return undefined;
+  const canGoBack = PreviousSpec !== undefined && UpdateStatus.State === 'paused';
+  return problemOf(serviceObject(service), 'update-stuck', {
+    Cause: UpdateStatus.Message,
+    Advice: [
+      whyRemedy(Spec.Name),
+      ...(canGoBack ? [{ Text: 'to go back', Command: `shoal service rollback ${Spec.Name}` }] : []),
+    ],
+    sinceMs: changedAtMs(service),
+  });
 }

@@ -1,7 +1,7 @@
-/** What the slots of a service are doing, as far as problems depend on it. Pure. */
+/** Summarizes the state of a service's slots for the problem rules. Pure. */
 
 import type { Failures, Service, Task } from '../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
+import { compareTaskStates, currentTask, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { waitsOnFullNetwork } from '../model/networks/address-supply.ts';
@@ -10,23 +10,23 @@ import { endedByItself, failuresWith, lostSince, notRunningSince } from '../mode
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 
-/** A start that a user asked for may take this long, to pull its image and become healthy. */
+/** A task that a user started may take this long to pull its image and become healthy. */
 export const longestStartMs = 5 * 60_000;
 
 export interface SlotState {
-  /** One of its tasks runs on a node whose engine answers; in a job, it may also have completed. */
+  /** Whether a task of the slot runs on a node whose engine responds. In a job, a completed task counts too. */
   readonly isFilled: boolean;
-  /** Its newest task that is to run, or else the one that was last. */
+  /** The slot's current task. */
   readonly task: Task;
-  /** No task is to run, so the restart policy has allowed no other. */
+  /** Whether no task of the slot is meant to run, because the restart policy allowed no further task. */
   readonly isFinished: boolean;
-  /** Including the end of `task`, if it has ended by itself. */
+  /** The slot's failures, including the exit of `task` if that task ended by itself. */
   readonly failures: Failures | undefined;
-  /** Since when it has not been filled; if it is, when its last gap began. */
+  /** When the slot became empty. For a filled slot, this is the last time that it became empty. */
   readonly emptySinceMs: number;
 }
 
-/** Without the slots that are being removed, and those of a global service on nodes that get no task. */
+/** Omits slots that are being removed, and slots of a global service on nodes that get no task. */
 export function slotStates(view: View, service: Service): SlotState[] {
   const iteration = service.JobStatus?.JobIteration.Index;
   const tasks = view
@@ -46,17 +46,16 @@ export function slotStates(view: View, service: Service): SlotState[] {
 }
 
 function stateOf(view: View, tasks: readonly Task[], isJob: boolean): SlotState {
-  const active = tasks.findLast(({ DesiredState }) => DesiredState !== 'shutdown');
-  const task = active ?? tasks.reduce((last, one) => (retiredAtMs(one) >= retiredAtMs(last) ? one : last));
+  const task = currentTask(tasks)!;
   const isFilled = tasks.some((one) => runs(view, one) || (isJob && one.Status.State === 'complete'));
   const hasFailed = endedByItself(task) && !(isJob && isFilled);
   const failures = hasFailed ? failuresWith(task) : task.Private.Failures;
   const stops = tasks.map((one) => (one.Private.RunningSince && notRunningSince(view, one)) || 0);
   const emptySinceMs = Math.max(task.Private.EmptySince ?? Date.parse(task.CreatedAt), ...stops);
-  return { isFilled, task, isFinished: active === undefined, failures, emptySinceMs };
+  return { isFilled, task, isFinished: !isActive(task), failures, emptySinceMs };
 }
 
-/** Since when one slot or another has been empty; undefined while all are filled. */
+/** Returns the time since which at least one slot has always been empty; undefined while all slots are filled. */
 export function lackingSince(slots: readonly SlotState[]): number | undefined {
   if (slots.every(({ isFilled }) => isFilled)) return undefined;
   const gaps = slots.map(({ isFilled, task, emptySinceMs }) => ({
@@ -69,10 +68,6 @@ export function lackingSince(slots: readonly SlotState[]): number | undefined {
       (sinceMs, { fromMs, untilMs }) => (untilMs >= sinceMs ? Math.min(sinceMs, fromMs) : sinceMs),
       Number.MAX_VALUE,
     );
-}
-
-function retiredAtMs({ Private }: Task): number {
-  return Private.RetiredAt ?? 0;
 }
 
 export function runs(view: View, { Status, NodeID }: Task): boolean {

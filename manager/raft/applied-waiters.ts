@@ -1,6 +1,6 @@
 /**
- * Callers that wait until an index is applied, and requests whose result many callers share. Promises are settled
- * by calls from outside; there are no timers here.
+ * Tracks callers that wait until an index is applied, and requests whose result many callers share. The owner's calls settle the
+ * promises; there are no timers here.
  */
 import type { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Snapshot } from './core/types.ts';
@@ -19,8 +19,8 @@ export class AppliedWaiters {
   readonly #refuse: () => void;
 
   /**
-   * The index of the snapshot in `storage` counts as applied. `refuse` throws when the member has stopped: it
-   * applies nothing more, and no one would call `expire`.
+   * The index of the snapshot in `storage` counts as applied. `refuse` must throw once the member has stopped, because a new
+   * waiter would then never be resolved or expired.
    */
   constructor(storage: { snapshot(): Snapshot }, refuse: () => void) {
     this.#applied = storage.snapshot().metadata.index;
@@ -64,32 +64,5 @@ export class AppliedWaiters {
     if (due.length === 0) return;
     this.#waiters = this.#waiters.filter((waiter) => !isDue(waiter));
     for (const waiter of due) settle(waiter);
-  }
-}
-
-/**
- * One request for many callers. Callers that come while a request is under way share the next one, because a result
- * is only valid for callers that came before its request was sent.
- */
-export class SharedRequest<T> {
-  readonly #send: () => Promise<T>;
-  #next: Promise<T> | undefined;
-  #current: Promise<unknown> = Promise.resolve();
-
-  constructor(send: () => Promise<T>) {
-    this.#send = send;
-  }
-
-  get(): Promise<T> {
-    this.#next ??= this.#afterCurrent();
-    return this.#next;
-  }
-
-  async #afterCurrent(): Promise<T> {
-    await this.#current;
-    this.#next = undefined;
-    const result = this.#send();
-    this.#current = result.catch(() => {});
-    return result;
   }
 }

@@ -6,7 +6,7 @@
  * answer, as its heartbeats may have been lost. Every caller gets an index or an error.
  */
 import type { ShoalError } from '../../proto/runtime/errors.ts';
-import { SharedRequest } from './applied-waiters.ts';
+import { SharedRequest } from '../../proto/runtime/shared-request.ts';
 import type { ReadState } from './core/types.ts';
 
 const repeatTicks = 3;
@@ -26,8 +26,8 @@ export class LinearizableReads {
   #pending: PendingRead | undefined;
 
   /**
-   * `ask` sends a read-index request to the core and throws when this member can't lead; after `maxTicks` without
-   * an answer the request fails.
+   * `ask` sends a read-index request to the core, and throws when this member is not the leader. A request fails after `maxTicks`
+   * without an answer.
    */
   constructor(ask: (context: Uint8Array) => void, maxTicks: number) {
     this.#ask = ask;

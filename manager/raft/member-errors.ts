@@ -2,15 +2,15 @@
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Member } from './raft-node.ts';
 
-/** A build of Shoal, as managers describe theirs to each other. */
+/** Describes a build of Shoal. Managers exchange this description with each other. */
 export interface Release {
   /** The package's version. */
   readonly version: string;
-  /** The versions of the managers' protocol that it supports (proto/rpc/link-version.ts). */
+  /** The supported versions of the managers' protocol (proto/rpc/link-version.ts). */
   readonly linkVersions: readonly number[];
 }
 
-/** Nothing was appended, so the caller may retry, on this manager or another one. */
+/** Error details that say that nothing was appended, so the caller may retry on any manager. */
 const notAppended = { outcome: 'not-appended' };
 
 export function notLeader(leader: Member | undefined): ShoalError {
@@ -53,12 +53,12 @@ export function tooLarge(sizeBytes: number, limitBytes: number): ShoalError {
   );
 }
 
-/** For requests while the disk is full. */
+/** Returns the error for requests that arrive while the disk is full. */
 export function diskFullError(cause: ShoalError): ShoalError {
   return new ShoalError('disk-full', cause.message, { cause, details: { ...cause.details, ...notAppended } });
 }
 
-/** The leader has committed the change, but this member has not applied it in time. */
+/** Returns the error for a change that the leader has committed but this member has not applied in time. */
 export function notAppliedYet(index: number, cause: unknown): ShoalError {
   return new ShoalError(
     'timeout',
@@ -67,7 +67,7 @@ export function notAppliedYet(index: number, cause: unknown): ShoalError {
   );
 }
 
-/** For requests that were under way when the member stopped for `cause`: their changes may have been appended. */
+/** Returns the error for requests that were in progress when the member stopped. Their changes may have been appended. */
 export function withUnknownOutcome(cause: ShoalError): ShoalError {
   return new ShoalError(cause.code, `${cause.message}; it is unknown whether a pending change was made`, {
     cause,
@@ -79,7 +79,10 @@ export function noTransferTarget(): ShoalError {
   return new ShoalError('failed-precondition', 'no other reachable manager can become the leader');
 }
 
-/** For a manager that supports none of this one's protocol versions. It reads `details` with releaseOf. */
+/**
+ * Returns the error for a manager that has no protocol version in common with this manager. The receiver reads `details` with
+ * releaseOf.
+ */
 export function noCommonVersion({ version, linkVersions }: Release): ShoalError {
   return new ShoalError(
     'not-supported',
@@ -96,12 +99,12 @@ export function releaseOf({ details }: ShoalError): Release | undefined {
 }
 
 /**
- * Why a manager of release `own` can't talk to another manager, and what to do; the sentence's subject is the other
- * manager. `other` is absent when TLS refused the connection: releases before 0.2 send no more than that.
+ * Explains why a manager of release `own` can't talk to another manager, and what to do. The text refers to the other manager as
+ * "it". `other` is absent when the TLS handshake failed, which is how releases before 0.2 refuse a connection.
  */
 export function incompatible(own: Release, other: Release | undefined): string {
   if (other === undefined) {
-    return `it runs a release from before 0.2, which speaks no version of the managers’ protocol that Shoal ${own.version} does: upgrade it (docs/upgrade.md)`;
+    return `it runs a release from before 0.2, which shares no version of the managers’ protocol with Shoal ${own.version}: upgrade it (docs/upgrade.md)`;
   }
   const isOlder = Math.max(...other.linkVersions) < Math.max(...own.linkVersions);
   const toDo = isOlder ? 'upgrade it' : `upgrade the managers that run ${own.version}`;

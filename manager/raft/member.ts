@@ -7,7 +7,8 @@
  */
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Timer } from '../../proto/runtime/runtime.ts';
-import { AppliedWaiters, SharedRequest } from './applied-waiters.ts';
+import { SharedRequest } from '../../proto/runtime/shared-request.ts';
+import { AppliedWaiters } from './applied-waiters.ts';
 import type { ConfChangeV2, MemberId, Message, RawNode } from './core/types.ts';
 import { LinearizableReads } from './linearizable-reads.ts';
 import type { Sealer } from './log/sealer.ts';
@@ -25,12 +26,12 @@ import { LeaderFailover } from './membership/leader-failover.ts';
 import { MemberActivity } from './membership/member-activity.ts';
 import { type Directory, decodeContext, standingOf } from './membership/member-directory.ts';
 import {
-  additionOf,
   MembershipChanges,
   type MembershipHost,
-  removalOf,
+  planAddition,
+  planRemoval,
 } from './membership/membership-changes.ts';
-import { promotionOf } from './membership/promotion.ts';
+import { decidePromotion } from './membership/promotion.ts';
 import { overdueError, refuseQuorumLoss } from './membership/quorum-health.ts';
 import { isRemovalNotice, removalNotice, removalNotices } from './membership/removal-notice.ts';
 import { isSafeToRepeat, PendingProposals, unknownOutcome } from './proposals.ts';
@@ -43,7 +44,7 @@ import { startTicker } from './ticker.ts';
 
 const maxProposalBytes = 16 * 2 ** 20;
 
-/** See createRaftNode. */
+/** Create instances with createRaftNode. */
 export class RaftMember implements RaftNode {
   readonly #settings: RaftSettings;
   readonly #self: Member;
@@ -58,10 +59,10 @@ export class RaftMember implements RaftNode {
   readonly #activity: MemberActivity;
   readonly #failover: LeaderFailover;
   readonly #listeners = new StatusListeners();
-  /** Callbacks of requests that wait for a change of the leader, the role or anything else; each is called once. */
+  /** Callbacks of requests that wait for any change, such as a new leader or role. Each callback is called once. */
   #waiting: (() => void)[] = [];
   #ledTerm = 0;
-  /** Forwarded proposals that were not answered yet. */
+  /** The number of forwarded proposals that have no response yet. */
   #forwarded = 0;
   #isRemoved = false;
   #isStopped = false;
@@ -98,7 +99,7 @@ export class RaftMember implements RaftNode {
 
   begin(): void {
     this.#settings.transport.setMembers(this.#activity.others());
-    // The only voter need not wait for the election timeout.
+    // A sole voter campaigns at once, without waiting for the election timeout.
     if (this.#activity.isOnlyVoter) this.#loop.core.campaign();
     this.#loop.wake();
     this.#ticker = startTicker(this.#settings, {
@@ -120,7 +121,7 @@ export class RaftMember implements RaftNode {
         if (leader !== undefined) return await this.#forward(leader, data, deadlineMs);
       } catch (error) {
         if (!isSafeToRepeat(error)) throw error;
-        // The leader's own error says more than "no leader".
+        // If a leader is known, throw its error, which is more informative than "no leader".
         if (this.#settings.clock.monotonicMs() >= deadlineMs && leader !== undefined) throw error;
       }
       await this.#waitForChange(deadlineMs);
@@ -183,7 +184,7 @@ export class RaftMember implements RaftNode {
     }
   }
 
-  /** The leader's read index. Given up once that member no longer leads, as a hanging one never answers. */
+  /** Requests the leader's read index. Gives up once that member is no longer the leader, because a hung leader never answers. */
   async #leaderReadIndex(): Promise<number> {
     const leader = this.#leader();
     if (leader === undefined) throw this.#notLeader();
@@ -206,13 +207,13 @@ export class RaftMember implements RaftNode {
 
   async addMember(member: Member): Promise<void> {
     this.#refuseUnlessLeading();
-    await this.#changes.request((request) => additionOf(this.#loop.directory, member, request));
+    await this.#changes.request((request) => planAddition(this.#loop.directory, member, request));
   }
 
   async removeMember(nodeId: string, options: { readonly force?: boolean } = {}): Promise<void> {
     this.#refuseUnlessLeading();
     await this.#changes.request((request) => {
-      const { change, raftId } = removalOf(this.#loop.directory, nodeId, request);
+      const { change, raftId } = planRemoval(this.#loop.directory, nodeId, request);
       if (options.force !== true) refuseQuorumLoss(this.#activity.quorumView(), raftId);
       return change;
     });
@@ -276,12 +277,12 @@ export class RaftMember implements RaftNode {
       return;
     }
     if (isRemovalNotice(message)) {
-      // Ignored while the leader is active: the sender may belong to a group split off with force-new-cluster.
+      // Ignore a removal notice while the leader is active, because it may come from a group split off with force-new-cluster.
       if (this.#activity.isLeaderSilent || this.#loop.lead === message.from) this.#markRemoved();
       return;
     }
     this.#activity.heard(message.from);
-    // With a full disk it can promise nothing: it drops messages, and looks slow to the others.
+    // A member with a full disk can't make anything durable. It drops messages, and looks slow to the other members.
     if (this.#loop.blocked !== undefined) return;
     this.#loop.step(message);
   }
@@ -295,7 +296,7 @@ export class RaftMember implements RaftNode {
   }
 
   reportSnapshot(raftId: MemberId, ok: boolean): void {
-    // Also while the disk is full: the core sends nothing more to the member before this report.
+    // Reports even while the disk is full, because the core sends nothing more to that member until it gets this report.
     this.#loop.report((core) => core.reportSnapshot(raftId, ok));
   }
 
@@ -378,7 +379,7 @@ export class RaftMember implements RaftNode {
     if (error !== undefined) return;
     for (const [raftId, removed] of this.#loop.directory.removed) {
       if (!before.members.has(raftId) || raftId === this.#self.raftId) continue;
-      // From this entry on the removed member gets no messages, so it may never see the entry committed.
+      // Notify the removed member, because it gets no more log entries and may never see its removal committed.
       if (this.#isLeading) {
         const notice = removalNotice(this.#self.raftId, raftId, this.#loop.term);
         this.#settings.transport.send(removed, [notice]);
@@ -399,7 +400,7 @@ export class RaftMember implements RaftNode {
       this.#ledTerm = 0;
       // A new leader decides within one election whether pending proposals are committed.
       this.#pending.shortenDeadlines(2 * this.#settings.electionTicks * this.#settings.tickMs);
-      this.#changes.failAll(() => unknownOutcome('the leader changed before the managers were changed'));
+      this.#changes.failAll(() => unknownOutcome('the leader changed before a membership change finished'));
       this.#reads.failAll(() => this.#notLeader());
     }
     if (role === 'leader') this.#ledTerm = term;
@@ -441,7 +442,7 @@ export class RaftMember implements RaftNode {
     this.#reads.failAll(error);
   }
 
-  /** The errors thrown here say that nothing was appended. */
+  /** The errors thrown here tell the caller that nothing was appended. */
   #refuseWhenUnable(): void {
     const { blocked } = this.#loop;
     if (this.#isStopped || this.#isRemoved || this.#failure !== undefined)
@@ -503,7 +504,7 @@ export class RaftMember implements RaftNode {
       promotion: (learner) => {
         const view = this.#activity.quorumView();
         const nodeId = view.directory.members.get(learner)?.nodeId;
-        return promotionOf(view, learner, nodeId && this.#settings.replacedBy?.(nodeId));
+        return decidePromotion(view, learner, nodeId && this.#settings.replacedBy?.(nodeId));
       },
       transferLeadership: () => this.transferLeadership(),
       overdue: () => this.#overdue(),
@@ -511,7 +512,7 @@ export class RaftMember implements RaftNode {
   }
 
   #send(to: MemberId, messages: readonly Message[]): void {
-    // A joining member has no directory yet: the transport then uses the link that the request came on.
+    // A joining member has no member directory yet. The transport then responds on the link that the request came from.
     const member = this.#loop.directory.members.get(to) ?? { raftId: to, nodeId: '', address: '' };
     this.#settings.transport.send(member, messages);
   }

@@ -10,8 +10,8 @@ import { defaults, type RaftNodeOptions, type RaftSettings } from './settings.ts
 
 const megabyte = 2 ** 20;
 /**
- * Entries for a follower that is far behind are sent in messages of this size, with a limit on the bytes under way.
- * The leader encodes them between commits, and a message of a megabyte would delay those by several milliseconds.
+ * A follower that is far behind gets entries in messages of this size, with a limit on the bytes in flight. The leader encodes
+ * these messages between commits, and a message of a megabyte would delay commits by several milliseconds.
  */
 const messageBytes = 2 ** 16;
 const inflightBytes = megabyte / 4;

@@ -10,10 +10,7 @@ import type { Clock, Random } from '../../proto/runtime/runtime.ts';
 import type { Entry } from './core/types.ts';
 import type { ProposalResult } from './raft-node.ts';
 
-/**
- * A random number of this process, so that entries of an earlier process are not taken for this one's; a counter
- * follows.
- */
+/** A proposal's id is a random prefix of this size plus a counter. The prefix distinguishes this process from earlier runs. */
 const incarnationBytes = 8;
 const idBytes = incarnationBytes + 4;
 
@@ -73,7 +70,7 @@ export class PendingProposals {
     });
   }
 
-  /** `entries` were added to this member's log: notes the index of each pending proposal. */
+  /** Records the index of each pending proposal among `entries`, which were just added to this member's log. */
   appended(entries: readonly Entry[]): void {
     if (this.#pending.size === 0) return;
     for (const entry of entries) {
@@ -83,7 +80,7 @@ export class PendingProposals {
     }
   }
 
-  /** A normal entry was applied. */
+  /** Call this when a normal entry was applied. Resolves the entry's pending proposal, if there is one. */
   applied(entry: Entry, result: unknown): void {
     if (this.#pending.size === 0) return;
     const id = this.#idOf(entry);
@@ -94,7 +91,7 @@ export class PendingProposals {
     pending.resolve({ index: entry.index, result });
   }
 
-  /** A snapshot replaced the log up to `index`: it may contain the changes proposed there, or not. */
+  /** Call this when a snapshot replaced the log up to `index`. The outcome of proposals up to that index is then unknown. */
   skipped(index: number): void {
     for (const [id, pending] of this.#pending) {
       if (pending.index === 0 || pending.index > index) continue;
@@ -104,13 +101,13 @@ export class PendingProposals {
   }
 
   /**
-   * Every entry up to `index` was applied. A pending proposal with such an index was overwritten by another
-   * leader's entry and can never be committed.
+   * Call this when every entry up to `index` was applied. A proposal up to that index that is still pending was overwritten by
+   * another leader's entry, and can never be committed.
    */
   settled(index: number): void {
     for (const [id, pending] of this.#pending) {
       if (pending.index === 0) continue;
-      // Indexes have the order in which the proposals were made.
+      // Proposals are stored in the order of their indexes.
       if (pending.index > index) return;
       this.#pending.delete(id);
       pending.reject(
@@ -121,7 +118,7 @@ export class PendingProposals {
     }
   }
 
-  /** Shortens all deadlines to `graceMs` from now: another leader decides about pending proposals. */
+  /** Limits all deadlines to `graceMs` from now. It is used when a new leader decides the outcome of the pending proposals. */
   shortenDeadlines(graceMs: number): void {
     const deadlineMs = this.#options.clock.monotonicMs() + graceMs;
     for (const pending of this.#pending.values()) {
@@ -146,7 +143,7 @@ export class PendingProposals {
     for (const pending of all) pending.reject(error());
   }
 
-  /** The id of an entry that this process proposed; otherwise 0, which is never an id. */
+  /** Returns the id of an entry that this process proposed, or 0 for any other entry. 0 is never a valid id. */
   #idOf(entry: Entry): number {
     const { data } = entry;
     if (entry.type !== 'normal' || data.length < idBytes) return 0;

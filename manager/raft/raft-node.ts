@@ -5,7 +5,7 @@
  */
 import type { MemberId, Message } from './core/types.ts';
 
-/** A manager in the group. `address` is host:port of its cluster port. */
+/** A manager in the Raft group. `address` is the host:port on which it listens for other nodes. */
 export interface Member {
   readonly raftId: MemberId;
   readonly nodeId: string;
@@ -19,25 +19,25 @@ export interface StateMachine {
   /** The whole state as of the last applied index. */
   snapshot(): Uint8Array;
   /**
-   * The same bytes in pieces, each a few milliseconds' work at most. They show the state at the time of the call,
-   * whatever is applied before the last piece is taken. Absent when snapshot() is quick.
+   * Returns the bytes of snapshot() in pieces, each produced within a few milliseconds. The pieces reflect the state at the time
+   * of the call, even if entries are applied meanwhile. Absent when snapshot() is fast.
    */
   snapshotPieces?(): StatePieces;
-  /** Replaces the whole state; `index` is the last one it contains. */
+  /** Replaces the whole state. `index` is the last log index that `data` contains. */
   restore(index: number, data: Uint8Array): void;
   /**
-   * The same in steps, each a few milliseconds' work at most; the old state stays visible until the last step.
-   * Absent when restore() is quick. `arrivedBytes`: how much of `data` is present while the rest is still being
-   * read; a step that needs more does nothing. Absent: all of it is present.
+   * Works like restore(), in steps of at most a few milliseconds. The old state stays visible until the last step. Absent when
+   * restore() is fast. If `data` is still being read, `arrivedBytes` returns how much is available, and a step that needs more
+   * does nothing.
    */
   restoreSteps?(index: number, data: Uint8Array, arrivedBytes?: () => number): Iterator<unknown>;
 }
 
-/** A state as of one moment, in pieces. */
+/** A consistent snapshot of the state, in pieces. */
 export interface StatePieces extends Iterable<Uint8Array> {
   /**
-   * `state` holds all pieces one after the other and stays in memory, so the next snapshot may refer to its bytes
-   * instead of encoding them again.
+   * Reports that `state` holds all pieces concatenated and stays in memory. The next snapshot may then reuse its bytes instead of
+   * encoding them again.
    */
   keptIn?(state: Uint8Array): void;
 }
@@ -48,9 +48,9 @@ export interface RaftTransport {
   /** Sets the members to keep connections to; called on every membership change. */
   setMembers(members: readonly Member[]): void;
   /**
-   * Forwards a proposal to the leader; resolves with the entry's index and the state machine's result there.
-   * Rejects with what proposeAsLeader threw there, or with 'unavailable'; details.outcome is 'not-appended' when
-   * the proposal certainly never reached the leader.
+   * Forwards a proposal to the leader, and resolves with the entry's index and the result from the leader's state machine.
+   * Rejects with the error of the leader's proposeAsLeader, or with 'unavailable'. details.outcome is 'not-appended' when the
+   * proposal certainly never reached the leader.
    */
   forwardProposal(leader: Member, data: Uint8Array): Promise<ProposalResult>;
   /** Requests a read index from the leader. */
@@ -59,10 +59,7 @@ export interface RaftTransport {
   isConnected?(member: Member): boolean;
   /** The protocol version of the connection to `member`; undefined while there is none. */
   linkVersion?(member: Member): number | undefined;
-  /**
-   * Why `member` can't be connected to until one of the two managers is upgraded; undefined when there is no such
-   * reason.
-   */
+  /** Explains why no connection to `member` is possible until one of the two managers is upgraded; undefined when they are compatible. */
   incompatibility?(member: Member): string | undefined;
 }
 
@@ -77,7 +74,7 @@ export type RaftRole = 'follower' | 'candidate' | 'leader' | 'learner' | 'remove
 export interface MemberStatus extends Member {
   readonly isLearner: boolean;
   readonly isActive: boolean;
-  /** See RaftTransport. */
+  /** Why the member's release is incompatible; see RaftTransport. */
   readonly incompatibility?: string | undefined;
   readonly linkVersion?: number | undefined;
 }
@@ -110,15 +107,12 @@ export type RaftStart =
   | {
       readonly kind: 'bootstrap';
       readonly self: Member;
-      /**
-       * The new group continues from the state of another one: the index and term to start at, and that group's
-       * members.
-       */
+      /** Set when the new group continues from another group's state: the index and term to start at, and the old group's members. */
       readonly after?: { readonly index: number; readonly term: number; readonly members: readonly Member[] };
     }
   | { readonly kind: 'join'; readonly self: Member; readonly members: readonly Member[] }
   | { readonly kind: 'restart' }
-  /** Recovers from a lost quorum: this member's disk becomes the state of a new group with this member alone. */
+  /** Recovers from a lost quorum by starting a new group from this member's disk, with this member as the only voter. */
   | { readonly kind: 'force-new-cluster'; readonly self: Member };
 
 /**
@@ -141,17 +135,17 @@ export interface RaftNode {
   /** Transfers leadership to the voter with the longest log; resolves when this member no longer leads. */
   transferLeadership(): Promise<void>;
   status(): RaftStatus;
-  /** See Standing. */
+  /** Returns whether a node is, or was, a member of the group; see Standing. */
   standing(nodeId: string, raftId?: MemberId): Standing;
-  /** Messages for a new connection of node `nodeId` that notify it of the removal of members it once was. */
+  /** Returns a removal notice for each former Raft id of node `nodeId`, to be sent when that node connects. */
   removalNotices(nodeId: string): readonly Message[];
-  /** Takes a message from another member. */
+  /** Handles a message from another member. */
   receive(message: Message): void;
-  /** From the transport: messages sent to the member recently are probably lost. */
+  /** The transport calls this when recent messages to the member were probably lost. */
   reportUnreachable(raftId: MemberId): void;
-  /** From the transport: the member's process has ended, as its port no longer accepts connections. */
+  /** The transport calls this when the member's port refuses connections, which means that its process has exited. */
   reportGone(raftId: MemberId): void;
-  /** From the transport: a snapshot (MsgSnap) reached the member, or did not. */
+  /** The transport calls this to report whether a snapshot (MsgSnap) reached the member. */
   reportSnapshot(raftId: MemberId, ok: boolean): void;
   /**
    * Handles a forwarded proposal. Throws 'not-leader' with details.leader on a follower; details.outcome is
@@ -159,10 +153,7 @@ export interface RaftNode {
    */
   proposeAsLeader(data: Uint8Array): Promise<ProposalResult>;
   readIndexAsLeader(): Promise<number>;
-  /**
-   * Calls `listener` with the status on every change of leader, role, term or members. Returns a function that ends
-   * this.
-   */
+  /** Calls `listener` with the status on every change of leader, role, term or members. Returns a function that unsubscribes. */
   onChange(listener: (status: RaftStatus) => void): () => void;
   /** Stops the member and closes the log, without transferring leadership. */
   stop(): Promise<void>;

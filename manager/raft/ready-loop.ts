@@ -40,23 +40,23 @@ import { Compaction, type CompactionPolicy, type StateInPieces } from './snapsho
 import { restoreInSlices, saveSnapshot } from './snapshot/snapshot.ts';
 import { Outbox } from './transport/outbox.ts';
 
-/** What the loop reports, in the order in which it happens. Handlers are synchronous and do not throw. */
+/** The events that the loop reports, in the order in which they happen. Handlers must be synchronous and must not throw. */
 export interface LoopEvents {
   appended(entries: readonly Entry[]): void;
   applied(entry: Entry, result: unknown): void;
   /**
-   * A membership change was applied. `error`: the core refused it, as on every member. `before`: the directory
-   * before the change.
+   * A membership change was applied. `before` is the directory before the change. `error` is set if the core refused the change,
+   * which it then does on every member.
    */
   membershipChanged(change: ConfChangeV2, before: Directory, error: unknown): void;
-  /** A batch of entries, or a snapshot, is applied up to the loop's `applied`. */
+  /** Entries or a snapshot were applied, up to the loop's `applied` index. */
   progressed(bySnapshot: boolean): void;
   readStates(states: readonly ReadState[]): void;
   /** Leader, role, term or members may have changed. */
   stateChanged(): void;
-  /** The disk is full (an error), or has space again (undefined). */
+  /** Called with an error when the disk is full, and with undefined when it has space again. */
   blocked(error: ShoalError | undefined): void;
-  /** The loop has ended for good. */
+  /** The loop has failed and stopped permanently. */
   failed(error: unknown): void;
 }
 
@@ -78,7 +78,7 @@ export interface LoopOptions {
   readonly events: LoopEvents;
 }
 
-/** After this time other work of the process gets its turn. */
+/** The loop yields to the process's other work after this time. */
 const sliceMs = 5;
 
 /** These messages promise nothing about this member's disk, so they are sent before the flush. */
@@ -96,11 +96,11 @@ export class ReadyLoop {
   directory: Directory;
   #hardState: HardState;
   #blocked: ShoalError | undefined;
-  /** A change is applied in the core, but not in `directory` yet. */
+  /** Whether a membership change is applied in the core but not yet in `directory`. */
   #isChanging = false;
   #isScheduled = false;
   #isStopped = false;
-  /** Set while a flush, a snapshot or a pause is waited for. */
+  /** Set while the loop waits for a flush or a snapshot, or has yielded to other work. */
   #running: Promise<void> | undefined;
   #pauseAtMs = 0;
   #signalStop: () => void = () => {};
@@ -129,7 +129,7 @@ export class ReadyLoop {
     );
   }
 
-  /** Set while the disk is full. */
+  /** The disk-full error while the disk is full, and otherwise undefined. */
   get blocked(): ShoalError | undefined {
     return this.#blocked;
   }
@@ -173,12 +173,13 @@ export class ReadyLoop {
 
   /** Advances the core's clock by `count` ticks. */
   tick(count: number): void {
-    // A leader that was replaced while it slept must not count that time against the new one.
+    // Only a leader counts several ticks at once. If it was replaced while sleeping, that time must not count towards an
+    // election.
     const ticks = this.role === 'leader' ? count : 1;
     for (let done = 0; done < ticks; done += 1) this.#input(() => this.core.tick());
   }
 
-  /** A message from another member. */
+  /** Handles a message from another member. */
   step(message: Message): void {
     this.#outbox.heard(message);
     this.#input(() => this.core.step(message));
@@ -215,11 +216,11 @@ export class ReadyLoop {
     return this.core.hasReady() || this.#compaction.pendingMark !== undefined;
   }
 
-  /** Handles Readies until something must be waited for, and returns that promise; undefined when all is done. */
+  /** Handles Ready batches until one has to wait, and returns the promise of that wait. Returns undefined when all work is done. */
   #run(): Promise<void> | undefined {
     const { clock } = this.#options;
     while (!this.#isStopped && this.#hasWork()) {
-      // A member that catches up applies thousands of entries, and inline flushes never yield to the event loop.
+      // Yield regularly, because a member that catches up applies thousands of entries, and inline flushes never yield.
       if (clock.monotonicMs() >= this.#pauseAtMs) return this.#pause();
       const rest = this.#handle(this.core.ready());
       if (rest !== undefined) return rest;
@@ -251,7 +252,7 @@ export class ReadyLoop {
     let flush: Promise<void> | undefined;
     if (batch !== undefined) {
       if (this.role === 'leader') {
-        // Sent before the write, which may block this thread.
+        // These messages are sent before the write, because the write may block this thread.
         const early = unsent.filter((message) => needsNoFlush.has(message.type));
         this.#outbox.send(early, ready.entries[0]?.index);
         unsent = unsent.filter((message) => !needsNoFlush.has(message.type));
@@ -289,7 +290,7 @@ export class ReadyLoop {
     this.#finish(ready, batch, unsent);
   }
 
-  /** The steps that require the batch to be durable. */
+  /** Performs the steps that must wait until the batch is durable. */
   #finish(ready: Ready, batch: LogBatch | undefined, unsent: readonly Message[]): void {
     const { recovered, events } = this.#options;
     recovered.storage.append(ready.entries);
@@ -314,9 +315,9 @@ export class ReadyLoop {
   }
 
   /**
-   * What must be durable before the rest of `ready` is handled. A new commit index alone need not be written,
-   * except when the committed entries change the members: a member that forgets that it is a voter never campaigns,
-   * and it may be the only one that can win.
+   * Returns what must be durable before the rest of `ready` is handled. A new commit index alone is written only when the
+   * committed entries change the membership. Without that write, a restarted member could forget that it is a voter and never
+   * campaign, although it may be the only member that can win.
    */
   #batchOf(ready: Ready): LogBatch | undefined {
     const mark = ready.snapshot?.metadata ?? this.#compaction.pendingMark;
@@ -336,7 +337,7 @@ export class ReadyLoop {
     return flush === undefined ? undefined : this.#persistWithRetries(undefined, batch, flush);
   }
 
-  /** Writes until the disk has space; `begun`: the first attempt at writing the batch. */
+  /** Retries the write until the disk has space. `begun` is a first attempt that is already in progress. */
   async #persistWithRetries(
     snapshot: Snapshot | undefined,
     batch: LogBatch,

@@ -1,9 +1,9 @@
 /**
- * Starts a member: with a new group, as a joining member, from its disk, or as the only member of a new group from
- * its disk.
+ * Prepares a member's start in one of four ways: creating a group, joining a group, resuming from disk, or forcing a new group
+ * from disk.
  *
- * In: RaftStart and a disk. Out: the log in memory and on disk, the directory, and a state machine restored from
- * the last snapshot. Throws when files of the log or its snapshots are missing.
+ * In: RaftStart and a disk. Out: the log in memory and on disk, the directory, and a state machine restored from the last
+ * snapshot. Throws when files of the log or its snapshots are missing.
  */
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../proto/runtime/runtime.ts';
@@ -17,10 +17,10 @@ import { damageRecoverySteps } from './log/segment.ts';
 import { StableLog } from './log/stable-log.ts';
 import { createWal, openWal, type Wal, type WalContents, type WalOptions } from './log/wal.ts';
 import {
+  buildDirectory,
   changeDirectory,
   type Directory,
   decodeSnapshotData,
-  directoryOf,
   encodeSnapshotData,
   onlyMember,
 } from './membership/member-directory.ts';
@@ -95,16 +95,13 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
   }
 }
 
-/**
- * A new group starts with a snapshot, so that a joining member always gets the state from before the log's first
- * entry.
- */
+/** A new group starts with a snapshot, so that a joining member always gets the state from before the log's first entry. */
 async function bootstrap(
   options: RecoveryOptions,
   walOptions: WalOptions,
   { self, after }: Extract<RaftStart, { kind: 'bootstrap' }>,
 ): Promise<Recovered> {
-  const directory = onlyMember(directoryOf(after?.members ?? []), self);
+  const directory = onlyMember(buildDirectory(after?.members ?? []), self);
   const mark = { index: after?.index ?? firstIndex, term: after?.term ?? firstTerm };
   const confState = { ...emptyConfState, voters: [self.raftId] };
   const snapshot: Snapshot = {
@@ -126,7 +123,7 @@ async function join(walOptions: WalOptions, self: Member, members: readonly Memb
     self,
     storage: new StableLog(),
     wal,
-    directory: directoryOf(members),
+    directory: buildDirectory(members),
     confState: emptyConfState,
     marks: [],
   };
@@ -141,7 +138,7 @@ async function restart(options: RecoveryOptions, wal: Wal, contents: WalContents
       'the last write to the Raft log is incomplete and was removed',
     );
   }
-  let directory = directoryOf([]);
+  let directory = buildDirectory([]);
   const snapshot = await loadSnapshot(disk, sealer, marks, log, clock, async (found, arrivedBytes) => {
     const data = Buffer.from(found.data.buffer, found.data.byteOffset, found.data.length);
     await headArrival(clock, data, arrivedBytes);
@@ -172,8 +169,8 @@ function gap(before: number, after: number): ShoalError {
 }
 
 /**
- * Makes this member the only one of a new group, which starts with a snapshot of this member's whole log. Entries
- * that were not known to be committed are included, as some of them may have been acknowledged.
+ * Makes this member the sole member of a new group, which starts with a snapshot of this member's whole log. Entries that are not
+ * known to be committed are included, because some may have been acknowledged.
  */
 async function forceNewGroup(options: RecoveryOptions, from: Recovered, self: Member): Promise<Recovered> {
   const { storage, wal } = from;
@@ -195,7 +192,7 @@ async function forceNewGroup(options: RecoveryOptions, from: Recovered, self: Me
   };
   await saveSnapshot(options.disk, options.sealer, snapshot, options.clock);
   const { term } = storage.initialState().hardState;
-  // A higher term, so that messages of the old group are not accepted by the new one.
+  // The term is raised, so that the new group rejects the old group's messages.
   const hardState = { term: Math.max(term, mark.term) + 1, vote: 0, commit: index };
   await wal.append({ hardState, mark, entries: [] }, self);
   const alone = new StableLog();

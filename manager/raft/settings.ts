@@ -8,7 +8,7 @@ import type { CompactionPolicy } from './snapshot/compaction.ts';
 export interface RaftNodeOptions {
   readonly start: RaftStart;
   readonly disk: Disk;
-  /** From createKeyFile or openKeyFile. */
+  /** The keys returned by createKeyFile or openKeyFile. */
   readonly dataKeys: DataKeys;
   readonly clock: Clock;
   readonly random: Random;
@@ -18,21 +18,19 @@ export interface RaftNodeOptions {
   readonly tickMs?: number;
   readonly heartbeatTicks?: number;
   readonly electionTicks?: number;
-  /** How many times longer ticks are while there is a leader; called for each tick. */
+  /** Returns the factor by which ticks are lengthened while there is a leader. Called for each tick. */
   readonly timeoutFactor?: () => number;
-  /** A snapshot is made after this many applied entries. */
+  /** A snapshot is created after this many applied entries. */
   readonly snapshotEntries?: number;
-  /** Entries from before a snapshot that are kept for followers slightly behind. */
+  /** How many entries from before a snapshot are kept for followers that lag slightly. */
   readonly keepEntries?: number;
-  /** The cluster's settings in place of both; called each time they are needed. */
+  /** Returns the cluster's settings, which override `snapshotEntries` and `keepEntries`. Called each time they are needed. */
   readonly compactionPolicy?: () => CompactionPolicy;
-  /**
-   * The node whose manager is removed in the same change that promotes the one on node `nodeId`; undefined: none.
-   */
+  /** Returns the node whose manager is removed in the same change that promotes node `nodeId`, or undefined if there is none. */
   readonly replacedBy?: (nodeId: string) => string | undefined;
   /** The hostname of node `nodeId`; undefined when it is not known. */
   readonly hostnameOf?: (nodeId: string) => string | undefined;
-  /** Whether the cluster has autolock: a manager that starts must be unlocked. */
+  /** Whether autolock is on, so that a manager must be unlocked after it starts. */
   readonly isAutolocked?: () => boolean;
   /** Time limit of a proposal, a read or a membership change. */
   readonly proposalTimeoutMs?: number;
@@ -40,13 +38,13 @@ export interface RaftNodeOptions {
   readonly diskRetryMs?: number;
   readonly segmentBytes?: number;
   /**
-   * Committed entries are applied in batches of this size, some milliseconds' work each, so that a member that
-   * catches up still responds to others in between.
+   * Committed entries are applied in batches of this size, which take a few milliseconds each. A member that is catching up can
+   * then still respond between batches.
    */
   readonly appliedBytes?: number;
-  /** Called with the time from proposal to application of each proposal that this member made as the leader. */
+  /** Receives the time from proposing an entry to applying it, for each proposal that this member made as the leader. */
   readonly onCommit?: (latencyMs: number) => void;
-  /** The member has failed (disk error, damaged log): the process should end. */
+  /** Called when the member has failed (disk error, damaged log). The process should then exit. */
   readonly onFailure?: (error: unknown) => void;
 }
 

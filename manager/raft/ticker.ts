@@ -1,8 +1,8 @@
 /**
- * The timer of a member's ticks. In: the member's state. Out: calls with the number of ticks that have passed.
+ * The timer for a member's ticks. In: the member's state. Out: calls with the number of ticks that have passed.
  *
- * Waking up for heartbeats is most of what the managers of an idle cluster do. So a leader at rest sleeps for several
- * ticks and then counts them all: it sends fewer heartbeats, and its time limits stay the same.
+ * In an idle cluster, most of the managers' work is waking up for heartbeats. So an idle leader sleeps for several ticks and then
+ * counts them all. It sends fewer heartbeats, and its time limits stay the same.
  */
 import type { Timer } from '../../proto/runtime/runtime.ts';
 import type { RaftSettings } from './settings.ts';
@@ -13,15 +13,15 @@ const heartbeatsPerElection = 5;
 export interface TickedMember {
   tick(count: number): void;
   lastIndex(): number;
-  /** How many times longer than usual the next tick is. */
+  /** Returns the factor by which the next tick is lengthened. */
   tickFactor(): number;
-  /** Whether it leads, and has heard from all others since that time of the monotonic clock. */
+  /** Whether the member is the leader and has heard from all other members since `sinceMs` (monotonic clock). */
   isFollowedSince(sinceMs: number): boolean;
 }
 
 type TickSettings = Pick<RaftSettings, 'clock' | 'tickMs' | 'electionTicks'>;
 
-/** Ticks until it is cancelled. A leader is at rest after an election timeout without entries, silent members or delays. */
+/** Ticks until it is cancelled. A leader counts as idle after one election timeout with no new entries, silent members or delays. */
 export function startTicker({ clock, tickMs, electionTicks }: TickSettings, member: TickedMember): Timer {
   const ticksAtRest = Math.max(1, Math.floor(electionTicks / heartbeatsPerElection));
   let quietTicks = 0;

@@ -1,7 +1,7 @@
 /**
  * Keeps a record for each host name that has or needs a certificate. In: services' routes, the secrets that they name, and
- * whether the user has agreed to orders. Out: records created and removed, and their fields about own certificates. The
- * other fields belong to the orders.
+ * whether the user has agreed to ordering certificates. Out: created and removed records, and their fields for user-provided
+ * certificates. The code that orders certificates owns the other fields.
  */
 import { asId, type CertificateId } from '../../proto/objects/ids.ts';
 import type { Service } from '../../proto/objects/objects.ts';
@@ -52,7 +52,8 @@ function reconcileHost(view: View, host: CertificateId, now: number): Reconcilia
   const services = view.find('service', 'routeHost', host);
   const { wakeAt, ...own } = ownFields(view, services, host, record, now);
   const mayOrder = services.length > 0 && agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {}) !== undefined;
-  // Authorities limit how often a name is ordered, so a route that comes back gets its certificate and its back-off again.
+  // Authorities rate-limit orders per name, so the record is kept. A route that is added again reuses its certificate and
+  // back-off.
   const keptUntil = Math.max(
     Date.parse(record?.Issued?.NotAfter ?? '') || 0,
     Date.parse(record?.Failure?.RetryAt ?? '') || 0,
@@ -74,7 +75,7 @@ function recordChanges(host: CertificateId, record: HostCertificate | undefined,
   return [{ op: 'update', kind: 'certificate', object: { ...rest, ...own } }];
 }
 
-/** Of the certificates that the host's services bring: one that has begun, and of those the one that lasts longest. */
+/** Chooses among the certificates that the host name's services provide. Prefers one that is already valid, then the latest expiry. */
 function ownFields(
   view: View,
   services: readonly Service[],
@@ -94,7 +95,7 @@ function ownFields(
   if (Own) return { Own, wakeAt: next && Date.parse(next.NotBefore) };
   const Message = brought.find(({ fault }) => fault)?.fault;
   if (Message === undefined) return {};
-  // A wrong new version of a secret must not take the certificate away that is being served.
+  // An invalid new version of a secret must not remove the certificate that is being served.
   const isIntact = record?.Own?.SecretIDs.every((id) => view.get('secret', id)) ?? false;
   const OwnFailure = { Message, Since: record?.OwnFailure?.Since ?? new Date(now).toISOString() };
   return { ...(isIntact && record?.Own ? { Own: record.Own } : {}), OwnFailure };

@@ -1,6 +1,6 @@
 /**
- * Checks what a user's changes would do to routes. In: the changes of one entry, from whichever request. Out: an error when
- * they would take a route's certificate or ports away, or name a certificate that is of no use.
+ * Checks what a user's changes would do to routes. In: the changes of one entry, from any request. Out: an error if the changes
+ * would remove a route's certificate or take its ports, or if they name an unusable certificate.
  */
 
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
@@ -33,7 +33,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
   ].map(({ ID }) => ID);
   if (ids.length === 0) return;
   const after = new SpeculativeView(before);
-  // The store refuses them too, with its own message.
+  // The store will refuse these changes too, with its own message.
   if (!after.apply({ now: 0, changes }).ok) return;
   for (const id of new Set(ids)) {
     const [present, service] = [before.get('service', id), after.get('service', id)];
@@ -44,8 +44,8 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
 }
 
 /**
- * The other order is allowed, so that users can prepare routes while their own proxy still has the ports. So is host mode
- * once the user has chosen the nodes that serve.
+ * Refuses to publish the ports of routes while routes exist. Adding routes after the ports is allowed, so that users can prepare
+ * routes while their own proxy still runs. Host mode is allowed once the user has chosen the nodes that serve routes.
  */
 function checkPorts(after: View, present: Service | undefined, { Spec }: Service): void {
   const hasChosen = ['true', 'false'].some((value) => after.find('node', 'servesRoutes', value).length > 0);
@@ -61,7 +61,7 @@ function checkPorts(after: View, present: Service | undefined, { Spec }: Service
   );
 }
 
-/** A fault that the service has already doesn't hold up other changes. */
+/** A certificate fault that the service already has doesn't block other changes. */
 function checkCertificates(
   { before, after }: { readonly before: View; readonly after: View },
   present: Service | undefined,
@@ -78,7 +78,7 @@ function checkCertificates(
   if (removed?.secret) {
     throw new ShoalError(
       'in-use',
-      `secret ${removed.secret.Spec.Name} has the certificate for the routes of service ${Spec.Name}: remove or update that service first`,
+      `secret ${removed.secret.Spec.Name} contains the certificate for the routes of service ${Spec.Name}: remove or update that service first`,
     );
   }
   const { fault } = ownCertificatesOf(after, Spec);

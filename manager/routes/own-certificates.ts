@@ -1,11 +1,12 @@
 /**
- * Finds a user's certificates in secrets. In: secrets with PEM blocks in any order, such as one with a chain and one with
- * its key. Out: each certificate with its chain and key, or why there is none. Messages repeat nothing of a key.
+ * Finds a user's certificates in secrets. In: secrets with PEM blocks in any order, such as one secret with a chain and another
+ * with the key. Out: each certificate with its chain and key, or why there is none. Messages never include key material.
  */
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Secret, ServiceSpec } from '../../proto/objects/objects.ts';
 import { routesOf } from '../../proto/routes/route.ts';
+import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { type CertificateFacts, certificateFactsOf } from '../model/kinds/certificates.ts';
 import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
 import type { View } from '../model/view.ts';
@@ -14,24 +15,27 @@ export interface OwnCertificate {
   /** SHA-256 of the leaf, in hex. */
   readonly fingerprint: string;
   readonly facts: CertificateFacts;
-  /** The chain and the key, written anew, so that nothing else in the secret reaches the nodes. */
+  /** The chain and the key, re-encoded so that nothing else in the secret reaches the nodes. */
   readonly pem: string;
-  /** Its host names, for messages. */
+  /** The certificate's host names, for use in messages. */
   readonly names: string;
   covers(host: string): boolean;
 }
 
 export interface FoundCertificates {
   readonly pairs: readonly OwnCertificate[];
-  /** Why there are none, as a sentence about the secrets without its subject. */
+  /** Why no certificate was found, as text that completes a sentence about the secrets. */
   readonly fault?: string;
 }
 
 const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----/gs;
-/** Longer chains are not sent by any authority. */
+/** The maximum chain length. No authority issues longer chains. */
 const longestChain = 10;
 
-/** By the first secret and the ids of all. A wildcard certificate is looked at for each of its hosts, and data never changes. */
+/**
+ * Caches results by the first secret and the ids of all secrets. A wildcard certificate is checked for each of its hosts, and a
+ * secret's data never changes.
+ */
 const known = new WeakMap<Secret, Map<string, FoundCertificates>>();
 
 export function certificatesIn(secrets: readonly Secret[]): FoundCertificates {
@@ -66,7 +70,9 @@ function parseCertificates(text: string): FoundCertificates {
   }
   if (certificates.length === 0) return refuse('there is no certificate in PEM format');
   if (keys.length === 0)
-    return refuse('there is no private key in PEM format: add it to the secret, or name its secret too');
+    return refuse(
+      'there is no private key in PEM format: add it to the secret, or also specify the secret that contains the key',
+    );
   const pairs = certificates.flatMap((leaf) => {
     const key = keys.find((one) => leaf.checkPrivateKey(one));
     return key ? [pairOf(leaf, key, certificates)] : [];
@@ -87,12 +93,12 @@ function pairOf(leaf: X509Certificate, key: KeyObject, all: readonly X509Certifi
     facts: certificateFactsOf(leaf),
     pem: chain.map(String).join('') + key.export({ type: 'pkcs8', format: 'pem' }),
     names: leaf.subjectAltName?.replaceAll('DNS:', '') ?? 'no host name',
-    // Browsers ignore the subject's name.
+    // The subject's common name is ignored, as it is by browsers.
     covers: (host) => leaf.checkHost(host, { subject: 'never', partialWildcards: false }) !== undefined,
   };
 }
 
-/** The secrets that a service names, and why they give no certificate for any of its routes. */
+/** Returns the secrets that a service names and, if they have no certificate for any of its routes, the reason. */
 export function ownCertificatesOf(
   view: Pick<View, 'find'>,
   { Labels }: Pick<ServiceSpec, 'Labels'>,
@@ -103,7 +109,10 @@ export function ownCertificatesOf(
     return { secrets: [], fault: `secret ${missing.name} not found: create it with "shoal secret create"` };
   const secrets = named.map(({ secret }) => secret!);
   const { pairs, fault } = certificatesIn(secrets);
-  const where = `${secrets.length > 1 ? 'secrets' : 'secret'} ${secrets.map(({ Spec }) => Spec.Name).join(', ')}`;
+  const where = nounWithNames(
+    'secret',
+    secrets.map(({ Spec }) => Spec.Name),
+  );
   if (fault || pairs.length === 0) return { secrets, fault: fault && `in ${where}, ${fault}` };
   const hosts = routesOf(Labels).map(({ host }) => host);
   if (pairs.some(({ covers }) => hosts.some(covers))) return { secrets, fault: undefined };

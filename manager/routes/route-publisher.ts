@@ -1,6 +1,6 @@
 /**
- * The leader's side of shoal.v1.Routes/Watch. In: nodes' watches and reports, commits of the store. Out: certificates,
- * challenges and settings for the nodes that serve routes, and what those report, stored with each node.
+ * The leader's side of shoal.v1.Routes/Watch. In: nodes' watches and reports, commits of the store. Out: certificates, challenges
+ * and settings for the nodes that serve routes. Each node's report is stored in its node object.
  */
 import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
@@ -8,71 +8,61 @@ import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
-import type { Propose } from '../model/change.ts';
+import { delay, type Timer } from '../../proto/runtime/runtime.ts';
+import type { ComponentOptions } from '../model/component-options.ts';
 import { chosenRouteServers, isRouteServer } from '../model/routes/route-servers.ts';
 import type { Commit } from '../model/store-event.ts';
-import type { View } from '../model/view.ts';
+import { type NodeStream, NodeStreams } from '../node-streams/node-streams.ts';
 import {
+  buildServedState,
   changesServedState,
   type ServedState,
-  servedStateOf,
   servesNothing,
   updateFor,
 } from './served-state.ts';
 import { serverStatusChange } from './server-status.ts';
 
-/** Changes within this time share one update. */
+/** Changes within this interval are sent in one update. */
 const coalesceMs = 10;
 /** The minimum interval between changes of one node's status, because each is a log entry. */
 const statusGapMs = 1_000;
 
-export interface RoutePublisherOptions {
-  readonly store: View;
-  readonly propose: Propose;
-  readonly clock: Clock;
-  readonly log: Log;
-}
-
-/** The nodes that are up and are to serve routes. */
+/** The nodes that are up and chosen to serve routes, grouped by their progress with a challenge. */
 export interface RouteProgress {
-  /** They answer the challenge. */
+  /** Nodes that respond to the challenge. */
   readonly ready: readonly ClusterNode[];
-  /** They have not confirmed it yet. */
+  /** Nodes that have not confirmed the challenge yet. */
   readonly waiting: readonly ClusterNode[];
-  /** They have reported that they can't serve. */
+  /** Nodes that have reported that they can't serve routes. */
   readonly failed: readonly ClusterNode[];
 }
 
-interface Watcher {
-  readonly nodeId: NodeId;
-  readonly sink: Sink<RoutesUpdate>;
-  /** Undefined before the first update. */
+interface Watcher extends NodeStream<RoutesUpdate> {
+  /** The state that was last sent to the node; undefined before the first update. */
   sent?: ServedState;
   revision: number;
-  /** The challenges that it was sent, each with the revision that first had it. */
+  /** The challenge tokens that were sent to the node, each with the first revision that included it. */
   tokens: ReadonlyMap<string, number>;
-  /** One update at a time, so that nothing piles up for a node that doesn't read. */
+  /** Only one update is sent at a time, so that updates don't pile up for a node that doesn't read them. */
   isSending: boolean;
   report?: RoutesReport;
   isStoring: boolean;
 }
 
 export class RoutePublisher {
-  readonly #options: RoutePublisherOptions;
-  readonly #watchers = new Map<NodeId, Watcher>();
-  /** The same for all nodes that serve. */
+  readonly #options: ComponentOptions;
+  readonly #watchers = new NodeStreams<RoutesUpdate, Watcher>();
+  /** All nodes that serve routes receive this same state. */
   #state = servesNothing;
   #isStale = true;
   #flush: Timer | undefined;
 
-  constructor(options: RoutePublisherOptions) {
+  constructor(options: ComponentOptions) {
     this.#options = options;
   }
 
   /** Opens a node's watch, which replaces an earlier one. */
   watch(nodeId: NodeId, sink: Sink<RoutesUpdate>): DuplexHandle<RoutesReport> {
-    this.#watchers.get(nodeId)?.sink.end(new ShoalError('conflict', 'the node opened a newer watch'));
     const watcher: Watcher = {
       nodeId,
       sink,
@@ -81,21 +71,19 @@ export class RoutePublisher {
       isSending: false,
       isStoring: false,
     };
-    this.#watchers.set(nodeId, watcher);
+    const { close } = this.#watchers.open(watcher);
     void this.#send(watcher);
     return {
       report: (report) => {
         watcher.report = report;
         void this.#storeStatus(watcher);
       },
-      close: () => {
-        if (this.#isOpen(watcher)) this.#watchers.delete(nodeId);
-      },
+      close,
     };
   }
 
   onCommit(commit: Commit): void {
-    if (this.#isStale && this.#watchers.size === 0) return;
+    if (this.#isStale && this.#watchers.byNode.size === 0) return;
     if (
       commit.kind === 'changed' &&
       !commit.events.some((event) => changesServedState(event, this.#options.store))
@@ -104,19 +92,16 @@ export class RoutePublisher {
     this.#isStale = true;
     this.#flush ??= this.#options.clock.after(coalesceMs, () => {
       this.#flush = undefined;
-      for (const watcher of this.#watchers.values()) void this.#send(watcher);
+      for (const watcher of this.#watchers.byNode.values()) void this.#send(watcher);
     });
   }
 
   stop(): void {
     this.#flush?.cancel();
-    const watchers = [...this.#watchers.values()];
-    this.#watchers.clear();
-    for (const { sink } of watchers)
-      sink.end(new ShoalError('not-leader', 'this manager is no longer the leader'));
+    this.#watchers.stop(new ShoalError('not-leader', 'this manager is no longer the leader'));
   }
 
-  /** Which nodes answer the challenge with this token. */
+  /** Returns which nodes already answer the challenge with this token. */
   progress(token: string): RouteProgress {
     const { store } = this.#options;
     const progress = {
@@ -126,7 +111,7 @@ export class RoutePublisher {
     };
     for (const node of chosenRouteServers(store)) {
       if (node.Status.State === 'down' || !isRouteServer(store, node)) continue;
-      const { report, tokens } = this.#watchers.get(node.ID) ?? {};
+      const { report, tokens } = this.#watchers.byNode.get(node.ID) ?? {};
       const since = tokens?.get(token);
       if (report?.is_known && !report.is_serving) progress.failed.push(node);
       else if (since !== undefined && Number(report?.revision || 0) >= since) progress.ready.push(node);
@@ -135,15 +120,11 @@ export class RoutePublisher {
     return progress;
   }
 
-  #isOpen(watcher: Watcher): boolean {
-    return this.#watchers.get(watcher.nodeId) === watcher;
-  }
-
   #stateFor(nodeId: NodeId): ServedState {
     const { store } = this.#options;
     const node = store.get('node', nodeId);
     if (node === undefined || !isRouteServer(store, node)) return servesNothing;
-    if (this.#isStale) this.#state = servedStateOf(store, this.#state);
+    if (this.#isStale) this.#state = buildServedState(store, this.#state);
     this.#isStale = false;
     return this.#state;
   }
@@ -151,7 +132,7 @@ export class RoutePublisher {
   async #send(watcher: Watcher): Promise<void> {
     if (watcher.isSending) return;
     watcher.isSending = true;
-    while (this.#isOpen(watcher)) {
+    while (this.#watchers.isOpen(watcher)) {
       const state = this.#stateFor(watcher.nodeId);
       const update = updateFor(watcher.sent, state);
       watcher.sent = state;
@@ -168,13 +149,13 @@ export class RoutePublisher {
     if (watcher.isStoring) return;
     const { store, propose, clock, log } = this.#options;
     watcher.isStoring = true;
-    while (this.#isOpen(watcher)) {
+    while (this.#watchers.isOpen(watcher)) {
       const change = serverStatusChange(store, watcher.nodeId, watcher.report ?? {}, clock.now());
       if (change === undefined) break;
       await propose([change]).catch((error: unknown) =>
         log.warn(
           { node: watcher.nodeId, error: messageOf(error) },
-          "can't store how a node serves routes; trying again",
+          "can't store the status of a node's routes; trying again",
         ),
       );
       await delay(clock, statusGapMs);

@@ -2,7 +2,7 @@
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
-import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { duplexHandler, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import type { RoutePublisher } from './route-publisher.ts';
 
 /** Registers shoal.v1.Routes for callers that `requireCaller` accepts. `publisher` throws on a follower. */
@@ -14,7 +14,7 @@ export function registerRoutes(
   server.addService('Routes', {
     Watch: duplexHandler((call) => {
       const { nodeId } = requireCaller(call, 'worker', 'manager');
-      return publisher().watch(asId<NodeId>(nodeId), sinkOf(call));
+      return publisher().watch(asId<NodeId>(nodeId), streamSink(call));
     }),
   });
 }

@@ -1,4 +1,4 @@
-/** What the nodes that serve routes are sent. In: the store's view. Out: that state, and the update that leads to it. */
+/** Computes the state to send to the nodes that serve routes, and the updates that bring a node to that state. */
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { trustedProxiesOf } from '../../proto/routes/settings.ts';
@@ -28,8 +28,8 @@ export const servesNothing: ServedState = {
   trusted_proxies: [],
 };
 
-/** `previous` has an own certificate whose secret was just removed, until the record names the next one. */
-export function servedStateOf(view: View, previous: ServedState): ServedState {
+/** If a user's certificate has just lost its secret, it is taken from `previous` until the record names a replacement. */
+export function buildServedState(view: View, previous: ServedState): ServedState {
   const records = view
     .list('certificate')
     .filter(({ ID }) => view.find('service', 'routeHost', ID).length > 0);
@@ -52,10 +52,10 @@ export function servedStateOf(view: View, previous: ServedState): ServedState {
   };
 }
 
-/** An expired certificate is served too: without one, the host would fall back to plain HTTP. */
+/** Expired certificates are served too, because a host name without a certificate would fall back to plain HTTP. */
 function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate, previous: ServedState) {
   if (Own) {
-    // No host name has two dots in a row.
+    // This id can't collide with a host name, because host names never contain two dots in a row.
     const id = `own..${Own.Fingerprint}`;
     const { pairs } = certificatesIn(Own.SecretIDs.flatMap((secret) => view.get('secret', secret) ?? []));
     const found =
@@ -67,7 +67,7 @@ function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate
     : undefined;
 }
 
-/** Undefined when the node has `state` already. */
+/** Returns undefined when the node already has `state`. */
 export function updateFor(sent: ServedState | undefined, state: ServedState): RoutesUpdate | undefined {
   if (sent === state) return undefined;
   const { certificates: _sent, ...before } = sent ?? servesNothing;

@@ -1,4 +1,4 @@
-/** Keeps `RouteServer` of each node: what it reported last, for as long as it is to serve routes. Pure. */
+/** Maintains each node's `RouteServer` field, which holds the node's last report while it is chosen to serve routes. Pure. */
 import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { RouteServerStatus } from '../../proto/objects/node.ts';
@@ -10,7 +10,7 @@ import { changesRouteServers, changesRoutes } from '../model/routes/route-events
 import { isRouteServer } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 
-/** Limits of what is stored for a node, whatever it sends. */
+/** These limits cap what is stored for a node, however much the node sends. */
 const maxProblems = 20;
 const maxCharacters = 500;
 
@@ -18,7 +18,7 @@ function isToServe(view: View, node: ClusterNode): boolean {
   return isRouteServer(view, node) && view.find('service', 'routes', 'true').length > 0;
 }
 
-/** The change that stores a report; undefined when it says nothing new. */
+/** Returns the change that stores a node's report, or undefined if the report contains nothing new. */
 export function serverStatusChange(
   view: View,
   id: NodeId,
@@ -29,13 +29,15 @@ export function serverStatusChange(
   if (node === undefined || !report.is_known || !isToServe(view, node)) return undefined;
   const Problems = (report.problems ?? [])
     .slice(0, maxProblems)
-    .map(({ message = '', remedy, host, service }) => {
+    .map(({ message = '', remedy, host, service, cause, update_flags }) => {
       const Message = message.slice(0, maxCharacters);
       const Host = host?.slice(0, maxCharacters) || undefined;
       const stored = node.RouteServer?.Problems.find((one) => one.Message === Message && one.Host === Host);
       return {
         Message,
         ...(remedy ? { Remedy: remedy.slice(0, maxCharacters) } : {}),
+        ...(cause ? { Cause: cause.slice(0, maxCharacters) } : {}),
+        ...(update_flags ? { UpdateFlags: update_flags.slice(0, maxCharacters) } : {}),
         ...(Host ? { Host } : {}),
         ...(service ? { Service: service.slice(0, maxCharacters) } : {}),
         Since: stored?.Since ?? new Date(now).toISOString(),
@@ -50,7 +52,7 @@ export function serverStatusChange(
 const allNodes = ['nodes'];
 const hasStatus = (view: View) => view.find('node', 'hasRouteStatus', 'true');
 
-/** Removes the status of nodes that are no longer to serve routes. */
+/** Removes the route status of nodes that are no longer chosen to serve routes. */
 export const routeStatusExpiry: Reconciler = {
   name: 'route-status',
   keysFor(event, view) {

@@ -1,9 +1,9 @@
-/** The input and the interface of filters. */
+/** Types for the scheduler's filters and their input. */
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import type { View } from '../model/view.ts';
 import type { NodeEntry, NodeTable } from './node-table.ts';
 
-/** A request for nodes, the same for all tasks of a revision. */
+/** The input for building filters. It is the same for all tasks of a revision. */
 export interface PlacementRequest {
   readonly view: View;
   readonly table: NodeTable;
@@ -16,6 +16,6 @@ export interface NodeFilter {
   /** Whether the result does not depend on placed tasks: the filter tests the node itself, not its free resources. */
   readonly isStatic: boolean;
   passes(entry: NodeEntry): boolean;
-  /** Explains for users why none of `failed` passes. `total` is the number of nodes in the cluster. */
+  /** Explains to users why the nodes in `failed` don't pass. `total` is the number of nodes in the cluster. */
   explain(failed: readonly NodeEntry[], total: number): string[];
 }

@@ -7,9 +7,9 @@ import type { NodeEntry } from './node-table.ts';
 
 interface Candidate {
   readonly entry: NodeEntry;
-  /** The node's tasks when it was last sorted in. It may have more since then, never fewer. */
+  /** The node's task count when it was last inserted into the heap. The count may have risen since, but never fallen. */
   tasks: number;
-  /** The node's position in the list, which decides between equal nodes, as in spread.ts. */
+  /** The node's position in the list, used to break ties as in spread.ts. */
   readonly order: number;
 }
 
@@ -17,7 +17,7 @@ export class LeastLoadedNodes {
   /** A binary heap, the least loaded node first. */
   readonly #heap: TinyQueue<Candidate>;
 
-  /** Contains those of `entries` that `isEligible`. While this is in use, nodes may get tasks but not lose any. */
+  /** Includes the nodes for which `isEligible` is true. While the instance is in use, nodes may gain tasks but must not lose any. */
   constructor(entries: readonly NodeEntry[], isEligible: (entry: NodeEntry) => boolean) {
     const candidates: Candidate[] = [];
     for (let order = 0; order < entries.length; order += 1) {
@@ -28,8 +28,8 @@ export class LeastLoadedNodes {
   }
 
   /**
-   * Places up to `count` tasks on one node each. `takes` says whether a node can run one more, and `place` counts the
-   * task there. Examines at most `maximumNodes` nodes. Returns the number of placed tasks; the others may still fit
+   * Places up to `count` tasks, at most one per node, and examines at most `maximumNodes` nodes. `takes` says whether a node can
+   * run one more task, and `place` counts the task there. Returns the number of placed tasks; the remaining tasks may still fit
    * somewhere.
    */
   placeEvenly(

@@ -1,17 +1,21 @@
 /**
- * Filters for networks: all tasks on a network must be on nodes with the same data plane, that of its first task.
+ * Filters for networks. All tasks on a network must be on nodes with the same data plane, which the network's first task decides.
  * Ports published in ingress mode need a node with a routing mesh.
  */
 
 import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
+import { hasAddress, obeysAddresses } from '../../proto/networks/node-addresses.ts';
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
+import { hasPortAddresses, isLoopback, withAddresses } from '../../proto/networks/port-addresses.ts';
 import { hasIngressPorts, isIngressPort } from '../../proto/networks/published-ports.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
-import { encryptedOption, type PortConfig, type Service } from '../../proto/objects/objects.ts';
+import { isEncrypted, type PortConfig, type Service } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { andMore } from '../../proto/syntax/wording.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
@@ -19,11 +23,13 @@ import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
 
+/** Older engines accept packets that another host on the LAN sends to 127.0.0.1. A node can't test itself for that flaw. */
+const firstGuardingEngine = 28;
+
 /**
- * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh
- * can't reach tasks on nodes with a proxy. Nodes with a proxy therefore get such tasks only when no node has a mesh,
- * when each node serves its own tasks only, or when every node uses a proxy for the service because its tasks get the
- * client's address.
+ * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh can't reach
+ * tasks on nodes with a proxy. So a node with a proxy gets such tasks only in three cases: no node has a mesh; each node serves
+ * only its own tasks; or every node uses a proxy for the service, to pass on the client's address.
  */
 export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter | undefined {
   if (!hasIngressPorts(spec)) return undefined;
@@ -39,7 +45,7 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
     return hasMesh && ingress === 'all';
   };
   const passesProxy = () => udp === undefined && !isUnreachable();
-  // Other agents send no PROXY protocol header, and the tasks would wait for it.
+  // Agents without this capability send no PROXY protocol header, and the tasks would wait for it.
   const lacksCapability = ({ node, plane }: NodeEntry) =>
     ingress === 'proxy-protocol' &&
     plane.kind !== 'local' &&
@@ -69,7 +75,7 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
   };
 }
 
-/** HAProxy reaches the tasks of a route on the ingress network of Shoal's agents. */
+/** HAProxy reaches a route's tasks over the ingress network of Shoal's agents, so the tasks must be on that network. */
 export function routes({ view, spec }: PlacementRequest): NodeFilter | undefined {
   if (!hasRoutes(spec)) return undefined;
   const what = 'the service has routes (label shoal.route)';
@@ -79,7 +85,7 @@ export function routes({ view, spec }: PlacementRequest): NodeFilter | undefined
     passes: ({ plane }) => plane.kind === 'vxlan',
     explain: (failed) =>
       [...groupBy(failed, ({ plane }) => plane.kind === 'docker')].map(([isStock, entries]) => {
-        const lacks = isStock ? 'no shoald' : `no networks between hosts${firstReason(entries)}`;
+        const lacks = isStock ? 'no shoald' : `no overlay networks${firstReason(entries)}`;
         return `${what}, and ${nodes(entries.length)} ${hasOrHave(entries.length)} ${lacks}`;
       }),
   };
@@ -95,7 +101,7 @@ function withoutIngressNetwork(what: string): NodeFilter {
   };
 }
 
-/** Shoal's agents forward TCP and UDP only. SCTP in ingress mode needs stock engines. */
+/** Shoal's agents forward only TCP and UDP. SCTP in ingress mode needs Docker Engine workers. */
 export function meshProtocols({ spec }: PlacementRequest): NodeFilter | undefined {
   const ports = (spec.EndpointSpec?.Ports ?? []).filter(isIngressPort);
   const sctp = ports.find(({ Protocol }) => Protocol === 'sctp');
@@ -110,15 +116,15 @@ export function meshProtocols({ spec }: PlacementRequest): NodeFilter | undefine
   };
 }
 
-/** A network's tasks must all use the same data plane, and those of an encrypted network one that can encrypt. */
+/** A network's tasks must all use the same data plane. For an encrypted network, that data plane must support encryption. */
 export function locality({ view, table, spec }: PlacementRequest): NodeFilter | undefined {
   const attachments = clusterAttachments(view, spec);
   if (attachments.length === 0) return undefined;
-  // Evaluated on every call, because one filter places all tasks of a global service.
+  // The node is looked up on every call, because one filter places all tasks of a global service.
   const firstNodeOf = ({ network }: Attachment) => table.nodeOfNetwork(network.ID);
   const problem = (entry: NodeEntry): string | undefined => {
     const unencrypted = attachments.find(
-      (attachment) => isEncrypted(attachment) && !canKeepEncrypted(entry, attachment),
+      (attachment) => isEncrypted(attachment.network) && !canKeepEncrypted(entry, attachment),
     );
     if (unencrypted)
       return `network ${unencrypted.network.Spec.Name} must be encrypted, which is not possible`;
@@ -150,12 +156,12 @@ export function workingNetworks({ view, spec }: PlacementRequest): NodeFilter | 
   return {
     isStatic: false,
     passes: (entry) => problemOf(entry) === undefined,
-    // Messages name a host's own addresses, so one example stands for all nodes with the same network.
+    // Each node's message names that host's own addresses, so only one message per network is shown as an example.
     explain: (failed) =>
-      [...groupBy(failed, (entry) => problemOf(entry)?.NetworkID ?? '')].map(([, [first, ...rest]]) => {
-        const others = rest.length === 0 ? '' : ` and ${rest.length} more`;
-        return `on ${describeNodes([first!])}${others}, ${problemOf(first!)?.Message}`;
-      }),
+      [...groupBy(failed, (entry) => problemOf(entry)?.NetworkID ?? '')].map(
+        ([, [first, ...rest]]) =>
+          `on ${describeNodes([first!])}${andMore(rest.length)}, ${problemOf(first!)?.Message}`,
+      ),
   };
 }
 
@@ -171,10 +177,6 @@ function canKeepEncrypted({ node, plane }: NodeEntry, { network }: Attachment): 
   return canEncrypt(node, plane) && !(plane.kind === 'proxy' && network.Spec.Ingress === true);
 }
 
-function isEncrypted({ network }: Attachment): boolean {
-  return network.Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined;
-}
-
 function describeDataPlane({ plane, node }: NodeEntry): string {
   switch (plane.kind) {
     case 'docker':
@@ -182,23 +184,21 @@ function describeDataPlane({ plane, node }: NodeEntry): string {
     case 'vxlan':
       return 'the overlay of Shoal agents';
     default:
-      return `the engine of node ${node.Description.Hostname || node.ID}`;
+      return `the engine of node ${nodeName(node)}`;
   }
 }
 
 function describeNodes(entries: readonly NodeEntry[]): string {
   const [first] = entries;
-  return entries.length === 1
-    ? `node ${first!.node.Description.Hostname || first!.id}`
-    : nodes(entries.length);
+  return entries.length === 1 ? `node ${nodeName(first!.node)}` : nodes(entries.length);
 }
 
-/** Why one of Shoal's agents has no data plane for networks between hosts, as it reported; empty without a report. */
+/** Returns the reason that a Shoal agent reported for having no multi-host data plane, or an empty string. */
 function missingOf({ node }: NodeEntry): string {
   return node.Description.Engine.Labels[dataPlaneMissingLabel] ?? '';
 }
 
-/** The first of the nodes' reasons. There is rarely more than one. */
+/** Returns the first reason that the nodes report. There is rarely more than one. */
 function firstReason(entries: readonly NodeEntry[]): string {
   const reason = entries.map(missingOf).find((one) => one !== '');
   return reason === undefined ? '' : ` (${reason})`;
@@ -212,7 +212,7 @@ function describePlane(entry: NodeEntry): string {
     case 'vxlan':
       return ' (on the overlay of Shoal agents)';
     default:
-      return missing === '' ? ' (an engine of its own)' : ` (an engine of its own: ${missing})`;
+      return missing === '' ? ' (local networks only)' : ` (local networks only: ${missing})`;
   }
 }
 
@@ -227,5 +227,39 @@ export function freeAddresses(
     isStatic: false,
     passes: (entry) => lacking(entry) === undefined,
     explain: (failed) => [...new Set(failed.map(lacking))].map((network) => supply.explain(network!)),
+  };
+}
+
+/** The filter for ports that are published on specific addresses: the node must not expose them on its other addresses. */
+export function portAddresses({ spec, table }: PlacementRequest): NodeFilter | undefined {
+  if (!hasPortAddresses(spec)) return undefined;
+  const ports = withAddresses(spec);
+  const addressesOf = (list: typeof ports) => [...new Set(list.flatMap(({ HostIP }) => HostIP ?? []))];
+  const all = addressesOf(ports);
+  const onHost = addressesOf(ports.filter((port) => !isIngressPort(port)));
+  const onMesh = addressesOf(ports.filter(isIngressPort));
+  const obstacleOf = ({ node, plane }: NodeEntry): string | undefined => {
+    if (!obeysAddresses(node)) return whyUnable(node);
+    // An address that no node has reported may belong to a node that doesn't report its addresses.
+    const lacks = (address: string) =>
+      !hasAddress(node, address) && (node.HostNetworks !== undefined || table.hasNodeWith(address));
+    // A proxy reaches only the tasks on its own node, through a port that the engine publishes on 127.0.0.1.
+    const isProxied = plane.kind === 'proxy' && onMesh.length > 0;
+    const missing = onHost.find(lacks) ?? (isProxied && onMesh.every(lacks) ? onMesh[0] : undefined);
+    if (missing !== undefined) return `no address ${missing}`;
+    const hasRules = plane.kind === 'vxlan' && (node.Attachments ?? []).length > 0;
+    const isOld = Number.parseInt(node.Description.Engine.EngineVersion, 10) < firstGuardingEngine;
+    return isOld && !hasRules && (isProxied || onHost.some(isLoopback))
+      ? `no overlay networks and a Docker Engine older than ${firstGuardingEngine}, which lets other hosts reach ports on 127.0.0.1: upgrade the engine`
+      : undefined;
+  };
+  return {
+    isStatic: false,
+    passes: (entry) => obstacleOf(entry) === undefined,
+    explain: (failed) =>
+      [...groupBy(failed, obstacleOf)].map(
+        ([obstacle, { length }]) =>
+          `ports are published only on ${all.join(' and ')}, and ${nodes(length)} ${hasOrHave(length)} ${obstacle}`,
+      ),
   };
 }

@@ -1,13 +1,13 @@
 /**
- * The resources, ports and tasks of all nodes, computed from the stored tasks and updated with each event at a cost
- * proportional to the change.
+ * Tracks the resources, ports and tasks of all nodes. The table is computed from the stored tasks, and each event updates it at a
+ * cost proportional to the change.
  */
 
 import { type DataPlane, dataPlaneOf, engineOf } from '../../proto/networks/data-plane.ts';
 import { hasAddress } from '../../proto/networks/node-addresses.ts';
 import type { NetworkId, NodeId, RevisionId, ServiceId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, GenericResource, ServiceSpec, Task } from '../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
+import { compareTaskStates, isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -31,10 +31,7 @@ export interface Claim {
   /** The assigned generic resources; undefined when there are none. */
   readonly generic: readonly GenericResource[] | undefined;
   readonly attachments: Task['NetworksAttachments'];
-  /**
-   * Whether the task counts as a replica. One that is being stopped, or about to be, uses resources but does not
-   * count.
-   */
+  /** Whether the task counts as a replica. A task that is stopping, or about to stop, uses resources but does not count. */
   readonly active: boolean;
 }
 
@@ -42,9 +39,9 @@ export interface Claim {
 export interface NodeEntry {
   readonly id: NodeId;
   node: ClusterNode;
-  /** The engine that runs the node's containers. Nodes that share one also share its host ports. */
+  /** The engine that runs the node's containers. Nodes that share an engine also share its host ports. */
   engine: string;
-  /** The data plane, which decides whose containers the node's containers can reach. */
+  /** The node's data plane, which determines the nodes whose containers this node's containers can reach. */
   plane: DataPlane;
   nanoCpus: number;
   memoryBytes: number;
@@ -64,18 +61,17 @@ export interface NodeEntry {
 export class NodeTable {
   readonly nodes = new Map<NodeId, NodeEntry>();
   readonly #claims = new Map<TaskId, Claim>();
-  /** engine → `protocol/port` → number of tasks that use it. */
+  /** The number of tasks that use each host port, by engine and then by `protocol/port`. */
   readonly #ports = new Map<string, Map<string, number>>();
-  /** network → node → number of its tasks that count as replicas. */
+  /** The number of tasks that count as replicas, by network and then by node. */
   readonly #networks = new Map<NetworkId, Map<NodeId, number>>();
-  /** Tasks that serve until their replacement is prepared → the replacement; see Task.Private.TakesOver. */
+  /** Maps each task that serves until its replacement is prepared to that replacement; see Task.Private.TakesOver. */
   readonly #successors = new Map<TaskId, TaskId>();
-  /** Needs by revision, for stored revisions. */
+  /** Cache of the resource needs of stored revisions. */
   readonly #demands = new Map<RevisionId, Demand>();
-  /** The results of hasNodeWith since the last change of a node. */
+  /** Cache for hasNodeWith, cleared whenever a node changes. */
   readonly #addresses = new Map<string, boolean>();
 
-  /** Builds the table from `view`. */
   static build(view: View): NodeTable {
     const table = new NodeTable();
     for (const node of view.list('node')) table.#putNode(node);
@@ -107,14 +103,13 @@ export class NodeTable {
     } else if (event.kind === 'revision') this.#demands.delete(event.object.ID);
   }
 
-  /** Sets the claim of `taskId`, which replaces an earlier one. */
+  /** Sets the claim of `taskId`, replacing any earlier claim. */
   place(taskId: TaskId, claim: Claim): void {
     this.release(taskId);
     this.#claims.set(taskId, claim);
     this.#count(claim, 1);
   }
 
-  /** Removes the claim of `taskId`. */
   release(taskId: TaskId): void {
     const claim = this.#claims.get(taskId);
     if (!claim) return;
@@ -122,7 +117,7 @@ export class NodeTable {
     this.#count(claim, -1);
   }
 
-  /** The claim of `taskId`, if it is on a node. */
+  /** Returns the task's claim, or undefined when the task is not on a node. */
   claim(taskId: TaskId): Claim | undefined {
     return this.#claims.get(taskId);
   }
@@ -159,15 +154,15 @@ export class NodeTable {
   }
 
   /**
-   * A node with a task of the network that will stay there, if there is one. Tasks that are being stopped don't
-   * count, nor those on nodes that are down or drained, because they are about to be replaced elsewhere.
+   * Returns a node with a task that will stay on the network, if any. Stopping tasks and tasks on down or drained nodes don't
+   * count, because they are about to be replaced elsewhere.
    */
   nodeOfNetwork(networkId: NetworkId): NodeEntry | undefined {
     let proxy: NodeEntry | undefined;
     for (const nodeId of this.#networks.get(networkId)?.keys() ?? []) {
       const entry = this.nodes.get(nodeId);
       if (!entry || entry.node.Status.State === 'down' || entry.node.Spec.Availability === 'drain') continue;
-      // A node with a proxy is part of the ingress network whatever the other nodes have.
+      // Prefers nodes without a proxy, because a node with a proxy joins the ingress network whatever data plane the others use.
       if (entry.plane.kind !== 'proxy') return entry;
       proxy ??= entry;
     }
@@ -205,7 +200,7 @@ export class NodeTable {
     this.nodes.delete(id);
   }
 
-  /** All claims on a node. Rarely called, because it examines all claims unless the node has none. */
+  /** Returns all claims on a node. Call it rarely, because it scans the claims of all nodes unless this node has none. */
   #claimsOn(entry: NodeEntry): [TaskId, Claim][] {
     return entry.claims === 0 ? [] : [...this.#claims].filter(([, claim]) => claim.entry === entry);
   }
@@ -240,9 +235,7 @@ export class NodeTable {
     if (before) this.#putTask(before, view);
   }
 
-  /**
-   * Records a failure that may be the node's fault, but not those of global services, whose tasks have no other node.
-   */
+  /** Records a failure that may be the node's fault. Skips global services, because their tasks can't use another node. */
   #recordFailure(task: Task): void {
     if (task.Status.State !== 'failed' && task.Status.State !== 'rejected') return;
     const entry = task.NodeID === undefined ? undefined : this.nodes.get(task.NodeID);
@@ -279,19 +272,17 @@ export class NodeTable {
   }
 }
 
-/** Host ports that a service's tasks use, as `protocol/port`, without those that the engine chooses. */
+/** Returns the host ports that a service's tasks use, as `protocol/port`. Ports that the engine chooses are left out. */
 export function hostPortsOf(spec: ServiceSpec): string[] {
   return (spec.EndpointSpec?.Ports ?? [])
     .filter((port) => port.PublishMode === 'host' && port.PublishedPort)
     .map((port) => `${port.Protocol ?? 'tcp'}/${port.PublishedPort}`);
 }
 
-/** Whether a task is to run, now or later, and not being stopped or removed. */
-export function isWanted(task: Task): boolean {
-  return task.DesiredState !== 'shutdown' && task.DesiredState !== 'remove';
-}
-
-/** The claim of a task on a node. `generic`: the resources picked for it. `isStaying`: it has no replacement yet. */
+/**
+ * Builds a task's claim on a node. `generic` lists the resources picked for the task. `isStaying` means that the task has no
+ * replacement yet.
+ */
 export function claimOf(
   task: Task,
   demand: Demand,
@@ -305,7 +296,7 @@ export function claimOf(
     demand,
     generic,
     attachments: task.NetworksAttachments,
-    active: isStaying && isWanted(task),
+    active: isStaying && isActive(task),
   };
 }
 

@@ -1,6 +1,6 @@
 /**
- * Filters: tests of a node for a task, each with the explanation for users when no node passes it. A filter that does
- * not apply to a task is skipped.
+ * A filter tests whether a node can run a task, and explains the reason to users when no node passes. Filters that don't apply to
+ * a task are skipped.
  */
 
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
@@ -18,11 +18,13 @@ import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
-import { portAddresses } from './address-filter.ts';
+import { formatSize } from '../../proto/syntax/quantity.ts';
+import { plural } from '../../proto/syntax/wording.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import {
   locality,
   meshProtocols,
+  portAddresses,
   publishablePorts,
   routes,
   routingMesh,
@@ -32,7 +34,7 @@ import { hostPortsOf, type NodeEntry } from './node-table.ts';
 import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
 import { removedData } from './volume-placement.ts';
 
-/** In the order in which they are applied. */
+/** The filter factories, in the order in which their filters are applied. */
 const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | undefined)[] = [
   readiness,
   platform,
@@ -56,17 +58,12 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   replicasPerNode,
 ];
 
-/** The filters that apply to a request. Those that say most about a node come first. */
+/** Returns the filters that apply to a request. The most informative filters come first. */
 export function filtersFor(request: PlacementRequest): NodeFilter[] {
-  const filters: NodeFilter[] = [];
-  for (const make of filterFactories) {
-    const filter = make(request);
-    if (filter) filters.push(filter);
-  }
-  return filters;
+  return filterFactories.map((make) => make(request)).filter((filter) => filter !== undefined);
 }
 
-/** A key that is equal for specs whose static filters have the same results on every node. */
+/** Returns a cache key. Specs with the same key get the same results from the static filters on every node. */
 export function staticFilterKey(spec: ServiceSpec): string {
   const { Placement, ContainerSpec, LogDriver } = spec.TaskTemplate;
   const drivers = (ContainerSpec.Mounts ?? []).map(volumeDriver);
@@ -79,7 +76,7 @@ export function staticFilterKey(spec: ServiceSpec): string {
   return JSON.stringify([Constraints, Platforms, drivers, LogDriver?.Name, isolated, hasPrivileges, isKept]);
 }
 
-// ---------------------------------------------------------------- what a node is
+// ---------------------------------------------------------------- node properties
 
 /** Why a node accepts no new tasks; undefined when it does. */
 function unavailability(
@@ -104,12 +101,13 @@ function readiness(): NodeFilter {
     passes: isAvailable,
     explain: (failed, total) =>
       [...groupBy(failed, (entry) => unavailability(entry) ?? '')].map(
-        ([state, entries]) => `${entries.length} of ${nodes(total)} ${areOrIs(entries.length)} ${state}`,
+        ([state, entries]) =>
+          `${entries.length} of ${nodes(total)} ${plural(entries.length, 'is', 'are')} ${state}`,
       ),
   };
 }
 
-/** Other agents don't support privileges, and would run the tasks without them. */
+/** Agents without this capability would silently run the tasks without their privileges. */
 function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
   if (privilegesOf(spec.Labels) === undefined) return undefined;
   return withCapability('privileges', 'privileges and devices require a node that runs shoald');
@@ -162,7 +160,7 @@ function isolation({ spec }: PlacementRequest): NodeFilter | undefined {
   return withCapability('stop-on-isolation', 'only nodes that run shoald stop a task when they are isolated');
 }
 
-/** A filter for a capability that not every agent has. `rule` explains it. */
+/** Creates a filter for a capability that not every agent has. `rule` is the explanation for users. */
 function withCapability(capability: AgentCapability, rule: string): NodeFilter {
   return {
     isStatic: true,
@@ -174,7 +172,7 @@ function withCapability(capability: AgentCapability, rule: string): NodeFilter {
   };
 }
 
-/** Volume and log drivers that a node's engine must have. A node that lists no drivers of a kind passes. */
+/** Requires a node's engine to have the task's volume and log drivers. A node that lists no drivers of a kind passes. */
 function plugins({ spec }: PlacementRequest): NodeFilter | undefined {
   const task = spec.TaskTemplate;
   const volumeDrivers = (task.ContainerSpec.Mounts ?? []).map(volumeDriver);
@@ -212,7 +210,7 @@ function describePlugin({ type, name }: { type: string; name: string }): string 
   return `${type.toLowerCase()} driver "${name}"`;
 }
 
-// ---------------------------------------------------------------- what a node has left
+// ---------------------------------------------------------------- free resources
 
 function processors({ spec }: PlacementRequest): NodeFilter | undefined {
   const requested = spec.TaskTemplate.Resources?.Reservations?.NanoCPUs ?? 0;
@@ -225,7 +223,7 @@ function memory({ spec }: PlacementRequest): NodeFilter | undefined {
   const requested = spec.TaskTemplate.Resources?.Reservations?.MemoryBytes ?? 0;
   if (requested <= 0) return undefined;
   const free = (entry: NodeEntry) => entry.node.Description.Resources.MemoryBytes - entry.memoryBytes;
-  return shortage('memory', requested, free, describeBytes);
+  return shortage('memory', requested, free, (bytes) => formatSize(bytes, 2));
 }
 
 function shortage(
@@ -265,7 +263,7 @@ function genericResources({ spec }: PlacementRequest): NodeFilter | undefined {
   };
 }
 
-/** The generic resources that a spec reserves, as amounts by kind: a request can't name instances. */
+/** Returns the generic resources that a spec reserves, as amounts by kind. A spec can't request specific named instances. */
 function discreteAmounts(spec: ServiceSpec): { kind: string; amount: number }[] {
   const amounts = new Map<string, number>();
   for (const resource of spec.TaskTemplate.Resources?.Reservations?.GenericResources ?? []) {
@@ -339,20 +337,8 @@ function replicasPerNode({ spec, task }: PlacementRequest): NodeFilter | undefin
   };
 }
 
-// ---------------------------------------------------------------- words
-
-function areOrIs(count: number): string {
-  return count === 1 ? 'is' : 'are';
-}
+// ---------------------------------------------------------------- messages
 
 function describeCpus(nanoCpus: number): string {
   return `${Number((nanoCpus / 1e9).toFixed(3))} CPUs`;
-}
-
-const byteUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
-
-/** Bytes in the largest unit in which they are at least 1, with at most two decimals. */
-function describeBytes(bytes: number): string {
-  const power = bytes < 1 ? 0 : Math.min(byteUnits.length - 1, Math.floor(Math.log2(bytes) / 10));
-  return `${Number((bytes / 1024 ** power).toFixed(2))} ${byteUnits[power]}`;
 }

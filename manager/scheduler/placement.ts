@@ -1,11 +1,12 @@
 /**
- * Decides tentatively where waiting tasks go. It counts placed tasks in the node table and undoes that at the end,
- * because the table must match the store. One attempt creates the changes of one proposal.
+ * Tentatively places waiting tasks. It counts placed tasks in the node table and undoes that at the end, because the table must
+ * match the store. One attempt creates the changes of one proposal.
  */
 
 import { networkKey } from '../../proto/networks/data-plane.ts';
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
@@ -16,7 +17,7 @@ import { ownerDown, ownerUnsuitable } from '../model/volumes/wait-reasons.ts';
 import type { NodeFilter } from './filter-types.ts';
 import { LeastLoadedNodes } from './least-loaded.ts';
 import { freeAddresses } from './network-filters.ts';
-import { type Claim, claimOf, isWanted, type NodeEntry, type NodeTable } from './node-table.ts';
+import { type Claim, claimOf, type NodeEntry, type NodeTable } from './node-table.ts';
 import { filtersFor, isAvailable, pickGeneric, staticFilterKey } from './placement-filters.ts';
 import { failuresToAvoid, Spread } from './spread.ts';
 import { type LinkedGroups, needsResources, type TaskGroup } from './task-groups.ts';
@@ -45,7 +46,7 @@ export class PlacementAttempt {
   readonly #eligible = new Map<string, Set<NodeEntry>>();
   readonly #leastLoaded = new Map<Set<NodeEntry>, LeastLoadedNodes>();
 
-  /** `entries` are the nodes to choose from; all by default. `now` in ms since the epoch. */
+  /** `entries` are the nodes to choose from; the default is all nodes. `now` is in ms since the epoch. */
   constructor(view: View, nodes: NodeTable, now: number, newId: NewId, entries = [...nodes.nodes.values()]) {
     this.#view = view;
     this.#nodes = nodes;
@@ -61,7 +62,7 @@ export class PlacementAttempt {
     return this.#entries.length;
   }
 
-  /** Confirms tasks of the group whose node is given. Returns those that their node can't run. */
+  /** Confirms the group's tasks that have a preassigned node. Returns the tasks that their node can't run. */
   confirm(group: TaskGroup, preset: readonly Task[]): readonly Task[] {
     const filters = this.#filtersOf(group, preset[0]!);
     if (typeof filters === 'string') return preset;
@@ -76,8 +77,8 @@ export class PlacementAttempt {
   }
 
   /**
-   * Places tasks of the group that have no node, in order, on nodes of the data plane `plane` if it is given. Returns
-   * the number of placed tasks; for the others no node is suitable.
+   * Places the group's tasks that have no node, in order. If `plane` is given, only nodes of that data plane are used. Returns
+   * the number of placed tasks; the remaining tasks have no suitable node.
    */
   assign(group: TaskGroup, free: readonly Task[], plane?: string): number {
     return this.#withReplacedFreed(free[0]!, () => {
@@ -101,10 +102,7 @@ export class PlacementAttempt {
     });
   }
 
-  /**
-   * Calls `act` while the resources of the task that `task` replaces count as free: the replacement starts only when
-   * that task has stopped.
-   */
+  /** Calls `act` with the resources of the task's predecessor counted as free, because the predecessor stops first. */
   #withReplacedFreed<T>(task: Task, act: () => T): T {
     const { TakesOver } = task.Private;
     const claim = TakesOver && this.#nodes.claim(TakesOver);
@@ -120,7 +118,7 @@ export class PlacementAttempt {
     }
   }
 
-  /** `among`: only these nodes of the data plane. */
+  /** `among` restricts the choice to a subset of the data plane's nodes. */
   #assignFree(
     group: TaskGroup,
     free: readonly Task[],
@@ -149,7 +147,7 @@ export class PlacementAttempt {
     return free.length;
   }
 
-  /** The present reason why a task of the group is unschedulable; undefined when it no longer is. */
+  /** Returns why a task of the group is currently unschedulable, or undefined when it has become schedulable. */
   reason(group: TaskGroup, task: Task, plane?: string): string | undefined {
     const filters = this.#filtersOf(group, task);
     if (typeof filters === 'string') return filters;
@@ -186,12 +184,12 @@ export class PlacementAttempt {
     if (!isLimited && group.attachments.length === 0) return false;
     const others = this.#view
       .find('task', 'slot', slotKey(task))
-      .filter((other) => isWanted(other) && this.#nodes.claim(other.ID)?.entry.node.Status.State === 'ready');
-    // Most waiting tasks are alone in their slot, and there may be very many of them.
+      .filter((other) => isActive(other) && this.#nodes.claim(other.ID)?.entry.node.Status.State === 'ready');
+    // A fast path: there may be very many waiting tasks, and most are alone in their slot.
     return others.length > 0 && this.fitsWithout(others, group, task);
   }
 
-  /** Whether the task would have a suitable node if the tasks `ended`, which are on nodes, had ended. */
+  /** Whether the task would have a suitable node if the assigned tasks in `ended` had stopped. */
   fitsWithout(ended: readonly Task[], group: TaskGroup, task: Task): boolean {
     const claims = ended.flatMap(({ ID }) =>
       ID === task.Private.TakesOver ? [] : (this.#nodes.claim(ID) ?? []),
@@ -238,9 +236,8 @@ export class PlacementAttempt {
   }
 
   /**
-   * The key of the data plane on which most tasks of the groups fit; among equals the one with the most available
-   * nodes, then the lowest load. Undefined when the groups need no common data plane, or their networks already have
-   * tasks on one.
+   * Returns the key of the data plane on which most of the groups' tasks fit. Ties go to the plane with the most available nodes,
+   * then the lowest load. Undefined when the groups need no common data plane, or their networks already have tasks on a plane.
    */
   planeFor(linked: LinkedGroups): string | undefined {
     const isFree =
@@ -284,7 +281,7 @@ export class PlacementAttempt {
         task.NodeID === undefined ? { NodeID: claim.entry.id, Status: assigned } : { Status: confirmed };
       if (claim.generic) fields.AssignedGenericResources = [...claim.generic];
       const change = { op: 'merge', kind: 'task', id: task.ID, fields } as const;
-      // An update of the service that is committed first can tie the task to another node.
+      // Requires the same revision, because a service update that is committed first could tie the task to another node.
       return group.volumesAsOf ? { ...change, whileRevision: group.volumesAsOf } : change;
     });
     const records = this.#volumes.changes;
@@ -302,7 +299,7 @@ export class PlacementAttempt {
     );
   }
 
-  /** The nodes that pass the static filters, which are the same for many services. */
+  /** Returns the nodes that pass the static filters. Many services share the same result. */
   #eligibleFor(spec: ServiceSpec, filters: readonly NodeFilter[]): Set<NodeEntry> {
     const key = staticFilterKey(spec);
     const cached = this.#eligible.get(key);

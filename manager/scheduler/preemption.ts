@@ -1,7 +1,7 @@
 /**
- * A task that waits for its dependencies gets a node early, so that its image is pulled in time. It must not keep a
- * task that could start from running, least of all its own dependency. Such a task is therefore evicted when its
- * resources or addresses are needed, and its replacement gets a node only when the dependencies are met.
+ * Evicts tasks that wait for their dependencies when other tasks need their resources or addresses. Such a task gets a node
+ * early, so that its image is pulled in time. But it must not block a task that could start, least of all its own dependency.
+ * After an eviction, its replacement gets a node only when the dependencies are met.
  */
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
@@ -9,18 +9,18 @@ import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { dependentsOf } from '../model/services/dependencies.ts';
 import type { StoreEvent } from '../model/store-event.ts';
-import { unmetOf } from '../model/task-reason.ts';
+import { describeUnmetDependencies } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
 import type { NodeTable } from './node-table.ts';
 
-/** Returns a test whether a task waits for its dependencies. It examines each service only once. */
+/** Returns a function that tests whether a task waits for its dependencies. The function examines each service only once. */
 export function heldTest(view: View): (task: Task) => boolean {
   const known = new Map<ServiceId, boolean>();
   return ({ DesiredState, ServiceID }) => {
     if (DesiredState !== 'ready') return false;
     if (!known.has(ServiceID)) {
       const service = view.get('service', ServiceID);
-      known.set(ServiceID, service !== undefined && unmetOf(view, service).length > 0);
+      known.set(ServiceID, service !== undefined && describeUnmetDependencies(view, service).length > 0);
     }
     return known.get(ServiceID)!;
   };
@@ -43,8 +43,8 @@ function hasDependencies({ Spec }: Service): boolean {
 }
 
 /**
- * The evictions that make room for the first of the `unplaced` tasks that they can help. `fitsWithout` tells whether
- * that task has a suitable node once the given tasks have ended.
+ * Returns the evictions that free resources for the first task in `unplaced` that evictions can help. `fitsWithout` returns
+ * whether a task has a suitable node once the given tasks have ended.
  */
 export function preempt(
   view: View,
@@ -75,7 +75,7 @@ export function preempt(
   return [];
 }
 
-/** The fewest of the first tasks that suffice. All of them together must suffice. */
+/** Returns the shortest prefix of `tasks` that suffices. The whole list must suffice. */
 function shortestStart(tasks: readonly Task[], suffices: (tasks: readonly Task[]) => boolean): Task[] {
   let [least, most] = [0, tasks.length];
   while (least < most) {
@@ -87,7 +87,7 @@ function shortestStart(tasks: readonly Task[], suffices: (tasks: readonly Task[]
 }
 
 function evict(victim: Task, task: Task): Change {
-  const Reason = `it waits for its dependencies, and task ${task.ID} needs its resources`;
+  const Reason = `task ${task.ID} needs the resources of this task, which is still waiting for its dependencies`;
   const Private = { ...victim.Private, Eviction: { Reason, isPreemption: true as const } };
   return { op: 'update', kind: 'task', object: { ...victim, Private } };
 }

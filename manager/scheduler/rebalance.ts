@@ -1,15 +1,16 @@
 /**
- * Rebalancing: decides which tasks of a service to move to other nodes, e.g. to a new one. Tasks are only marked,
- * with the reason (Private.Move). The service's reconciler then starts replacements first, as many at a time as in
- * its updates, and the scheduler chooses the nodes. A task is moved only if the distribution improves by a whole
- * task, so that rebalancing comes to an end.
+ * Rebalancing: decides which tasks of a service to move to other nodes, such as a new node. It only marks tasks with the reason
+ * (Private.Move). The service's reconciler then starts replacements first, with the service's update parallelism, and the
+ * scheduler chooses the nodes. A task is moved only if the distribution improves by a whole task, so that rebalancing terminates.
  *
- * It runs automatically only for services with the option `shoal.rebalance`, which sets the number of tasks at a
- * time. A key is such a service.
+ * It runs automatically only for services with the option `shoal.rebalance`, which sets how many tasks move at a time. The
+ * reconcile keys are those services.
  */
 
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
@@ -17,7 +18,7 @@ import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfTask, prefersLastNode } from '../model/volumes/claims.ts';
-import { type Claim, claimOf, isWanted, type NodeEntry, NodeTable } from './node-table.ts';
+import { type Claim, claimOf, type NodeEntry, NodeTable } from './node-table.ts';
 import { filtersFor, isAvailable, pickGeneric } from './placement-filters.ts';
 import { failuresToAvoid, labelReader } from './spread.ts';
 
@@ -28,15 +29,15 @@ export interface Move {
   readonly reason: string;
 }
 
-/** A node with its groups by placement preference, the outermost first. */
+/** A node, and the group that it belongs to for each placement preference, outermost first. */
 interface NodePlace {
   readonly entry: NodeEntry;
   readonly path: readonly string[];
 }
 
 /**
- * The moves that would distribute a replicated service evenly, the best first, at most `most`; none while tasks are
- * still starting. `existing` is a node table for `view`, which is left unchanged.
+ * Returns up to `most` moves that would distribute a replicated service evenly, best first. Returns none while tasks are still
+ * starting. `existing` is a node table for `view`, and is left unchanged.
  */
 export function movesOf(
   view: View,
@@ -45,10 +46,10 @@ export function movesOf(
   most = Number.POSITIVE_INFINITY,
   existing?: NodeTable,
 ): Move[] {
-  const wanted = view.find('task', 'service', service.ID).filter(isWanted);
+  const wanted = view.find('task', 'service', service.ID).filter(isActive);
   const allRunning = wanted.every((task) => task.Status.State === 'running');
   if (modeName(service.Spec.Mode) !== 'Replicated' || !allRunning || wanted.length === 0) return [];
-  // A slot with data on its node would be placed there again.
+  // Moving is pointless for a slot with data on its node, because the scheduler would choose that node again.
   if (prefersLastNode(service.Spec) || wanted.some((task) => claimsOfTask(view, task).length > 0)) return [];
   const table = existing ?? NodeTable.build(view);
   const moves: Move[] = [];
@@ -69,7 +70,7 @@ export function movesOf(
   return moves;
 }
 
-/** Yields one move after the other. Each must be counted in the table before the next one is requested. */
+/** Yields moves one at a time. The caller must count each move in the table before requesting the next. */
 function* bestMoves(
   view: View,
   service: Service,
@@ -100,7 +101,7 @@ function* bestMoves(
     if (!found) return;
     const { task, from } = found;
     staying.add(task.ID);
-    const reason = `node ${nameOf(target.entry)} has less load than node ${nameOf(from.entry)}`;
+    const reason = `node ${nodeName(target.entry.node)} has less load than node ${nodeName(from.entry.node)}`;
     yield { task, from: from.entry.id, to: target.entry.id, reason };
   }
 }
@@ -114,7 +115,7 @@ export function changesOfMoves(moves: readonly Move[]): Change[] {
   }));
 }
 
-/** Numbers of the service's tasks by group, and by node under `=id`. */
+/** Counts the service's tasks by group, and by node. A node's key is `=` followed by its id. */
 function taskCounts(places: readonly NodePlace[], service: ServiceId): Map<string, number> {
   const counts = new Map<string, number>();
   for (const { entry, path } of places) {
@@ -148,7 +149,7 @@ function leastLoaded(
   );
 }
 
-/** The task whose move to `target` improves the distribution most, with its node; undefined when none does. */
+/** Returns the task whose move to `target` improves the distribution most, with its node; undefined if no move helps. */
 function mostLoadedFor(
   target: NodePlace,
   places: readonly NodePlace[],
@@ -169,7 +170,7 @@ function mostLoadedFor(
   return from && { task: byNode.get(from.entry.id)!, from };
 }
 
-/** Whether moving a task improves the first level on which the two nodes differ by a whole task. */
+/** Whether a move improves the balance by a whole task, at the first level (group or node) where the two nodes differ. */
 function improves(from: NodePlace, to: NodePlace, counts: ReadonlyMap<string, number>): boolean {
   const [left, right] = [keysOf(from), keysOf(to)];
   const level = left.findIndex((key, at) => key !== right[at]);
@@ -180,20 +181,13 @@ function improves(from: NodePlace, to: NodePlace, counts: ReadonlyMap<string, nu
   return isNodes && difference === 1 && from.entry.activeTasks - to.entry.activeTasks >= 2;
 }
 
-function nameOf(entry: NodeEntry): string {
-  return entry.node.Description.Hostname || entry.id;
-}
-
 // ---------------------------------------------------------------- as a reconciler
 
 function budgetOf(service: Service | undefined): number {
   return service ? serviceOption(service.Spec.Labels, 'rebalance') : 0;
 }
 
-/**
- * The rebalancer as a reconciler. Its node table exists, and follows the events, from the time when a service first
- * uses the option.
- */
+/** Creates the rebalancing reconciler. It builds and updates its node table only once a service uses the option. */
 export function rebalancer(): Reconciler {
   let table: NodeTable | undefined;
   return {
@@ -212,7 +206,7 @@ export function rebalancer(): Reconciler {
       if (!service || budget === 0) return nothing;
       const isMoving = view
         .find('task', 'service', service.ID)
-        .some((task) => isWanted(task) && task.Private.Move !== undefined);
+        .some((task) => isActive(task) && task.Private.Move !== undefined);
       if (isMoving) return nothing;
       table ??= NodeTable.build(view);
       return { changes: changesOfMoves(movesOf(view, service, now, budget, table)) };

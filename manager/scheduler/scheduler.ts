@@ -9,19 +9,19 @@
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
-import { isWanted, NodeTable } from './node-table.ts';
+import { NodeTable } from './node-table.ts';
 import { concernsDependencies } from './preemption.ts';
 import { SchedulingPass } from './scheduling-pass.ts';
 
 /**
- * The changes for `pending`, tasks in state 'pending' sorted by priority. Tasks that have a node from the start
- * (global services) come first and are only confirmed. `nodes` is left unchanged. `now` in ms since the epoch.
+ * Returns the changes for `pending`, the pending tasks sorted by priority. Tasks with a preassigned node (global services) come
+ * first and are only confirmed. `nodes` is left unchanged. `now` is in ms since the epoch.
  */
 export function schedule(
   view: View,
@@ -40,8 +40,8 @@ const noKeys: readonly string[] = [];
 export const tasksAtATime = 2_000;
 
 /**
- * The scheduler as a reconciler. Its single key stands for all waiting tasks, which are decided together. Its node
- * table follows the events.
+ * Creates the scheduler's reconciler. It has a single key, because all waiting tasks are decided together. Store events keep its
+ * node table current.
  */
 export function schedulerReconciler(): Reconciler {
   let table: NodeTable | undefined;
@@ -68,7 +68,7 @@ function nextBatch(pass: SchedulingPass, now: number): Reconciliation {
   const changes = pass.next(now, tasksAtATime);
   if (!pass.isOver) return { changes, rest: (later) => nextBatch(pass, later) };
   if (!pass.hasUnplaced) return { changes };
-  // Evictions are decided when the assignments are stored.
+  // Evictions are decided only after the assignments are stored.
   const evictions = (at: number) => ({ changes: pass.evictions(at) });
   return changes.length === 0 ? evictions(now) : { changes, rest: evictions };
 }
@@ -108,10 +108,10 @@ function mayUnblock(event: StoreEvent): boolean {
 }
 
 /**
- * How far a task has been removed from its node. When it is being stopped it no longer counts as a replica, but uses
- * its ports and memory until it has ended. Waiting tasks may depend on either step.
+ * Returns how far a task has progressed in leaving its node. A stopping task no longer counts as a replica, but uses its ports
+ * and memory until it has ended. Either step may unblock waiting tasks.
  */
 function removalStep(task: Task): 0 | 1 | 2 {
   if (isTerminal(task.Status.State)) return 2;
-  return isWanted(task) ? 0 : 1;
+  return isActive(task) ? 0 : 1;
 }

@@ -1,15 +1,16 @@
 /**
- * One pass over all waiting tasks in batches. Each batch is decided when the previous one is stored, so that placing
- * very many tasks neither blocks the event loop for long nor creates one huge log entry.
+ * One pass over all waiting tasks, in batches. Each batch is decided after the previous batch is stored, so that placing very
+ * many tasks neither blocks the event loop for long nor creates one huge log entry.
  *
- * With 100,000 tasks most of the time is spent on about eight look-ups by id for each task, whose data no longer fits
- * into the processor's caches. Fewer of them is the next step to a faster scheduler.
+ * With 100,000 tasks, most of the time goes into about eight look-ups by id per task, because the data no longer fits into the
+ * processor's caches. Reducing those look-ups is the next step to a faster scheduler.
  */
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';
 import { blockedReason, isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import type { View } from '../model/view.ts';
+import { volumesOfTask } from '../model/volumes/claims.ts';
 import type { NodeTable } from './node-table.ts';
 import { PlacementAttempt } from './placement.ts';
 import { preempt } from './preemption.ts';
@@ -27,18 +28,21 @@ import {
 interface Part {
   readonly group: TaskGroup;
   readonly tasks: readonly Task[];
-  /** Undefined for tasks that have a node from the start. */
+  /** The data plane for these tasks; undefined for tasks with a preassigned node. */
   readonly planeChoice?: PlaneChoice;
 }
 
 /** The data plane for linked groups. */
 interface PlaneChoice {
   readonly linked: LinkedGroups;
-  /** The key of a data plane, or undefined when they need no particular one. Absent until it is decided. */
+  /**
+   * The key of the chosen data plane, or undefined when the groups need no particular plane. The field is absent until the choice
+   * is made.
+   */
   plane?: { readonly plane: string | undefined };
 }
 
-/** Examining this many nodes counts as much as deciding one task. */
+/** When sizing a batch, examining this many nodes costs as much as deciding one task. */
 const nodesForTask = 64;
 
 export class SchedulingPass {
@@ -54,12 +58,12 @@ export class SchedulingPass {
   /** Parts with tasks for which no node was suitable. */
   readonly #waiting: Part[] = [];
   #explained = 0;
-  /** The number of tasks in the next waiting part that have been explained. */
+  /** How many tasks of the next waiting part have already been given a reason for waiting. */
   #explainedTasks = 0;
 
   /**
-   * `pending`: tasks in state 'pending' sorted by priority. Tasks that have a node from the start (global services)
-   * come first and are only confirmed.
+   * `pending` lists the pending tasks sorted by priority. Tasks with a preassigned node (global services) come first and are only
+   * confirmed.
    */
   constructor(view: View, pending: readonly Task[], nodes: NodeTable, newId: NewId) {
     this.#newId = newId;
@@ -87,7 +91,7 @@ export class SchedulingPass {
     return this.#waiting.length > 0;
   }
 
-  /** The evictions that make room for a task without a suitable node. To be called when the pass is over. */
+  /** Returns the evictions that free resources for a task without a suitable node. Call this when the pass is over. */
   evictions(now: number): Change[] {
     const attempt = new PlacementAttempt(this.#view, this.#nodes, now, this.#newId);
     const unplaced = this.#waiting.flatMap(({ group, tasks }) => {
@@ -105,8 +109,8 @@ export class SchedulingPass {
   }
 
   /**
-   * The changes for about `most` further tasks at `now` (ms since the epoch): first assignments, then, when all tasks
-   * have been tried, the reasons why the others wait. The node table is left unchanged.
+   * Returns the changes for about `most` more tasks at `now` (ms since the epoch). Assignments come first. Once all tasks have
+   * been tried, the reasons why tasks still wait follow. The node table is left unchanged.
    */
   next(now: number, most: number): Change[] {
     const attempt = new PlacementAttempt(this.#view, this.#nodes, now, this.#newId);
@@ -137,7 +141,7 @@ export class SchedulingPass {
     }
   }
 
-  /** Decides for some of the part's tasks. Returns the cost, in tasks. */
+  /** Tries to place some of the part's tasks. Returns the cost, measured in tasks. */
   #place(attempt: PlacementAttempt, part: Part, most: number): number {
     const upTo = Math.min(part.tasks.length, this.#decided + most);
     const isWhole = this.#decided === 0 && upTo === part.tasks.length;
@@ -146,7 +150,7 @@ export class SchedulingPass {
     const placed = tasks.length > 0 ? this.#decide(attempt, part, tasks) : 0;
     const hasWaiting = part.planeChoice !== undefined && placed < tasks.length;
     if (hasWaiting) {
-      // The tasks are alike: when one does not fit, the next ones don't either.
+      // The tasks have the same requirements, so once a task doesn't fit, the following tasks don't fit either.
       const rest = part.tasks.slice(upTo);
       this.#waiting.push({ ...part, tasks: [...tasks.slice(placed), ...rest] });
     }
@@ -157,14 +161,14 @@ export class SchedulingPass {
     return 1 + tasks.length + (hasWaiting ? attempt.width / nodesForTask : 0);
   }
 
-  /** Returns the number of tasks that got a node. Without given nodes these are the first ones. */
+  /** Returns the number of tasks that got a node. Unless nodes are preassigned, these are the first tasks of the list. */
   #decide(attempt: PlacementAttempt, { group, planeChoice }: Part, tasks: readonly Task[]): number {
     if (planeChoice) {
       planeChoice.plane ??= { plane: attempt.planeFor(planeChoice.linked) };
       return attempt.assign(group, tasks, planeChoice.plane.plane);
     }
     const refused = attempt.confirm(group, tasks);
-    // Each has a node and a reason of its own.
+    // Each refused task gets its own part, because it has its own node and reason.
     for (const task of refused) this.#waiting.push({ group, tasks: [task] });
     return tasks.length - refused.length;
   }
@@ -173,27 +177,30 @@ export class SchedulingPass {
     const current = this.#stillWaiting({ group }, tasks);
     const first = current[0];
     const reason = first && attempt.reason(group, first, planeChoice?.plane?.plane);
-    if (reason === undefined) return [];
+    if (!first || reason === undefined) return [];
+    const AwaitedVolume = volumesOfTask(this.#view, first).find(({ Operation }) => Operation?.StopsUsers)
+      ?.Spec.Name;
     const Timestamp = new Date(now).toISOString();
     return current.flatMap((task): Change[] => {
       const isBlocked = attempt.isBlockedInSlot(group, task);
       const Err = isBlocked ? blockedReason(reason, task.Private.TakesOver !== undefined) : reason;
-      if (task.Status.Err === Err && isBlocked === isBlockedByReplaced(task)) return [];
-      const { BlockedAt: _, ...rest } = task.Status;
-      const Status = { ...rest, Timestamp, Err, ...(isBlocked && { BlockedAt: Timestamp }) };
+      const { BlockedAt: _, AwaitedVolume: awaited, ...rest } = task.Status;
+      if (rest.Err === Err && isBlocked === isBlockedByReplaced(task) && awaited === AwaitedVolume) return [];
+      const Status = {
+        ...rest,
+        Timestamp,
+        Err,
+        ...(isBlocked && { BlockedAt: Timestamp }),
+        ...(AwaitedVolume && { AwaitedVolume }),
+      };
       return [{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }];
     });
   }
 
-  /** The present state of those tasks that still wait. */
+  /** Returns the current state of the tasks that are still waiting. */
   #stillWaiting({ group }: Pick<Part, 'group'>, tasks: readonly Task[]): readonly Task[] {
     if (this.#view.index === this.#index) return tasks;
-    const found: Task[] = [];
-    for (const task of tasks) {
-      const current = stillWaiting(this.#view, task, group);
-      if (current) found.push(current);
-    }
-    return found;
+    return tasks.map((task) => stillWaiting(this.#view, task, group)).filter((task) => task !== undefined);
   }
 }
 

@@ -1,7 +1,6 @@
 /**
- * Chooses nodes for the tasks of one revision so that they are spread over the placement preferences, one nested in
- * the other, then over nodes by the service's tasks there, then by all tasks. Nodes where the revision failed often
- * recently come last (SwarmKit's rule).
+ * Chooses nodes for the tasks of one revision. It spreads them over the nested placement preferences, then by each node's tasks
+ * of this service, then by each node's total tasks. Nodes where the revision recently failed often come last (SwarmKit's rule).
  */
 import type { Placement } from '../../proto/objects/objects.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -10,19 +9,19 @@ import type { NodeEntry } from './node-table.ts';
 /** The number of failures within five minutes that makes the scheduler avoid a node. */
 export const failuresToAvoid = 5;
 
-/** The criteria that rank a node. The first one that differs decides. */
+/** The criteria that rank a node. The first criterion that differs decides. */
 interface Candidate {
   readonly entry: NodeEntry;
   readonly failures: number;
   replicas: number;
   tasks: number;
-  /** The node's position in the list, which decides between equal nodes, so that equal input gives equal output. */
+  /** The node's position in the list. It breaks ties, so that equal input gives equal output. */
   readonly order: number;
 }
 
 interface Leaf {
   readonly kind: 'leaf';
-  /** A binary heap, the best first. */
+  /** A binary heap with the best node first. */
   readonly heap: Candidate[];
   replicas: number;
 }
@@ -34,10 +33,10 @@ interface Branch {
 }
 
 export interface SpreadInput {
-  /** Every node of the cluster: tasks on nodes that accept no more also count for the balance. */
+  /** All nodes of the cluster. Nodes that accept no more tasks are included, because their tasks count for the balance. */
   readonly entries: readonly NodeEntry[];
   readonly preferences: NonNullable<Placement['Preferences']>;
-  /** Whether the node can run tasks of this revision at all. Called once. */
+  /** Whether the node can run tasks of this revision at all. Called once per node. */
   readonly isEligible: (entry: NodeEntry) => boolean;
   /** Whether the node has resources for one more task. Called again after each placement. */
   readonly fits: (entry: NodeEntry) => boolean;
@@ -45,7 +44,7 @@ export interface SpreadInput {
   readonly failuresOn: (entry: NodeEntry) => number;
 }
 
-/** Returns the best node for each further task. */
+/** Chooses the best node for each task in turn. */
 export class Spread {
   readonly #input: SpreadInput;
   readonly #root: Leaf | Branch;
@@ -57,8 +56,8 @@ export class Spread {
   }
 
   /**
-   * Chooses the best node for one more task. `place` must count the task before it returns, so that `fits` takes it
-   * into account. Undefined when no node is suitable, which then also applies to further tasks.
+   * Chooses the best node for one more task. `place` must count the task before it returns, so that `fits` takes it into account.
+   * Returns undefined when no node is suitable; later calls then find no node either.
    */
   next(place: (entry: NodeEntry) => void): NodeEntry | undefined {
     return this.#take(this.#root, place);
@@ -97,7 +96,7 @@ export class Spread {
   }
 }
 
-/** Builds the tree for `entries`, whose order decides between equal nodes. */
+/** Builds the tree for `entries`. Their order breaks ties between nodes. */
 function buildTree(
   input: SpreadInput,
   entries: readonly NodeEntry[],
@@ -146,7 +145,7 @@ function leastLoaded(children: readonly (Leaf | Branch)[]): number {
   return least;
 }
 
-/** Whether `a` is a better choice than `b`. */
+/** Whether node `a` is a better choice than node `b`. */
 function isBetter(a: Candidate, b: Candidate): boolean {
   const avoidA = a.failures >= failuresToAvoid ? a.failures : 0;
   const avoidB = b.failures >= failuresToAvoid ? b.failures : 0;

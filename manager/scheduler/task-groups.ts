@@ -5,13 +5,14 @@
 
 import type { NetworkId, RevisionId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
+import { isActive } from '../../proto/objects/task-state.ts';
 import { canStore } from '../model/feature-version.ts';
 import { haveSubnets } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfSlot, mayClaim } from '../model/volumes/claims.ts';
 import { placedSpec } from '../model/volumes/directories.ts';
-import { type Demand, isWanted, type NodeTable } from './node-table.ts';
+import type { Demand, NodeTable } from './node-table.ts';
 import { asksGeneric, filtersFor } from './placement-filters.ts';
 import { heldTest } from './preemption.ts';
 
@@ -22,16 +23,16 @@ export interface TaskGroup {
   readonly demand: Demand;
   readonly asksGeneric: boolean;
   readonly attachments: readonly Attachment[];
-  /** The names of the volumes that decide on the node of each of its tasks. */
+  /** The names of the volumes that determine the node of each task in the group. */
   readonly volumes: readonly string[];
-  /** The service's revision from which `volumes` was derived, if other labels or replicas could change them. */
+  /** The service revision that `volumes` was derived from. Set only if a change of labels or replicas could change the volumes. */
   readonly volumesAsOf: RevisionId | undefined;
   /** Groups with a lower rank get scarce resources first. */
   readonly rank: number;
   readonly tasks: Task[];
 }
 
-/** An update has stopped a task for its replacement, or will do so. A held task waits for its dependencies. */
+/** The ranks: `replacement` is a task for which an update stops another task, and `held` waits for its dependencies. */
 export const ranks = { replacement: 0, other: 1, held: 2 } as const;
 
 function rankOf({ Private }: Task, isHeld: boolean): number {
@@ -45,10 +46,10 @@ function isAddressable(task: Task, { attachments }: TaskGroup): boolean {
 
 /** Whether the task waits for the scheduler. */
 function isWaiting(task: Task): boolean {
-  return task.Status.State === 'pending' && isWanted(task);
+  return task.Status.State === 'pending' && isActive(task);
 }
 
-/** The task's present state, if it still waits with the requirements of its group. */
+/** Returns the task's current state, or undefined if it no longer waits or no longer has its group's requirements. */
 export function stillWaiting(view: View, task: Task, group: TaskGroup): Task | undefined {
   const now = view.get('task', task.ID);
   if (now === task) return task;
@@ -56,10 +57,7 @@ export function stillWaiting(view: View, task: Task, group: TaskGroup): Task | u
   return now && isAlike && isWaiting(now) && isAddressable(now, group) ? now : undefined;
 }
 
-/**
- * Groups the tasks that can be scheduled, by revision: those that are to run, wait, and have or can get their
- * addresses.
- */
+/** Groups the schedulable tasks by revision. A task is schedulable if it should run, is waiting, and has or can get its addresses. */
 export function groupByRevision(view: View, pending: readonly Task[], nodes: NodeTable): TaskGroup[] {
   const emptyGroups = new Map<RevisionId, TaskGroup | undefined>();
   const groups = new Map<string, TaskGroup>();
@@ -112,10 +110,7 @@ function emptyGroup(
   };
 }
 
-/**
- * Sorts groups so that those with the fewest suitable nodes come first, because groups that share a network also have
- * to share a data plane.
- */
+/** Sorts groups by their number of suitable nodes, fewest first, because groups that share a network must also share a data plane. */
 export function byChoice(view: View, nodes: NodeTable, groups: readonly TaskGroup[]): readonly TaskGroup[] {
   const isBound = (group: TaskGroup) => group.attachments.length > 0;
   if (groups.filter(isBound).length < 2) return groups;

@@ -1,10 +1,13 @@
 /** Explains for users why tasks wait. Each node is counted under the first filter that it fails. */
+
+import { nodeName } from '../../proto/objects/node.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { counted, plural } from '../../proto/syntax/wording.ts';
 import type { NodeFilter } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 
-/** Why no node is suitable for the task; undefined when one is. */
+/** Returns why no node is suitable for the task, or undefined when a node is suitable. */
 export function unschedulableReason(
   entries: readonly NodeEntry[],
   filters: readonly NodeFilter[],
@@ -19,13 +22,13 @@ export function unschedulableReason(
   return `no suitable node (${explain([...failures], entries.length)})`;
 }
 
-/** Why the given node of a task can't run it; undefined when it can. */
+/** Returns why a task's preassigned node can't run it, or undefined when the node can. */
 export function rejectionReason(entry: NodeEntry, filters: readonly NodeFilter[]): string | undefined {
   const refusal = refusalOf(entry, filters);
   return refusal && `${nameOf(entry)} cannot take it (${refusal})`;
 }
 
-/** The explanation of the first filter that a node fails; undefined when it passes all. */
+/** Returns the explanation of the first filter that a node fails, or undefined if the node passes all filters. */
 export function refusalOf(entry: NodeEntry, filters: readonly NodeFilter[]): string | undefined {
   const failed = filters.find((filter) => !filter.passes(entry));
   return failed && explain([[failed, [entry]]], 1);
@@ -39,19 +42,19 @@ function explain(failures: readonly (readonly [NodeFilter, readonly NodeEntry[]]
 }
 
 function nameOf(entry: NodeEntry): string {
-  return `node ${entry.node.Description.Hostname || entry.id}`;
+  return `node ${nodeName(entry.node)}`;
 }
 
 export function nodes(count: number): string {
-  return count === 1 ? '1 node' : `${count} nodes`;
+  return counted(count, 'node');
 }
 
-/** The verb for this number of nodes. */
+/** Returns "has" or "have" for this number of nodes. */
 export function hasOrHave(count: number): string {
-  return count === 1 ? 'has' : 'have';
+  return plural(count, 'has', 'have');
 }
 
-/** Why a node's agent lacks a capability, as the object of hasOrHave. */
+/** Describes why a node's agent lacks a capability, as a phrase that follows "has" or "have". */
 export function whyUnable({ Description }: ClusterNode): string {
   return Description.Engine.Labels[engineIdLabel] === undefined
     ? "Docker's own agent"

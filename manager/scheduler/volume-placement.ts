@@ -1,6 +1,6 @@
 /**
- * The scheduler's part in volumes. In: tasks that claim volumes, and where they are placed. Out: the nodes that such a
- * task may or should use, and the records of new volumes, which are stored in the entry that assigns their first task.
+ * Places tasks that use volumes. In: tasks that claim volumes, and their chosen nodes. Out: the nodes that such a task may or
+ * should use, and the records of new volumes. A record is stored in the log entry that assigns the volume's first task.
  */
 
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
@@ -21,13 +21,13 @@ import { boundUsersOf, namesPlacedWith } from '../model/volumes/users.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 
-/** The part of a group of tasks that matters here. */
+/** The fields of a task group that volume placement needs. */
 interface TaskGroup {
   readonly volumes: readonly string[];
 }
 
 export class VolumePlacement {
-  /** They create the records. */
+  /** The changes that create the records of new volumes. */
   readonly changes: Change[] = [];
   readonly #view: View;
   readonly #newId: NewId;
@@ -43,8 +43,8 @@ export class VolumePlacement {
   }
 
   /**
-   * The nodes that are tried first for a task that could run anywhere: those on which the other services with its
-   * volumes can run, too. Undefined when it has no preference.
+   * Returns the nodes to try first for a task that could run anywhere: nodes that can also run the other services that use its
+   * volumes. Undefined when the task has no preference.
    */
   preferred({ volumes }: TaskGroup, task: Task, entries: readonly NodeEntry[]): NodeEntry[] | undefined {
     const view = this.#view;
@@ -61,12 +61,12 @@ export class VolumePlacement {
     return entries.filter(({ node }) => matchesConstraints(constraints, node));
   }
 
-  /** To be called when a task of the group was placed. */
+  /** Must be called after a task of the group was placed. */
   reserve({ volumes }: TaskGroup, node: ClusterNode): void {
     const view = this.#view;
     for (const name of volumes) {
       if (this.#reservations.has(name) || volumeNamed(view, name)) continue;
-      // The choice between copies is the user's.
+      // When several copies of the volume exist, only the user may choose between them.
       if (candidatesFor(view, name).length > 1) continue;
       this.#reservations.set(name, node.ID);
       if (!canStore(view, 'volume')) continue;
@@ -76,7 +76,7 @@ export class VolumePlacement {
   }
 }
 
-/** Keeps a task off the nodes that still have the data of a removed volume under a name that the task mounts. */
+/** Keeps a task off nodes that still have the data of a removed volume with the same name as a volume that the task mounts. */
 export function removedData({ view, task, spec }: PlacementRequest): NodeFilter | undefined {
   const mounts = volumeMountsOf(spec, task.ServiceID);
   if (mounts.length === 0 || view.count('removedVolume') === 0) return undefined;
@@ -84,7 +84,7 @@ export function removedData({ view, task, spec }: PlacementRequest): NodeFilter 
   const obstacles = ({ node }: NodeEntry) =>
     mounts.flatMap(({ nameIn }) => removedDataOn(view, node, nameIn(task.Slot ?? node.ID)) ?? []);
   return {
-    // Its result depends on the names of volumes, which the key of static filters lacks.
+    // The filter is not static, because it depends on volume names, which staticFilterKey does not include.
     isStatic: false,
     passes: (entry) => obstacles(entry).length === 0,
     explain: (failed) => failed.flatMap(obstacles),
@@ -96,7 +96,7 @@ function removedDataOn(view: View, node: ClusterNode, name: string): string | un
   if (isRemovedCopy(view, node, name))
     return `node ${host} still has data of the removed volume ${name}: delete it with "shoal volume rm --node ${host} ${name}", or use it again with "shoal volume assign ${name} ${host}"`;
   if (node.Volumes || !reportsVolumes(node)) return undefined;
-  // A machine that joins again is ready before the managers know its volumes.
+  // A machine that rejoins as a new node may hold the removed volume, and becomes ready before it reports its volumes.
   const isNew = view.find('removedVolume', 'name', name).some(({ CreatedAt }) => CreatedAt < node.CreatedAt);
   return isNew ? `node ${host} has not reported yet whether it has the removed volume ${name}` : undefined;
 }

@@ -1,8 +1,8 @@
 /**
- * Compares objects of another cluster with this one's and creates the missing ones in one log entry. In: the store,
- * specs that refer to each other by name. Out: changes, and the result for each object. Existing objects stay
- * unchanged, so that a second import changes nothing. Objects that can't be imported are reported with the reason,
- * and so are those that need them; all others are imported.
+ * Compares the objects of another cluster with this cluster's, and creates the missing objects in one log entry. In: the store,
+ * and specs that refer to each other by name. Out: changes, and the result for each object. Existing objects stay unchanged, so a
+ * second import changes nothing. Objects that can't be imported, and objects that depend on them, are reported with the reason.
+ * All other objects are imported.
  */
 
 import type {
@@ -35,22 +35,22 @@ import { newVolume } from '../model/volumes/records.ts';
 import type { SpecChecks } from './plan.ts';
 import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
 
-/** The objects to import. They refer to each other by name; ids are those of the other cluster and ignored. */
+/** The objects to import. They refer to each other by name; their ids come from the other cluster and are ignored. */
 export interface ImportedObjects {
   readonly networks: readonly NetworkSpec[];
   readonly configs: readonly ConfigSpec[];
   readonly secrets: readonly SecretSpec[];
   readonly services: readonly ServiceSpec[];
-  /** Hostname → labels for its node. */
+  /** Node labels, by hostname. */
   readonly nodeLabels: Readonly<Record<string, Labels>>;
   readonly tasks?: readonly ImportedTask[];
 }
 
 export interface ImportOptions {
-  /** ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
-  /** The name of the other cluster, for the stacks' source. */
+  /** The name of the other cluster, which is recorded as the source of the imported stacks. */
   readonly origin: string;
   readonly check: SpecChecks;
 }
@@ -85,7 +85,7 @@ class ImportPlan {
   };
   readonly #view: View;
   readonly #options: ImportOptions;
-  /** `kind name` → id of an object that this plan creates. */
+  /** The ids of the objects that this plan creates, keyed by `kind name`. */
   readonly #created = new Map<string, string>();
   readonly #services = new Map<string, Service>();
   readonly #stackNames = new Set<string>();
@@ -131,7 +131,7 @@ class ImportPlan {
     });
   }
 
-  /** Adds missing labels. Existing ones stay unchanged. */
+  /** Adds missing labels to a node. Existing labels stay unchanged. */
   node(hostname: string, labels: Labels): void {
     const nodes = this.#view.find('node', 'name', hostname);
     if (nodes.length === 0) this.summary.absent.push(hostname);
@@ -148,8 +148,8 @@ class ImportPlan {
   }
 
   /**
-   * Records the volumes of new services on the hosts that have them. Such a host may join much later, and until then
-   * the service would start empty on another one.
+   * Records which hosts have the volumes of new services. Such a host may join much later, and without the record the service
+   * would start with an empty volume on another host.
    */
   volumes(tasks: readonly ImportedTask[]): void {
     const view = this.#view;

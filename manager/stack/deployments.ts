@@ -1,4 +1,5 @@
 /** The stored deployments of a stack: who made each one, when, and with which revisions of its services. */
+import type { HistoryEntry } from '../../proto/api/services.ts';
 import type { RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, Stack, StackDeployment } from '../../proto/objects/objects.ts';
 
@@ -8,12 +9,12 @@ const maximumDeployments = 10;
 export interface NewDeployment {
   readonly by: string;
   readonly what: string;
-  /** ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly revisions: readonly RevisionId[];
 }
 
-/** The stack (new or existing) with another deployment of `source`. */
+/** Returns the new or existing stack with a deployment of `source` added. */
 export function withDeployment(stack: Stack, source: string, deployment: NewDeployment): Stack {
   const before = stack.Version.Index === 0 ? undefined : currentDeployment(stack);
   const Deployment = {
@@ -27,7 +28,7 @@ export function withDeployment(stack: Stack, source: string, deployment: NewDepl
   return { ...stack, Source: source, History, Deployment };
 }
 
-/** All stored deployments, the newest first. Those from earlier versions have no revisions for a rollback. */
+/** Returns all stored deployments, newest first. Deployments stored by earlier releases have no revisions for a rollback. */
 export function deploymentsOf(stack: Stack): StackDeployment[] {
   return [currentDeployment(stack), ...stack.History];
 }
@@ -38,32 +39,35 @@ function currentDeployment(stack: Stack): StackDeployment {
   return { Number: History.length + 1, DeployedAt: UpdatedAt, Source };
 }
 
-/** A deployment that was not stored as such, inferred from the histories of the stack's services. */
-export interface InferredDeployment {
-  readonly At: string;
-  readonly By: string;
-  readonly What: string;
-}
+/** A deployment that has no stored record, and is inferred from the histories of the stack's services. */
+type InferredDeployment = Omit<HistoryEntry, 'Number' | 'IsKept'>;
 
 /**
  * Changes by the same author within this interval count as one deployment: the docker CLI deploys service by service.
  */
 const sameDeploymentMs = 10_000;
 
-/** The deployments of a stack without an object of its own (from the docker CLI), the newest first. */
+/** Infers the deployments of a stack that the docker CLI deployed, which has no stack object. The newest comes first. */
 export function inferredDeployments(services: readonly Service[]): InferredDeployment[] {
   const changes = services.flatMap(({ Spec, Private }) =>
     (Private.History ?? []).map((change) => ({ ...change, name: Spec.Name, atMs: Date.parse(change.At) })),
   );
   changes.sort((one, other) => one.atMs - other.atMs);
-  const inferred: { At: string; By: string; descriptions: string[]; lastMs: number }[] = [];
-  for (const { At, By, What, name, atMs } of changes) {
-    const last = inferred.at(-1);
-    const what = `${name}: ${What}`;
-    if (last && last.By === By && atMs - last.lastMs <= sameDeploymentMs) {
-      last.descriptions.push(what);
-      last.lastMs = atMs;
-    } else inferred.push({ At, By, descriptions: [what], lastMs: atMs });
+  const groups: (typeof changes)[] = [];
+  for (const change of changes) {
+    const last = groups.at(-1)?.at(-1);
+    if (last?.By === change.By && change.atMs - last.atMs <= sameDeploymentMs) groups.at(-1)!.push(change);
+    else groups.push([change]);
   }
-  return inferred.reverse().map(({ At, By, descriptions }) => ({ At, By, What: descriptions.join('; ') }));
+  return groups.reverse().map((group) => {
+    const updates = group.flatMap(({ name, Update }) =>
+      Update ? { ...Update, Summary: Update.Summary ? `${name}: ${Update.Summary}` : name } : [],
+    );
+    return {
+      At: group[0]!.At,
+      By: group[0]!.By,
+      What: group.map(({ name, What }) => `${name}: ${What}`).join('; '),
+      Updates: updates.length === group.length ? updates : undefined,
+    };
+  });
 }

@@ -6,8 +6,12 @@
  * found before anything changes, and are reported with their lines.
  */
 
-import type { StackObjectKind, StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
-import type { CompiledStack } from '../../proto/compose/compose.ts';
+import type {
+  CompiledStack,
+  StackObjectKind,
+  StackObjectName,
+  StackSummary,
+} from '../../proto/api/stacks.ts';
 import type { ConfigId, NetworkId, NewId, RevisionId, SecretId, StackId } from '../../proto/objects/ids.ts';
 import {
   type Config,
@@ -48,21 +52,21 @@ export interface SpecChecks {
 export interface PlanOptions {
   /** Whether services that are no longer in the files are removed. */
   readonly prune: boolean;
-  /** ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
   /** The author of the deployment. */
   readonly by?: string;
-  /** The author's name, if other stacks' secrets and configs are hidden from the author. */
+  /** The author's name. Set only if other stacks' secrets and configs are hidden from the author. */
   readonly limitedUser?: string | undefined;
-  /** Errors are reported with the spec's line. */
+  /** Additional checks of specs. Their errors are reported with the spec's line in the file. */
   readonly check?: Partial<SpecChecks>;
 }
 
 /**
- * The changes that deploy `compiled` as stack `stackName`. `source` is stored with the stack and must not contain
- * secrets. Throws a ShoalError with a line for each problem: 'not-supported' for unsupported features,
- * 'already-exists' for names that belong to others, 'invalid-argument' for all others.
+ * Returns the changes that deploy `compiled` as stack `stackName`. `source` is stored with the stack and must not contain
+ * secrets. Throws a ShoalError with a line for each problem: 'not-supported' for unsupported features, 'already-exists' for names
+ * that are in use outside the stack, and 'invalid-argument' for anything else.
  */
 export function planStack(
   view: View,
@@ -98,9 +102,9 @@ class Plan {
     removed: [] as StackObjectName[],
     unchanged: [] as StackObjectName[],
   };
-  /** `kind name` → id of objects that this plan creates, or that belong to the stack already. */
+  /** The ids of the objects that this plan creates or that already belong to the stack, keyed by `kind name`. */
   readonly #ids = new Map<string, string>();
-  /** Secrets and configs with a new version: the previous id → the new one. */
+  /** Maps the previous id of each secret or config that gets a new version to the new id. */
   readonly #versions = new Map<string, SecretId | ConfigId>();
   /** Revisions of the services in the files. */
   readonly #revisions: RevisionId[] = [];
@@ -225,7 +229,7 @@ class Plan {
     return rotated.revision;
   }
 
-  /** Updates services outside of the files that use a secret or config with a new version. */
+  /** Updates services that are not in the compose files but use a secret or config that gets a new version. */
   rotateOthers(services: readonly ServiceSpec[]): void {
     const handled = new Set(
       [...services, ...this.#summary.removed.map(({ name: Name }) => ({ Name }))].map(({ Name }) => Name),
@@ -286,11 +290,11 @@ class Plan {
     return { changes: this.#changes, summary: { ...this.#summary, warnings: this.#warnings } };
   }
 
-  // -------------------------------------------------------------- what is there
+  // -------------------------------------------------------------- existing objects
 
   /**
-   * The existing object with this name if it belongs to this stack, or is a secret or config that belongs to none and
-   * does not have the credentials for backups. Otherwise a problem is reported.
+   * Returns the existing object with this name if it belongs to this stack. A secret or config outside of all stacks is accepted
+   * too, unless it holds the backup credentials. Any other object with this name is reported as a problem.
    */
   #existing<K extends StackObjectKind>(kind: K, name: string) {
     const found = this.#view.find(kind, 'name', name)[0];
@@ -372,7 +376,7 @@ class Plan {
     return kind === 'network' ? name : '';
   }
 
-  // -------------------------------------------------------------- complaints
+  // -------------------------------------------------------------- problems
 
   #attempt(kind: StackObjectKind, name: string, check: () => void): void {
     try {

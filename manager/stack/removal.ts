@@ -1,4 +1,4 @@
-/** Removing a stack: what goes with it, and what is in the way. Pure. */
+/** Decides which objects are removed with a stack, and what prevents the removal. Pure. */
 
 import type { StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -6,8 +6,8 @@ import type { Change } from '../model/change.ts';
 import type { View } from '../model/view.ts';
 
 /**
- * The changes that remove a stack: its services, secrets, configs, networks and itself. Throws ShoalError
- * 'not-found' when there is no such stack, 'in-use' when a service outside of it uses something of it.
+ * Returns the changes that remove a stack with its services, secrets, configs and networks. Throws ShoalError 'not-found' when
+ * there is no such stack, and 'in-use' when a service outside the stack uses one of the stack's objects.
  */
 export function removeStack(view: View, stackName: string): { changes: Change[]; summary: StackSummary } {
   const stack = view.find('stack', 'name', stackName)[0];
@@ -25,7 +25,7 @@ export function removeStack(view: View, stackName: string): { changes: Change[];
     if (others.length === 0) return [];
     const names = others.map((service) => service.Spec.Name).join(', ');
     return [
-      `${kind} ${name} is in use by ${names}, outside of stack ${stackName}: remove or update that first`,
+      `${kind} ${name} is in use by ${names}, outside of stack ${stackName}: remove or update those services first`,
     ];
   });
   if (inUse.length > 0) throw new ShoalError('in-use', inUse.join('\n'));

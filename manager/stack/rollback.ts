@@ -20,7 +20,7 @@ import { deploymentsOf, withDeployment } from './deployments.ts';
 
 export interface RollbackOptions {
   readonly by: string;
-  /** ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
   readonly newId: NewId;
 }

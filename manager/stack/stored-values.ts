@@ -6,8 +6,8 @@ import type { NetworkSpec, Service, ServiceSpec } from '../../proto/objects/obje
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
 
 /**
- * Keeps values that a deploy does not change: the digest to which the file's image was resolved, with its platforms, the
- * count of forced updates unless the request raises it, and the replicas when the file has no number.
+ * Keeps the stored values that a deploy must not reset: the resolved digest and platforms of the file's image, the count of
+ * forced updates unless the request raises it, and the number of replicas when the file doesn't specify it.
  */
 export function withStoredValues(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
   const Mode = withReplicas(spec.Mode, existing);
@@ -36,7 +36,7 @@ export function withStoredValues(spec: ServiceSpec, existing: Service | undefine
 function withReplicas(mode: ServiceSpec['Mode'], existing: Service | undefined): ServiceSpec['Mode'] {
   if (!mode.Replicated || mode.Replicated.Replicas !== undefined) return mode;
   const { Spec, Private } = existing ?? {};
-  // What autoscaling made of the number is put back by withAutoscaledReplicas.
+  // This is the requested number. withAutoscaledReplicas later restores the number that autoscaling chose.
   return { Replicated: { Replicas: Private?.Autoscale?.Asked ?? Spec?.Mode.Replicated?.Replicas ?? 1 } };
 }
 

@@ -1,12 +1,12 @@
 /**
- * The last records of the audit log. They come with log entries and are part of the snapshot, so every manager has
- * the same. They are kept as JSON, which takes less memory than objects and is copied into a snapshot quickly.
+ * Keeps the latest audit records. They arrive in log entries and are part of the snapshot, so every manager has the same records.
+ * They are kept as JSON, which takes less memory than objects and is fast to copy into a snapshot.
  */
 import type { AuditRecord } from '../../proto/objects/access.ts';
 
-/** Changes and refusals have separate limits, so that a client without rights can't push the changes out. */
+/** Changes and refusals have separate limits, so that an unauthorized client can't displace the records of changes. */
 export const keptAuditRecords = { done: 4_000, refused: 1_000 } as const;
-/** Fewer records are kept when they are longer than this on average. */
+/** Fewer records are kept when their average length exceeds this many characters. */
 const charactersPerRecord = 500;
 
 export type AuditMemory = Readonly<Record<keyof typeof keptAuditRecords, readonly string[]>>;
@@ -20,14 +20,14 @@ export class AuditLog {
       (record.Result === 'done' ? this.#done : this.#refused).add(JSON.stringify(record));
   }
 
-  /** The oldest first. */
+  /** Returns the records, oldest first. */
   list(): AuditRecord[] {
     return [...this.#done.lines, ...this.#refused.lines]
       .map((line) => JSON.parse(line) as AuditRecord)
       .sort((one, other) => Number(one.Time > other.Time) - Number(one.Time < other.Time));
   }
 
-  /** For a snapshot; undefined while there are no records. */
+  /** Returns the data for a snapshot, or undefined while there are no records. */
   memory(): AuditMemory | undefined {
     const [done, refused] = [this.#done.lines, this.#refused.lines];
     return done.length + refused.length === 0 ? undefined : { done, refused };

@@ -1,6 +1,6 @@
 /**
- * Docker's swarm events, made from the changes of a log entry, and the log of the last ones. They are made when an
- * entry is applied and are part of the snapshot, so every manager reports the same.
+ * Derives Docker's swarm events from a log entry's changes, and keeps the latest events. Events are created when an entry is
+ * applied and are part of the snapshot, so every manager reports the same events.
  */
 import type { Labels } from '../../proto/objects/objects.ts';
 import type { ClusterEvent, StoreEvent } from '../model/store-event.ts';
@@ -16,7 +16,7 @@ export class EventLog {
   add(events: readonly ClusterEvent[]): void {
     if (events.length === 0) return;
     this.#events.push(...events);
-    // Truncated only now and then, as that costs as much as copying what is kept.
+    // Truncates only occasionally, because truncating copies all kept events.
     if (this.#events.length >= 2 * keptEvents) this.#events = this.#events.slice(-keptEvents);
   }
 
@@ -26,7 +26,7 @@ export class EventLog {
   }
 }
 
-/** The events of an entry that clients get, in order. `now`: the entry's time in ms since the epoch. */
+/** Returns the events that clients receive for an entry, in order. `now` is the entry's time in ms since the epoch. */
 export function clusterEvents(index: number, now: number, events: readonly StoreEvent[]): ClusterEvent[] {
   const all: ClusterEvent[] = [];
   for (const { kind, op, object, previous } of events) {
@@ -38,7 +38,7 @@ export function clusterEvents(index: number, now: number, events: readonly Store
   return all;
 }
 
-/** Undefined when clients get no event. */
+/** Returns undefined when clients receive no event for this change. */
 function attributesOf<K extends Kind>(kind: K, object: ObjectOf[K], previous: ObjectOf[K] | undefined) {
   const { events } = tables[kind];
   if (!events) return undefined;

@@ -1,10 +1,9 @@
 /**
- * Claims: what only one object may have at a time. These are an address on a network, a vxlan id, a published port,
- * a route, and being the ingress network.
+ * Claims are resources that only one object may have at a time: an address on a network, a vxlan id, a published port, a route,
+ * and the role of ingress network.
  *
- * They are derived from the objects, and checked while entries are applied one after the other, as two writers that
- * both checked before writing may conflict. Addresses released recently are kept, as somebody may still send to
- * them.
+ * Claims are derived from the objects. They are checked as entries are applied, because two writers that both checked before
+ * writing may still conflict. Recently released addresses are remembered, because peers may still send packets to them.
  */
 
 import { portKey } from '../../proto/networks/published-ports.ts';
@@ -21,12 +20,12 @@ import { addressCooldownMs, type ClaimsView, type Holder } from '../model/view.t
 /** The part of the claims that is kept in a snapshot; the rest is derived from the objects. */
 export interface ClaimsMemory {
   readonly lastVxlanId: number;
-  /** `network/family` → the address given out last. */
+  /** The most recently assigned address for each `network/family`. */
   readonly last: readonly (readonly [string, string])[];
   readonly resting: readonly (readonly [NetworkId, readonly (readonly [string, number])[]])[];
 }
 
-/** The claims of an object as text; two objects with an equal text are in conflict. */
+/** Returns an object's claims as strings. Two objects conflict when they have a string in common. */
 export function claimsOf(kind: Kind, object: AnyObject): string[] {
   switch (kind) {
     case 'task':
@@ -60,12 +59,12 @@ export function claimsOf(kind: Kind, object: AnyObject): string[] {
   }
 }
 
-/** The attachments whose addresses a task occupies: none once it has ended. */
+/** Returns the attachments whose addresses a task occupies. An ended task occupies none. */
 function attachmentsOf({ NetworksAttachments, Status }: ObjectOf['task']) {
   return NetworksAttachments === undefined || isTerminal(Status.State) ? [] : NetworksAttachments;
 }
 
-/** Whether two states of an object certainly have the same claims, which is cheaper than computing both. */
+/** Whether two versions of an object certainly have the same claims. This test is cheaper than computing both lists. */
 export function hasSameClaims(kind: Kind, before: AnyObject | undefined, after: AnyObject): boolean {
   if (before === undefined) return claimsOf(kind, after).length === 0;
   switch (kind) {
@@ -109,11 +108,11 @@ export function describeClaim(claim: string): string {
     case 'vxlan':
       return `vxlan id ${first}`;
     default:
-      return 'the place of the ingress network';
+      return 'the role of ingress network';
   }
 }
 
-/** The objects that have the addresses of a network. */
+/** The holders of one network's addresses. */
 interface Addresses {
   readonly holders: ShardedMap<Holder>;
   count: number;
@@ -121,13 +120,13 @@ interface Addresses {
 
 export class Claims implements ClaimsView {
   lastVxlanId = 0;
-  /** The holders of all claims except addresses, of which there may be a million. */
+  /** The holders of all claims except addresses. Addresses are kept separately, because there may be a million. */
   readonly #holders = new Map<string, Holder>();
   /** The addresses of each network that has any in use. */
   readonly #addresses = new Map<NetworkId, Addresses>();
   readonly #released = new Map<NetworkId, Map<string, number>>();
   readonly #last = new Map<string, string>();
-  /** The existing networks; released addresses of others are not kept. */
+  /** The existing networks. Released addresses are remembered only for these networks. */
   readonly #networks = new Set<NetworkId>();
 
   holder(claim: string): Holder | undefined {
@@ -185,13 +184,13 @@ export class Claims implements ClaimsView {
     }
   }
 
-  /** The part of the claims that a snapshot needs besides the objects; equal for equal claims. */
+  /** Returns the claim data that a snapshot needs besides the objects. Equal claims give an equal result. */
   memory(): ClaimsMemory {
     const resting = [...this.#released].map(([network, addresses]) => [network, [...addresses]] as const);
     return { lastVxlanId: this.lastVxlanId, last: byKey([...this.#last]), resting: byKey(resting) };
   }
 
-  /** Restores a snapshot's part, after its objects were added. */
+  /** Restores the claim data from a snapshot. Call this after the snapshot's objects were added. */
   restore(memory: ClaimsMemory | undefined): void {
     if (!memory) return;
     this.lastVxlanId = memory.lastVxlanId;

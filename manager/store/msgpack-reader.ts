@@ -1,10 +1,10 @@
 /**
- * Reads MessagePack value by value, so that a long map or array is not decoded at once. The end of the next values
- * is determined first, as msgpackr otherwise scans far ahead for strings, in vain. Pure.
+ * Reads MessagePack value by value, so that a long map or array is not decoded at once. It finds the end of the next values
+ * first, because msgpackr would otherwise needlessly scan far ahead for strings. Pure.
  */
 import type { Unpackr } from 'msgpackr';
 
-/** The longest head of a value: a type and a length of 32 bits. */
+/** The maximum size of a value's header: a type byte and a 32-bit length. */
 const longestHeadBytes = 5;
 
 export class MsgpackReader {
@@ -14,7 +14,7 @@ export class MsgpackReader {
   #at = 0;
   #lastAt = 0;
 
-  /** `arrivedBytes`: how much of `data` has arrived, if the rest is still being read; see has(). */
+  /** If `data` is still being read, `arrivedBytes` returns how much has arrived; see has(). */
   constructor(data: Uint8Array, unpackr: Unpackr, arrivedBytes = () => data.byteLength) {
     this.#bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
     this.#unpackr = unpackr;
@@ -26,9 +26,7 @@ export class MsgpackReader {
     return this.#arrivedBytes() >= this.#bytes.length;
   }
 
-  /**
-   * Whether the next `count` values have arrived (0: the head of a map or an array), or are known to be damaged.
-   */
+  /** Whether the next `count` values have arrived or are known to be damaged. A `count` of 0 checks for a map or array header. */
   has(count: number): boolean {
     const arrivedBytes = this.#arrivedBytes();
     if (arrivedBytes >= this.#bytes.length) return true;
@@ -36,12 +34,12 @@ export class MsgpackReader {
     return end <= arrivedBytes;
   }
 
-  /** Reads the head of a map and returns its number of pairs. Throws when the next value is no map. */
+  /** Reads the head of a map and returns its number of pairs. Throws when the next value is not a map. */
   mapHead(): number {
     return this.#head(0x80, 0xde);
   }
 
-  /** Reads the head of an array and returns its length. Throws when the next value is no array. */
+  /** Reads the head of an array and returns its length. Throws when the next value is not an array. */
   arrayHead(): number {
     return this.#head(0x90, 0xdc);
   }
@@ -50,10 +48,10 @@ export class MsgpackReader {
     return this.values(1)[0];
   }
 
-  /** The next `count` values, at least one. Throws when there are fewer, or one is damaged. */
+  /** Reads the next `count` values; `count` must be at least 1. Throws when there are fewer values, or a value is damaged. */
   values(count: number): unknown[] {
     const end = endOf(this.#bytes, this.#at, count, this.#bytes.length);
-    if (end > this.#bytes.length) throw new RangeError(`the bytes end within a value at byte ${this.#at}`);
+    if (end > this.#bytes.length) throw new RangeError(`the data ends inside a value at byte ${this.#at}`);
     const values = this.#unpackr.unpackMultiple(this.#bytes.subarray(this.#at, end)) as unknown[];
     this.#lastAt = this.#at;
     this.#at = end;
@@ -67,12 +65,12 @@ export class MsgpackReader {
 
   /** Throws when bytes are left. */
   requireEnd(): void {
-    if (this.#at !== this.#bytes.length) throw new RangeError(`something follows at byte ${this.#at}`);
+    if (this.#at !== this.#bytes.length) throw new RangeError(`unexpected trailing data at byte ${this.#at}`);
   }
 
   /**
-   * `short`: the type with a length up to 15 in the same byte; `long`: the type with a 16-bit length, followed by
-   * that with a 32-bit one.
+   * `short` is the type byte that includes a length up to 15. `long` is the type byte for a 16-bit length, and `long + 1` for a
+   * 32-bit length.
    */
   #head(short: number, long: number): number {
     const type = this.#bytes.readUInt8(this.#at);
@@ -88,8 +86,8 @@ export class MsgpackReader {
 }
 
 /**
- * The end of the `count` values that start at `at`; a position after `limit`, the end of the arrived bytes, when
- * they are incomplete.
+ * Returns the end of the `count` values that start at `at`. `limit` is the end of the arrived bytes; a result beyond it means
+ * that the values are incomplete.
  */
 function endOf(bytes: Buffer, at: number, count: number, limit: number): number {
   let left = count;
@@ -115,8 +113,8 @@ function endOf(bytes: Buffer, at: number, count: number, limit: number): number 
 }
 
 /**
- * The layout after a type byte: a length of `width` bytes and `fixed` more bytes, then as many bytes as the length,
- * or `times` as many values.
+ * The layout after a type byte: a length field of `width` bytes, then `fixed` more bytes, then the content. The content is
+ * `length` bytes, or `times` × `length` nested values.
  */
 interface Shape {
   readonly width: number;
@@ -126,11 +124,11 @@ interface Shape {
 
 const bytesOf = (width: number, fixed = 0): Shape => ({ width, fixed, times: 0 });
 
-/** From 0xc0 (nil) to 0xdf (map with a length of 32 bits), as MessagePack's specification numbers them. */
+/** The layouts for the type bytes 0xc0 (nil) to 0xdf (map with a 32-bit length), in the order of MessagePack's specification. */
 const shapes: readonly Shape[] = [
-  // nil, never used, false, true
+  // The types nil, (never used), false and true.
   ...[bytesOf(0), bytesOf(0), bytesOf(0), bytesOf(0)],
-  // bytes; extensions, with a type of their own
+  // binary data; then extensions, which have an extra type byte
   ...[bytesOf(1), bytesOf(2), bytesOf(4)],
   ...[bytesOf(1, 1), bytesOf(2, 1), bytesOf(4, 1)],
   // numbers: floats, unsigned, signed
@@ -139,7 +137,7 @@ const shapes: readonly Shape[] = [
   ...[bytesOf(0, 1), bytesOf(0, 2), bytesOf(0, 4), bytesOf(0, 8)],
   // extensions of 1, 2, 4, 8 and 16 bytes
   ...[bytesOf(0, 2), bytesOf(0, 3), bytesOf(0, 5), bytesOf(0, 9), bytesOf(0, 17)],
-  // text
+  // strings
   ...[bytesOf(1), bytesOf(2), bytesOf(4)],
   // arrays, maps
   ...[2, 4].map((width) => ({ width, fixed: 0, times: 1 })),

@@ -1,13 +1,10 @@
-/**
- * A table of a million objects, and its indexes, that grow, are listed and are copied without blocking the event
- * loop. Pure.
- */
+/** A table and its indexes for up to a million objects. Growing, listing and copying them never blocks the event loop. Pure. */
 import { HashIndex, hashOf } from '../event-loop/hash-index.ts';
 import { ShardedMap } from '../event-loop/sharded-map.ts';
 
 /**
- * The number of objects in a page. Small, as a page is copied when it changes while it is read, and stays in memory
- * while it has one object.
+ * The number of objects in a page. It is small, because a page is copied when it changes during a read, and stays in memory as
+ * long as any of its objects exists.
  */
 export const pageObjects = 64;
 
@@ -27,20 +24,20 @@ export interface EncodedBatch<T> {
 class Page<T> {
   readonly number: number;
   size = 0;
-  /** The reader of the page's present state. */
+  /** The copy-on-write reader for the page's current contents. */
   reader: PageReader<T> | undefined;
   /** The encoded form of the present objects, if it is known. */
   encoded: Uint8Array | undefined;
   #slots: (T | undefined)[] = [];
   #ids: string[] = [];
-  /** Decodes the objects; set until the first access to one of them. */
+  /** The function that decodes the page's objects. This field is cleared when any object is first accessed. */
   #read: EncodedBatch<T>['read'] | undefined;
 
   constructor(number: number) {
     this.number = number;
   }
 
-  /** Sets the page's first objects; encoded ones are decoded at the first access. */
+  /** Sets the page's initial objects. Encoded objects are decoded at the first access. */
   fill({ ids, objects }: Batch<T>, encodedBatch: EncodedBatch<T> | undefined): void {
     this.size = ids.length;
     this.encoded = encodedBatch?.encoded;
@@ -50,7 +47,7 @@ class Page<T> {
     this.#ids = [...ids];
   }
 
-  /** Objects by position; undefined where one was removed. */
+  /** The objects by position, with undefined in place of removed objects. */
   get slots(): (T | undefined)[] {
     if (this.#read !== undefined) this.read();
     return this.#slots;
@@ -74,7 +71,7 @@ class Page<T> {
     return this.slots.filter((object) => object !== undefined);
   }
 
-  /** To be called before each change: readers of the present state get a copy. */
+  /** Call this before each change, so that readers of the current state get a copy. */
   beforeChange(): void {
     this.reader?.keep();
     this.reader = undefined;
@@ -82,17 +79,17 @@ class Page<T> {
   }
 }
 
-/** Objects in order, unaffected by later changes. */
+/** An ordered list of objects that is unaffected by later changes. */
 export interface PageSnapshot<T> {
   readonly size: number;
   /** The encoded form of the objects, if it is known. */
   readonly encoded: Uint8Array | undefined;
   values(): readonly T[];
-  /** Sets their encoded form, which is kept until one of them changes. */
+  /** Stores the objects' encoded form, which is kept until any of the objects changes. */
   keepEncoded(encoded: Uint8Array): void;
 }
 
-/** A page's objects at the time of creation: the page's own until it changes, then a copy. */
+/** A copy-on-write view of a page. It shares the page's objects until the page changes. */
 class PageReader<T> implements PageSnapshot<T> {
   readonly size: number;
   #page: Page<T> | undefined;
@@ -116,16 +113,16 @@ class PageReader<T> implements PageSnapshot<T> {
     this.#page = undefined;
   }
 
-  /** A list, not an iterator, as the page may change while it is read. */
+  /** Returns a list instead of an iterator, because the page may change while it is read. */
   values(): readonly T[] {
     return this.#page?.listed() ?? this.#kept;
   }
 }
 
 /**
- * Objects by id, in the order in which they were added. Each has a row number, which it keeps when it is replaced;
- * later objects have higher ones. Indexes refer to rows by number: V8's collector does not visit numbers, whereas
- * references from old objects to new ones cost time at each collection.
+ * Objects by id, in insertion order. Each object has a row number, which it keeps when it is replaced; later objects have higher
+ * numbers. Indexes refer to rows by number, because V8's collector does not visit numbers, whereas references from old to new
+ * objects cost time at each collection.
  */
 export class ObjectTable<T> {
   /** Row numbers by id. Managers choose the ids, so nobody can cause collisions. */
@@ -144,13 +141,11 @@ export class ObjectTable<T> {
     return row < 0 ? undefined : this.at(row);
   }
 
-  /** The row number of the object with the id. */
   row(id: string): number | undefined {
     const row = this.#rowOf(hashOf(id), id);
     return row < 0 ? undefined : row;
   }
 
-  /** The object in a row. */
   at(row: number): T | undefined {
     return this.#pageOf(row)?.slots[row % pageObjects];
   }
@@ -167,9 +162,9 @@ export class ObjectTable<T> {
   }
 
   /**
-   * Adds a batch of new objects; returns the row number of the first, the others follow. With `encodedBatch`, the encoded
-   * form of exactly these objects, they are decoded only at the first access: a starting manager has a million, and
-   * most would only burden the collector. Throws when an id exists already.
+   * Adds a batch of new objects in consecutive rows, and returns the first row number. Throws when an id already exists.
+   * `encodedBatch` is the encoded form of exactly these objects. If it is given, the objects are decoded only at the first
+   * access, because most of a starting manager's million objects would only burden the garbage collector.
    */
   addBatch(batch: Batch<T>, encodedBatch?: EncodedBatch<T>): number {
     const first = this.#nextPage * pageObjects;
@@ -188,7 +183,7 @@ export class ObjectTable<T> {
     return first;
   }
 
-  /** Decodes all objects that are still encoded, some with each step. */
+  /** Decodes all objects that are still encoded, a few in each step. */
   *readSteps(): Generator<void, void> {
     for (const page of this.#pages) {
       page?.read();
@@ -227,7 +222,7 @@ export class ObjectTable<T> {
     return all;
   }
 
-  /** The present objects in order, unaffected by later changes. Quick at any size. */
+  /** Returns the current objects in order, unaffected by later changes. This is fast for a table of any size. */
   snapshot(): readonly PageSnapshot<T>[] {
     const runs: PageSnapshot<T>[] = [];
     for (const page of this.#pages) {
@@ -276,14 +271,14 @@ export class ObjectTable<T> {
     this.#pages[number - this.#firstPage] = undefined;
     const first = this.#pages.findIndex((page) => page !== undefined);
     const gone = first < 0 ? this.#pages.length : first;
-    // Truncated only now and then, as that costs as much as copying what is kept.
+    // Truncates only occasionally, because truncating copies the whole remaining list.
     if (gone <= this.#pages.length / 2) return;
     this.#pages = this.#pages.slice(gone);
     this.#firstPage += gone;
   }
 }
 
-/** One page's part of a batch. */
+/** Returns the part of a batch that fills one page, starting at `from`. */
 function pageOf<T>({ ids, objects }: Batch<T>, from: number): Batch<T> {
   return { ids: ids.slice(from, from + pageObjects), objects: objects.slice(from, from + pageObjects) };
 }
@@ -299,14 +294,14 @@ function positionOf(rows: readonly number[], row: number): number {
   return low;
 }
 
-/** Up to this length a list allows quick insertions in its middle. */
+/** Up to this length, inserting into the middle of a list is fast. */
 const maxListLength = 512;
 
 /** A sorted set of row numbers. */
 export class Selection {
-  /** Sorted lists, none of them empty, each with higher numbers than the one before. */
+  /** Non-empty sorted lists. Each list has higher numbers than the previous list. */
   readonly #lists: number[][] = [];
-  /** The last list and the highest row number: most new rows are appended. */
+  /** The last list and the highest row number are cached, because most new rows are appended. */
   #tail: number[] = [];
   #lastRow = -1;
 
@@ -380,8 +375,8 @@ export interface ObjectIndex<T> {
 }
 
 /**
- * An index for keys that are mostly unique and that no user chooses. It stores hashes only, and computes an
- * object's keys again with `keysOf` to compare them.
+ * An index for keys that are mostly unique and not chosen by users. It stores only hashes, and recomputes an object's keys with
+ * `keysOf` for comparison.
  */
 export class HashedIndex<T> implements ObjectIndex<T> {
   readonly #objects: ObjectTable<T>;
@@ -415,9 +410,9 @@ export class HashedIndex<T> implements ObjectIndex<T> {
 /** An index for any keys, which many objects may share. */
 export class ListedIndex<T> implements ObjectIndex<T> {
   readonly #objects: ObjectTable<T>;
-  /** A single row number for the many keys that have one object. */
+  /** The rows of each key. Many keys have only one object, and store a plain row number instead of a Selection. */
   readonly #rows = new ShardedMap<number | Selection>();
-  /** The key of the last addition, as successive objects often share one. */
+  /** The most recently added key is cached, because successive objects often share a key. */
   #lastKey: string | undefined;
   #lastSelection: Selection | undefined;
 

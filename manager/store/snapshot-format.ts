@@ -17,12 +17,12 @@ import type { ClaimsMemory } from './exclusive-claims.ts';
 import { MsgpackReader } from './msgpack-reader.ts';
 import { type PageSnapshot, pageObjects } from './object-table.ts';
 
-/** One map, with the objects in MessagePack as well. It is only read. */
+/** The first format is a single MessagePack map that includes the objects. It is read, but never written. */
 const firstFormatVersion = 1;
 const latestFormatVersion = formatOf(latestFeatureVersion);
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
-/** Each feature version has a format number, so that an older release names the cause when it lacks a kind. */
+/** Each feature version has its own format number, so that an older release reports an unknown format, not an unknown kind. */
 function formatOf(featureVersion: number): number {
   return featureVersion + 1;
 }
@@ -31,7 +31,7 @@ function formatOf(featureVersion: number): number {
 interface Head {
   version: number;
   index: number;
-  /** Absent in snapshots of 0.1.0. */
+  /** Absent in snapshots written by Shoal 0.1.0. */
   events?: readonly ClusterEvent[];
   claims?: ClaimsMemory;
   /** Releases without an audit log skip this field. */
@@ -41,29 +41,26 @@ interface Head {
 type Counts = Readonly<Record<string, number>>;
 
 /**
- * A piece has this many characters of JSON, one larger object, or as many objects as a page of the store: less than
- * a millisecond's work.
+ * The target size of a piece, in characters of JSON. A piece may instead hold one larger object, or one page of the store's
+ * objects. Encoding a piece takes less than a millisecond.
  */
 const pieceCharacters = 32 * 2 ** 10;
-/** Smaller runs share pieces with their neighbours, as encoding them again costs little. */
+/** Shorter batches of objects share a piece with their neighbours, because encoding them again is cheap. */
 const minOwnPiece = pageObjects / 2;
 
 type Run = PageSnapshot<AnyObject>;
 
-/**
- * A snapshot of the store's present state, in pieces. Runs that did not change since the last snapshot are copied
- * from its bytes.
- */
+/** A snapshot of the store's current state, in pieces. Unchanged runs of objects are copied from the previous snapshot's bytes. */
 export class SnapshotChunks implements Iterable<Uint8Array> {
   readonly #head: Buffer;
   readonly #listed: readonly { readonly kind: Kind; readonly runs: readonly Run[] }[];
   #takenBytes = 0;
-  /** The position of each run in the snapshot. */
+  /** The byte range of each run of objects in the snapshot. */
   #positions: { readonly run: Run; readonly from: number; readonly to: number }[] = [];
 
   /**
-   * A snapshot at `index`. `listed` returns runs of objects that later changes don't affect; the rest is
-   * bounded and encoded at once.
+   * Creates a snapshot at `index`. `listed` returns runs of objects that later changes don't affect. All other data is small and
+   * is encoded at once.
    */
   constructor(
     index: number,
@@ -89,7 +86,7 @@ export class SnapshotChunks implements Iterable<Uint8Array> {
     }
   }
 
-  /** `whole` has all pieces one after the other and stays in memory, so the next snapshot can copy from it. */
+  /** Call this when `whole` holds all pieces concatenated and stays in memory, so that the next snapshot can copy from it. */
   keptIn(whole: Uint8Array): void {
     for (const { run, from, to } of this.#positions) run.keepEncoded(whole.subarray(from, to));
   }
@@ -147,10 +144,10 @@ class PieceBuilder {
   }
 }
 
-/** The head of MessagePack's binary type with a 32-bit length. */
+/** The header size of MessagePack's binary type with a 32-bit length. */
 const pieceHeadBytes = 5;
 
-/** A JSON array as a value of MessagePack's binary type. */
+/** Joins JSON texts into an array, wrapped in MessagePack's binary type. */
 function pieceOf(texts: readonly string[]): Buffer {
   const text = `[${texts.join(',')}]`;
   const lengthBytes = Buffer.byteLength(text);
@@ -161,14 +158,12 @@ function pieceOf(texts: readonly string[]): Buffer {
   return piece;
 }
 
-/** Encodes a value. Copied, as packr's own buffer is larger. */
+/** Encodes a value. The result is copied, because it would otherwise keep packr's larger buffer alive. */
 function encode(value: unknown): Buffer {
   return Buffer.from(packr.pack(value));
 }
 
-/**
- * A part of a snapshot: some objects, in order of creation within their kind, or everything else, which comes once.
- */
+/** A part of a snapshot: either some objects of one kind in order of creation, or all remaining data, which comes once. */
 export type SnapshotPart =
   | {
       readonly part: 'objects';
@@ -200,7 +195,7 @@ export function* snapshotParts(
     for (let fields = reader.mapHead(); fields > 0; fields -= 1) {
       while (!reader.has(1)) yield undefined;
       const name = reader.value() as keyof Head | 'tables';
-      // A snapshot of 0.1.0 is read only once all of it has arrived.
+      // A snapshot written by Shoal 0.1.0 is read only after it has arrived completely.
       while (!(name === 'tables' ? reader.isWhole : reader.has(1))) yield undefined;
       if (name === 'tables') yield* tablesOfFirstFormat(reader);
       else Object.assign(head, { [name]: reader.value() });

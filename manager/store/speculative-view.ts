@@ -1,10 +1,9 @@
 /**
- * Shows what the objects would be after some entries, for previews and planning. The store is not copied, which
- * would block its thread for a second with a hundred thousand objects: only the changed objects are stored here, in
- * front of the view below.
+ * Shows what the objects would be after some entries, for previews and planning. Only changed objects are stored here, as an
+ * overlay on the base view. Copying the store would block its thread for a second with a hundred thousand objects.
  *
- * The view below must not change while this one is used. Objects that newly match a key of an index follow in the
- * order of their changes.
+ * The base view must not change while the overlay is in use. Objects that newly match an index key are listed last, in the order
+ * of their changes.
  */
 import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
 import { type Family, familyOf } from '../../proto/syntax/ip-address.ts';
@@ -82,7 +81,7 @@ export class SpeculativeView implements View {
     return { ok: true, events: transaction.events };
   }
 
-  /** `found` with the entries' changes: changed objects replaced, removed or added, depending on `belongs`. */
+  /** Applies the entries' changes to `found`. A changed object is replaced, removed or added, depending on `belongs`. */
   #withChanges<K extends Kind>(
     kind: K,
     found: ObjectOf[K][],
@@ -105,11 +104,11 @@ export class SpeculativeView implements View {
   }
 }
 
-/** The same for claims. */
+/** An overlay of changed claims on the base view's claims. */
 class SpeculativeClaims implements ClaimsView {
   lastVxlanId: number;
   readonly #base: ClaimsView;
-  /** Changed claims; undefined for released ones. */
+  /** The new holder of each changed claim; undefined for a released claim. */
   readonly #changed = new Map<string, Holder | undefined>();
   readonly #counts = new Map<NetworkId, number>();
   readonly #released = new Map<NetworkId, Map<string, number>>();
@@ -160,7 +159,7 @@ class SpeculativeClaims implements ClaimsView {
     }
     for (const claim of has) {
       if (had.includes(claim)) continue;
-      // The object that releases it may come later in the same entry.
+      // The claim may still have a holder, because the object that releases it may come later in the same entry.
       const step = this.holder(claim) === undefined ? 1 : 0;
       this.#changed.set(claim, { kind, id });
       this.#noteAddress(claim, true, step, now);

@@ -33,9 +33,11 @@ import {
   ObjectTable,
 } from './object-table.ts';
 import { readObjects, SnapshotChunks, type SnapshotPart, snapshotParts } from './snapshot-format.ts';
-import { StringInterner } from './string-interner.ts';
 import { Transaction } from './transaction.ts';
-import { type WatchQueue, watchOf } from './watch-queue.ts';
+import { type WatchQueue, watchCommits } from './watch-queue.ts';
+
+/** The string cache is cleared at this size, because a large Map moves all its entries when it grows. */
+const maxStrings = 2 ** 13;
 
 interface TableData<T> {
   readonly objects: ObjectTable<T>;
@@ -52,9 +54,9 @@ export class Store implements View {
   #claims = new Claims();
   readonly #listeners = new Set<(commit: Commit) => void>();
   /**
-   * The tables being restored. They must be reachable from here and not only from the running generator: V8 marks
-   * what is reachable from objects in small steps, but what only a function under way refers to all at once, which
-   * takes a quarter of a second with a million objects.
+   * The tables being restored. This field makes them reachable from an object, not only from the running generator. V8 marks data
+   * incrementally if an object refers to it, but in a single pause if only a running function does. With a million objects, that
+   * pause takes a quarter of a second.
    */
   #restoring: RestoredTables | undefined;
 
@@ -89,8 +91,8 @@ export class Store implements View {
   }
 
   /**
-   * Applies the bytes of one committed entry (encodeEntry). A refused entry changes nothing. Malformed bytes are
-   * refused too: they are in the log, and throwing would stop every manager there for good.
+   * Applies the bytes of one committed entry (encodeEntry). A refused entry changes nothing. Malformed bytes are refused too,
+   * because they are already in the log and throwing would permanently stop every manager at that entry.
    */
   apply(index: number, data: Uint8Array): ApplyResult {
     let entry: Entry;
@@ -116,8 +118,8 @@ export class Store implements View {
       }
       const conflict = this.conflictOf(transaction);
       if (conflict) return conflict;
-      // Computed before anything is changed, as this throws at the latest for objects that don't have their kind's
-      // shape.
+      // Computes the index changes before modifying anything, because this is the last step that can throw for a malformed
+      // object.
       changes = transaction.events.map(indexChangesOf);
       if (entry.audit) this.#auditLog.add(entry.audit);
     } catch (error) {
@@ -138,7 +140,7 @@ export class Store implements View {
     return { ok: true };
   }
 
-  /** The refusal of an entry that would give two objects the same claim. */
+  /** Returns a refusal if the entry would give two objects the same claim. */
   protected conflictOf(transaction: Transaction): ApplyResult | undefined {
     return transaction.conflict((claim) => this.#claims.holder(claim));
   }
@@ -158,7 +160,7 @@ export class Store implements View {
     return Buffer.concat([...this.snapshotPieces()]);
   }
 
-  /** The same in pieces: the present state, whatever is applied meanwhile. */
+  /** Works like snapshot(), but in pieces. They show the state at the time of the call, even if entries are applied meanwhile. */
   snapshotPieces(): SnapshotChunks {
     return new SnapshotChunks(
       this.#lastIndex,
@@ -170,14 +172,14 @@ export class Store implements View {
     );
   }
 
-  /** Replaces everything by a snapshot whose last entry is `index`. */
+  /** Replaces the store's contents with a snapshot whose last entry is `index`. */
   restore(index: number, data: Uint8Array): void {
     for (const _ of this.restoreSteps(index, data));
   }
 
   /**
-   * The same in steps of about a millisecond. The store shows its old state until the last step, and keeps it when
-   * a step throws ShoalError 'corrupted' or the caller stops. See StateMachine for `arrivedBytes`.
+   * Works like restore(), in steps of about a millisecond. The store shows its old state until the last step, and keeps that
+   * state when a step throws ShoalError 'corrupted' or the caller stops. See StateMachine for `arrivedBytes`.
    */
   *restoreSteps(index: number, data: Uint8Array, arrivedBytes?: () => number): Generator<void, void> {
     const restored: RestoredTables = {
@@ -212,15 +214,15 @@ export class Store implements View {
     for (const kind of kinds) yield* this.#data[kind].objects.readSteps();
   }
 
-  /** Calls `listener` synchronously with each commit. Returns a function that ends this. */
+  /** Calls `listener` synchronously with each commit. Returns a function that unsubscribes. */
   onCommit(listener: (commit: Commit) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** The commits from now on as a bounded queue, for readers that may be slow. */
+  /** Returns a bounded queue of future commits, for readers that may be slow. */
   watch(limit?: number): WatchQueue {
-    return watchOf(this, limit);
+    return watchCommits(this, limit);
   }
 
   #notify(commit: Commit): void {
@@ -232,7 +234,7 @@ export class Store implements View {
   }
 }
 
-/** Tables being filled from a snapshot, which nobody reads yet. */
+/** Tables that are being filled from a snapshot and are not visible to readers yet. */
 interface RestoredTables {
   readonly data: Tables;
   readonly claims: Claims;
@@ -273,7 +275,7 @@ function addPartUnchecked(into: RestoredTables, part: SnapshotPart): void {
   }
 }
 
-/** An event's change of one index: the object's keys before and after it. */
+/** How an event changes one index: the object's keys before and after the event. */
 interface IndexChange {
   readonly index: string;
   readonly before: readonly string[];
@@ -294,7 +296,7 @@ const indexesOf = Object.fromEntries(
 
 const noKeys: readonly string[] = [];
 
-/** An event's changes of the indexes; indexes whose fields did not change are left out. */
+/** Returns how an event changes the indexes. Indexes whose fields did not change are omitted. */
 function indexChangesOf({ kind, op, object, previous }: StoreEvent): IndexChange[] {
   const changes: IndexChange[] = [];
   for (const index of indexesOf[kind]) {
@@ -330,14 +332,14 @@ function batchOf(kind: Kind, objects: readonly AnyObject[], strings: StringInter
 }
 
 /**
- * The function that decodes a page's objects at the first access. Created here so that its closure keeps no objects
+ * Returns the function that decodes a page's objects at the first access. It is created here so that its closure keeps no objects
  * in memory.
  */
 function readerOf(kind: Kind, strings: StringInterner): EncodedBatch<AnyObject>['read'] {
   return (encoded) => batchOf(kind, readObjects(encoded), strings);
 }
 
-/** Adds a new object to the indexes: a fast path for a million objects one after the other. */
+/** Adds a new object to the indexes. This is a fast path for adding a million objects in a row. */
 function addToIndexes(
   table: TableData<AnyObject>,
   row: number,
@@ -375,4 +377,36 @@ function emptyTables(): Tables {
     return [kind, { objects, indexes }] as const;
   });
   return Object.fromEntries(tablesOf) as unknown as Tables;
+}
+
+/**
+ * Keeps one copy of strings that many objects share. Each task read from a snapshot has its own copy of the ids of its service,
+ * revision, node and networks. These copies make up a sixth of a large store, and the garbage collector visits them repeatedly.
+ */
+class StringInterner {
+  readonly #known = new Map<string, string>();
+
+  /** Replaces strings of `object`, which must not be in use yet, by known copies. */
+  share(kind: Kind, object: AnyObject): void {
+    // The two times are equal in objects that were never changed, so they can share one string.
+    if (object.UpdatedAt === object.CreatedAt) object.UpdatedAt = object.CreatedAt;
+    if (kind === 'task') this.#shareTask(object as ObjectOf['task']);
+  }
+
+  #shareTask(task: ObjectOf['task']): void {
+    task.ServiceID = this.#intern(task.ServiceID);
+    task.RevisionID = this.#intern(task.RevisionID);
+    if (task.NodeID !== undefined) task.NodeID = this.#intern(task.NodeID);
+    for (const attachment of task.NetworksAttachments ?? []) {
+      attachment.NetworkID = this.#intern(attachment.NetworkID);
+    }
+  }
+
+  #intern<T extends string>(text: T): T {
+    const known = this.#known.get(text);
+    if (known !== undefined) return known as T;
+    if (this.#known.size >= maxStrings) this.#known.clear();
+    this.#known.set(text, text);
+    return text;
+  }
 }

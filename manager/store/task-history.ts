@@ -1,17 +1,17 @@
 /**
- * The history of a task: each state, wait, rejection, move and order to stop, with its reason. The store adds to it
- * as entries are applied, and it is part of the task, so every manager has the same and a new leader keeps it.
+ * Records a task's history: each state, wait, rejection, move and order to stop, with its reason. The store extends the history
+ * as entries are applied. It is part of the task, so every manager has the same history and a new leader keeps it.
  */
 import type { Task, TaskMoment } from '../../proto/objects/objects.ts';
-import { isTerminal } from '../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../proto/objects/task-state.ts';
 
-/** How many moments a task's history has: the first ones, and the last ones. */
+/** The maximum length of a task's history. The earliest and the latest entries are kept. */
 const keptMoments = 24;
 const keptFirst = 4;
 
 /**
- * Returns the task's private fields with what has just changed: when it first ran, ended and was no longer wanted,
- * and a new moment if there is something visible to add. Returns the same object when nothing changed.
+ * Updates the task's private fields after a change. Sets the times when the task first ran, ended and was no longer wanted, and
+ * adds a history moment if the change is visible to users. Returns the same object when nothing changed.
  */
 export function withMoment(
   previous: Task | undefined,
@@ -19,11 +19,10 @@ export function withMoment(
   now: number,
   because: string | undefined,
 ): Task['Private'] {
-  const { Status, DesiredState, Private } = task;
+  const { Status, Private } = task;
   const begins = Status.State === 'running' && Private.RunningSince === undefined;
   const ends = isTerminal(Status.State) && Private.EndedAt === undefined;
-  const isRetired = DesiredState === 'shutdown' || DesiredState === 'remove';
-  const retires = isRetired && Private.RetiredAt === undefined;
+  const retires = !isActive(task) && Private.RetiredAt === undefined;
   const isVisible = !previous || isVisibleChange(previous, task);
   if (!begins && !ends && !retires && !isVisible) return Private;
   const next = { ...Private };
@@ -31,7 +30,7 @@ export function withMoment(
   if (ends) next.EndedAt = now;
   if (retires) next.RetiredAt = now;
   if (isVisible) {
-    // Not a spread copy, which reserves memory for sixteen more elements in each task's list.
+    // Uses concat, because a spread copy reserves memory for sixteen more elements in each task's list.
     next.History = bounded((previous?.Private.History ?? []).concat(momentOf(previous, task, now, because)));
   }
   return next;
@@ -52,7 +51,7 @@ function momentOf(
 
 function isVisibleChange(previous: Task, task: Task): boolean {
   if (task.DesiredState !== previous.DesiredState) return true;
-  // An agent accepts a task just before it prepares it.
+  // The state 'accepted' is not recorded, because an agent accepts a task just before it prepares it.
   if (task.Status.State === 'accepted') return false;
   return task.Status.State !== previous.Status.State || textOf(task) !== textOf(previous);
 }

@@ -1,6 +1,6 @@
 /**
- * One log entry being applied: the result of its changes, one after the other, without touching the store. A
- * refused entry is discarded, so nothing has to be undone.
+ * Computes the result of one log entry's changes, in order, without modifying the store. A refused entry is discarded, so nothing
+ * has to be undone.
  */
 
 import { portKey } from '../../proto/networks/published-ports.ts';
@@ -36,7 +36,7 @@ export class Transaction {
   readonly events: StoreEvent[] = [];
   readonly #view: View;
   readonly #now: number;
-  /** `now` and `index` in the form that objects have. */
+  /** The entry's time and index, in the form in which objects store them. */
   readonly #time: string;
   readonly #version: ObjectOf[Kind]['Version'];
   /** Objects changed by the entry; null where it removed them. */
@@ -47,10 +47,10 @@ export class Transaction {
   #hasNewClaims = false;
   /** The holders of unique names that the entry changed; undefined for released names. */
   readonly #holders = new Map<string, string | undefined>();
-  /** Services changed by this entry, by `kind target` of their new references. */
+  /** The services that this entry gives a new reference, keyed by the `kind target` of that reference. */
   readonly #newUsers = new Map<string, ObjectOf['service']['ID'][]>();
 
-  /** An entry with Raft index `index`, made at `now` (ms since the epoch), applied to the state in `view`. */
+  /** Starts an entry with Raft index `index`, created at `now` (ms since the epoch), on top of the state in `view`. */
   constructor(view: View, index: number, now: number) {
     this.#view = view;
     this.#now = now;
@@ -58,10 +58,10 @@ export class Transaction {
     this.#time = new Date(now).toISOString();
   }
 
-  /** Adds the entry's next change. Returns the refusal if it is not valid, which refuses the whole entry. */
+  /** Adds the entry's next change. If the change is invalid, returns a refusal, which applies to the whole entry. */
   add(change: Change): Refusal | undefined {
     const { kind } = change;
-    // Older managers refuse the entry because they lack the kind, and all managers must have the same result.
+    // Older managers refuse an entry with a kind that they don't know. Newer managers must refuse it too, so that all agree.
     if (tables[kind].since > 1 && tables[kind].since > featureVersionOf(this.#view))
       return refuse('invalid-argument', `the cluster's feature version is too low for a ${kind}`);
     const id = change.op === 'create' || change.op === 'update' ? change.object.ID : change.id;
@@ -108,8 +108,8 @@ export class Transaction {
   }
 
   /**
-   * Each changed object before and after the whole entry. Intermediate states have no effect on claims: an object
-   * that is created and removed in the same entry takes none from their holders.
+   * Returns each changed object before and after the whole entry. Intermediate states don't affect claims, so an object that is
+   * created and removed in the same entry takes no claim from its holder.
    */
   effects(): readonly Effect[] {
     const all = this.events.map(
@@ -176,7 +176,7 @@ export class Transaction {
     if (op !== 'remove') this.#holders.set(`${kind} ${nameOf(kind, object as never)}`, object.ID);
   }
 
-  /** The object after a change; undefined when nothing changes. */
+  /** Returns the object after a change, or undefined when nothing changes. */
   #next(
     change: Exclude<Change, { op: 'remove' }>,
     previous: AnyObject | undefined,
@@ -216,7 +216,10 @@ export class Transaction {
     return withMoments(change.kind, previous, replaced, this.#now);
   }
 
-  /** New references of a service must exist. Old ones do, as objects in use can't be removed. */
+  /**
+   * Checks that the objects that a service newly refers to exist. Older references need no check, because objects in use can't be
+   * removed.
+   */
   #missingReference(kind: Kind, object: AnyObject, previous: AnyObject | undefined): Refusal | undefined {
     if (kind !== 'service') return undefined;
     const service = object as ObjectOf['service'];
@@ -268,7 +271,10 @@ export class Transaction {
   }
 }
 
-/** Whether the service's spec names the port of a claim. If not, the port was assigned, and another one can be. */
+/**
+ * Whether the service's spec requests the claim's port explicitly. If not, the port was assigned automatically, and a different
+ * port can be assigned.
+ */
 function isAskedFor(claim: string, service: ObjectOf['service']): boolean {
   return (service.Spec.EndpointSpec?.Ports ?? []).some((port) => claim === `port ${portKey(port)}`);
 }
@@ -282,11 +288,11 @@ function refuse(code: Refusal['code'], message: string): Refusal {
 }
 
 /**
- * A copy of the object with `fields` replaced. A field set to undefined is removed, as snapshots have no such
- * fields and a store restored from one must be equal.
+ * Returns a copy of the object with `fields` replaced. A field set to undefined is removed, because snapshots omit such fields
+ * and a restored store must equal the original.
  *
- * Copied field by field when there are new fields: adding a field to a spread copy takes V8 longer than all the
- * rest.
+ * When there are new fields, the object is copied field by field. In V8, adding a field to a spread copy takes longer than all
+ * the other work.
  */
 function merge(object: AnyObject, fields: Partial<AnyObject>): AnyObject {
   const known = object as unknown as Readonly<Record<string, unknown>>;
@@ -312,8 +318,8 @@ function isEmpty(fields: object): boolean {
 }
 
 /**
- * Adds to a task's history, and sets since when a node or its engine is down. Times are the entry's, so every
- * manager has the same. `object` is the entry's own copy and not in use yet.
+ * Extends a task's history, and records since when a node or its engine is down. Uses the entry's time, so every manager gets the
+ * same result. `object` is the entry's own copy and is not in use yet.
  */
 function withMoments(
   kind: Kind,

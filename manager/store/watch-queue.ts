@@ -1,10 +1,10 @@
-/** Watches of the store for readers that may be slow. */
+/** Lets readers watch the store's commits, even if those readers are slow. */
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Commit } from '../model/store-event.ts';
 
 /**
- * A bounded queue of commits that is read with `for await`. A reader that falls more than `limit` behind
- * gets a ShoalError 'unavailable' and must start again from a list.
+ * A bounded queue of commits that is read with `for await`. A reader that falls more than `limit` behind gets a ShoalError
+ * 'unavailable', and must list the objects again before it resumes.
  */
 export class WatchQueue implements AsyncIterable<Commit> {
   readonly #limit: number;
@@ -53,8 +53,8 @@ export class WatchQueue implements AsyncIterable<Commit> {
   }
 }
 
-/** The commits of `source` from now on. */
-export function watchOf(
+/** Returns a queue of all future commits of `source`. */
+export function watchCommits(
   source: { onCommit(listener: (commit: Commit) => void): () => void },
   limit = 10_000,
 ): WatchQueue {

@@ -4,6 +4,7 @@
  * history of the last hour, and loses both when another leader is elected.
  */
 import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageHistoryResponse.ts';
+import type { UsageMetric } from '../../proto/generated/shoal/v1/UsageMetric.ts';
 import type { UsageReport } from '../../proto/generated/shoal/v1/UsageReport.ts';
 import type { UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
@@ -11,27 +12,31 @@ import type { Service } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import type { WatchedView } from '../model/component-options.ts';
 import {
   autoscaleOptions,
   isAutoscaled,
+  measuredService,
+  measureEveryMs,
+  metricKey,
   type TaskUsage,
   type UsageOf,
 } from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { measurementsOf, totalsPeriodMs } from './measured-services.ts';
+import { NodeStreams } from '../node-streams/node-streams.ts';
 import { UsageHistory } from './usage-history.ts';
 
 export interface UsageCollectorOptions {
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
+  readonly store: WatchedView;
   readonly clock: Clock;
 }
 
 export class UsageCollector {
   readonly #options: UsageCollectorOptions;
-  readonly #sinks = new Map<NodeId, Sink<UsageSubscription>>();
+  readonly #streams = new NodeStreams<UsageSubscription>();
   readonly #samples = new Map<TaskId, TaskUsage>();
-  /** Autoscaled services, with the names (without the stack's) of the services by whose metrics they are scaled. */
+  /** Maps each autoscaled service to the name (without the stack prefix) of the service whose metrics control its scaling. */
   readonly #scaled = new Map<ServiceId, string | undefined>();
   #measurements: UsageSubscription = {};
   readonly #history = new UsageHistory();
@@ -52,19 +57,17 @@ export class UsageCollector {
   stop(): void {
     this.#unsubscribe?.();
     this.#unsubscribe = undefined;
-    for (const sink of this.#sinks.values())
-      sink.end(
-        new ShoalError(
-          'not-leader',
-          'agents report resource usage to the leader, and this manager is not the leader',
-        ),
-      );
-    this.#sinks.clear();
+    this.#streams.stop(
+      new ShoalError(
+        'not-leader',
+        'agents report resource usage to the leader, and this manager is not the leader',
+      ),
+    );
   }
 
   readonly usageOf: UsageOf = (taskId) => this.#samples.get(taskId);
 
-  /** The sum of the histories of services or nodes. */
+  /** Returns the summed usage history of the given services or nodes. */
   history(ids: readonly string[]): UsageHistoryResponse {
     const nowMs = this.#options.clock.monotonicMs();
     this.#historyReadAtMs = nowMs;
@@ -74,17 +77,14 @@ export class UsageCollector {
 
   /** Opens a node's report stream, which replaces an earlier one. */
   watch(nodeId: NodeId, sink: Sink<UsageSubscription>): DuplexHandle<UsageReport> {
-    this.#sinks.get(nodeId)?.end(new ShoalError('conflict', 'the node opened a newer stream'));
-    this.#sinks.set(nodeId, sink);
-    void sink.send(this.#measurements).catch(() => undefined);
+    const { close } = this.#streams.open({ nodeId, sink });
+    this.#streams.notify(nodeId, this.#measurements);
     return {
       report: (report) => {
         this.#storeSamples(nodeId, report);
         this.#storeTotals(nodeId, report);
       },
-      close: () => {
-        if (this.#sinks.get(nodeId) === sink) this.#sinks.delete(nodeId);
-      },
+      close,
     };
   }
 
@@ -92,7 +92,7 @@ export class UsageCollector {
     const atMs = this.#options.clock.now();
     for (const sample of samples ?? []) {
       const id = asId<TaskId>(sample.task_id ?? '');
-      // Samples of other nodes' tasks are ignored.
+      // Ignores samples for tasks that are not on the reporting node.
       if (this.#options.store.get('task', id)?.NodeID !== nodeId) continue;
       this.#samples.set(id, {
         atMs,
@@ -115,7 +115,7 @@ export class UsageCollector {
     this.#advanceHistory();
   }
 
-  /** Called for reports and readers, so that a cluster without either needs no timer. */
+  /** This runs on each report and each read instead of on a timer, so that an idle cluster does no work. */
   #advanceHistory(): void {
     const periodMs = this.#totalsPeriodMs();
     this.#history.record(this.#options.clock.monotonicMs(), periodMs);
@@ -168,7 +168,7 @@ export class UsageCollector {
     if (text === this.#sentText) return;
     this.#sentText = text;
     this.#measurements = measurements;
-    for (const sink of this.#sinks.values()) void sink.send(measurements).catch(() => undefined);
+    this.#streams.notifyAll(measurements);
   }
 }
 
@@ -184,4 +184,39 @@ function numbersOf(values: Readonly<Record<string, unknown>>): Record<string, nu
       return number === undefined ? [] : [[key, number]];
     }),
   );
+}
+
+/** The measurements for the autoscaled services `scaled`, without duplicates. */
+function measurementsOf(view: View, scaled: Iterable<ServiceId>): UsageSubscription {
+  const measurements = new Map<ServiceId, Map<string, UsageMetric>>();
+  // The ids are sorted, so that the same services give the same message.
+  for (const id of [...scaled].sort()) {
+    const service = view.get('service', id);
+    const options = service && autoscaleOptions(service.Spec.Labels);
+    const measured = options && measuredService(view, service, options);
+    if (!measured) continue;
+    const metrics = measurements.get(measured.ID) ?? new Map<string, UsageMetric>();
+    measurements.set(measured.ID, metrics);
+    const { metric } = options;
+    const key = metricKey(options);
+    if (metric.kind === 'prometheus' && key !== undefined)
+      metrics.set(key, { key, name: metric.name, port: options.port ?? 0, path: options.path });
+  }
+  return {
+    period_ms: measureEveryMs,
+    services: [...measurements].map(([service_id, metrics]) => ({
+      service_id,
+      metrics: [...metrics.values()],
+    })),
+  };
+}
+
+/**
+ * Returns how often nodes measure all their tasks. That is every 5 s while somebody reads the history of a small cluster.
+ * Otherwise the period is one minute for every 2,000 nodes.
+ */
+function totalsPeriodMs(view: View, sinceLastReadMs: number): number {
+  const nodes = view.count('node');
+  if (sinceLastReadMs < 30_000 && nodes <= 100 && view.count('task') <= 2_000) return 5_000;
+  return 60_000 * Math.max(1, Math.ceil(nodes / 2_000));
 }

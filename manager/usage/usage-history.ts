@@ -1,12 +1,12 @@
 /**
- * Processor and memory of each service and node in the last hour, from the totals that nodes report. Pure; times are
- * monotonic. No step takes longer with more tasks: sums are corrected by each report.
+ * Keeps the CPU and memory usage of each service and node for the last hour, from the totals that nodes report. Pure; times are
+ * monotonic. Each report adjusts running sums, so no step gets slower with more tasks.
  */
 import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageHistoryResponse.ts';
 import type { UsageTotal } from '../../proto/generated/shoal/v1/UsageTotal.ts';
 
 const keptMs = 3_600_000;
-/** A report counts this much longer than two periods, because the period may grow after it. */
+/** A report stays valid for two periods plus this time, because the period may grow after the report. */
 const lateReportMs = 60_000;
 
 interface Series {
@@ -14,7 +14,7 @@ interface Series {
   nanoCpus: number;
   memoryBytes: number;
   parts: number;
-  /** Time, processor and memory of each point in turn: an array of numbers needs no object for each. */
+  /** Time, CPU and memory of all points, interleaved in one flat array to avoid an object per point. */
   readonly points: number[];
 }
 
@@ -23,7 +23,7 @@ export class UsageHistory {
     string,
     { readonly services: readonly UsageTotal[]; readonly untilMs: number }
   >();
-  /** By the id of a service or node. */
+  /** The series, keyed by the id of a service or node. */
   readonly #series = new Map<string, Series>();
   #recordedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -36,7 +36,7 @@ export class UsageHistory {
     if (this.#recordedAtMs === Number.NEGATIVE_INFINITY) this.#recordedAtMs = nowMs;
   }
 
-  /** Adds a point to each series and drops old ones, at most once in a period. */
+  /** Adds a point to each series and drops old points, at most once per period. */
   record(nowMs: number, periodMs: number): void {
     if (this.#series.size === 0 || nowMs - this.#recordedAtMs < periodMs) return;
     this.#recordedAtMs = nowMs;
@@ -52,7 +52,7 @@ export class UsageHistory {
     }
   }
 
-  /** The sum of the series of `ids`, and the present values of all. */
+  /** Returns the sum of the series of `ids`, and the current values of all series. */
   read(ids: readonly string[], nowMs: number): UsageHistoryResponse {
     const sums = new Map<number, { age_ms: number; nano_cpus: number; memory_bytes: number }>();
     for (const id of ids) {
@@ -73,7 +73,7 @@ export class UsageHistory {
     };
   }
 
-  /** Adds the node's report to the sums, or takes it out. */
+  /** Adds the node's report to the sums, or subtracts it. */
   #count(nodeId: string, sign: 1 | -1): void {
     for (const total of this.#reports.get(nodeId)?.services ?? []) {
       for (const id of [nodeId, total.id ?? '']) {
@@ -87,7 +87,7 @@ export class UsageHistory {
   }
 }
 
-/** Only whole numbers can be taken out of a sum without leaving an error in it. */
+/** Amounts are whole numbers, because only those can be subtracted from a sum without rounding errors. */
 function amountOf(value: unknown): number {
   return Number.isSafeInteger(value) ? Math.max(0, value as number) : 0;
 }

@@ -3,7 +3,7 @@ import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
-import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { duplexHandler, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import type { UsageCollector } from './usage-collector.ts';
 
 /** Registers shoal.v1.Usage for callers that `requireCaller` accepts. `collector` throws on a follower. */
@@ -19,7 +19,7 @@ export function registerUsage(
     }),
     Watch: duplexHandler((call) => {
       const { nodeId } = requireCaller(call, 'worker', 'manager');
-      return collector().watch(asId<NodeId>(nodeId), sinkOf(call));
+      return collector().watch(asId<NodeId>(nodeId), streamSink(call));
     }),
   });
 }

@@ -1,44 +1,37 @@
 /**
- * Stores the volumes that nodes report. In: inventories. Out: changes of node.Volumes, for many nodes in one entry. An
- * inventory that the store has already costs no entry.
+ * Stores the volumes that nodes report. In: inventories. Out: changes of node.Volumes, batched for many nodes in one entry. An
+ * unchanged inventory causes no entry.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { VolumeCopy } from '../../proto/objects/volume.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { Change, Propose } from '../model/change.ts';
-import type { View } from '../model/view.ts';
+import type { Timer } from '../../proto/runtime/runtime.ts';
+import type { Change } from '../model/change.ts';
+import type { ComponentOptions } from '../model/component-options.ts';
 
 const retryMs = 1_000;
-/** An entry takes no further node once it has this many volumes. */
+/** No further nodes are added to an entry once it has this many volumes. */
 const volumesPerEntry = 5_000;
-
-export interface InventoryWriterOptions {
-  readonly store: View;
-  readonly propose: Propose;
-  readonly clock: Clock;
-  readonly log: Log;
-}
 
 interface Unstored {
   readonly copies: readonly VolumeCopy[];
-  /** Also those of earlier inventories that this one replaced. */
+  /** Callbacks that wait for this inventory to be stored, including the callbacks of earlier inventories that it replaced. */
   readonly waiters: (() => void)[];
 }
 
 export class InventoryWriter {
-  readonly #options: InventoryWriterOptions;
+  readonly #options: ComponentOptions;
   /** An inventory stays here until its entry is applied. */
   readonly #unstored = new Map<NodeId, Unstored>();
   #isWriting = false;
   #isStopped = false;
   #retry: Timer | undefined;
 
-  constructor(options: InventoryWriterOptions) {
+  constructor(options: ComponentOptions) {
     this.#options = options;
   }
 
-  /** Calls `onStored` when the store has this inventory or a later one, unless the writer stops before. */
+  /** Calls `onStored` when the store has this inventory or a later one, unless the writer stops first. */
   write(nodeId: NodeId, copies: readonly VolumeCopy[], onStored: () => void): void {
     const earlier = this.#unstored.get(nodeId);
     if (!earlier && this.#isStored(nodeId, copies)) {
@@ -56,7 +49,8 @@ export class InventoryWriter {
 
   #isStored(nodeId: NodeId, copies: readonly VolumeCopy[]): boolean {
     const node = this.#options.store.get('node', nodeId);
-    // The scheduler waits for a new node's first inventory then, because the machine may bring a removed volume back.
+    // Even an empty first inventory is stored here: the scheduler waits for it, because a new node may bring back a removed
+    // volume.
     if (node && !node.Volumes && this.#options.store.count('removedVolume') > 0) return false;
     return !node || JSON.stringify(node.Volumes ?? []) === JSON.stringify(copies);
   }
@@ -82,7 +76,7 @@ export class InventoryWriter {
       count += entry[1].copies.length + 1;
       if (count >= volumesPerEntry) break;
     }
-    // Also what equals the stored inventory, because an entry that seemed to fail may still be applied.
+    // A retry also writes inventories that equal the stored value, because the entry that seemed to fail may still be applied.
     const isRetry = this.#retry !== undefined;
     const changes = batch
       .filter(([id, { copies }]) => isRetry || !this.#isStored(id, copies))

@@ -1,13 +1,13 @@
 /**
- * Keeps the records of volumes true. In: records, tasks, and what nodes report of their volumes. Out: records for
- * volumes that tasks already use, the end of reservations, and the eviction of tasks that must not use a volume where
- * they are. A key is a volume's name. Pure.
+ * Keeps the records of volumes accurate. In: records, tasks, and the volumes that nodes report. Out: records for volumes that
+ * tasks already use, ended reservations, and evictions of tasks that must not use a volume on their node. Each key is a volume's
+ * name. Pure.
  */
 
 import type { NewId, VolumeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
+import { compareTaskStates, isLive } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import { isDirectoryName } from '../../proto/syntax/host-directory.ts';
@@ -47,7 +47,7 @@ export const volumeOwnership: Reconciler = {
     if (!volume) return { changes: adopt(view, name, newId) };
     if (showsFailure(view, volume, now)) return { changes: [], wakeAt: now + failureShownMs };
     const change = volume.Operation ? undefined : correct(view, volume);
-    // A removal names no version. The update refuses the entry when a user has assigned the volume meanwhile.
+    // A removal has no version check, so an update is added that fails the entry if a user has assigned the volume meanwhile.
     if (change?.op === 'remove')
       return { changes: [{ op: 'update', kind: 'volume', object: volume }, change] };
     return { changes: change ? [change] : evictions(view, volume) };
@@ -93,7 +93,7 @@ function keysForServices(view: View, services: readonly Service[]): string[] {
   return [...new Set(names)];
 }
 
-/** They include the pins, which the record of a directory replaces. */
+/** Returns reconcile keys for the volume's services. They include slot pins, because a directory's record replaces those pins. */
 function keysForUsers(view: View, { Spec }: Volume): string[] {
   return keysForServices(
     view,
@@ -106,12 +106,15 @@ function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node
   if (isSame && op === 'update') return [];
   const copies = [...(object.Volumes ?? []), ...(previous?.Volumes ?? [])];
   const owned = view.find('volume', 'node', object.ID).map(({ Spec }) => Spec.Name);
-  // The first report may show that a machine has joined again without the copy of a removed volume.
+  // A node's first report may show that its machine has rejoined without its copy of a removed volume.
   const removed = object.Volumes && !previous?.Volumes ? view.list('removedVolume') : [];
   return [...owned, ...copies.map(({ Name }) => Name), ...removed.map(({ Spec }) => Spec.Name)];
 }
 
-/** Forgets a removal that has failed, and the nodes whose copy is gone or was chosen again: their next data is new. */
+/**
+ * Cleans up the records of removed volumes. Drops the record of a failed removal, and drops the nodes whose copy is gone or was
+ * assigned again, because later data on those nodes is new.
+ */
 function settleRemovals(view: View, name: string): Change[] {
   return view.find('removedVolume', 'name', name).flatMap((removed): Change[] => {
     const removal: Change = { op: 'remove', kind: 'removedVolume', id: removed.ID };
@@ -133,7 +136,7 @@ function settleRemovals(view: View, name: string): Change[] {
   });
 }
 
-/** Records a volume that tasks use already, if they all use it on one node. */
+/** Creates a record for a volume that tasks already use, if all those tasks are on one node. */
 function adopt(view: View, name: string, newId: NewId): Change[] {
   const uses = isDirectoryName(name)
     ? [...usesOfDirectory(view, name), ...lastUses(view, name)]
@@ -145,7 +148,7 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
 }
 
-/** The nodes on which tasks use a path, and which have found a directory there. */
+/** Returns the nodes on which tasks use a path and which have found a directory at that path. */
 function usesOfDirectory(view: View, name: string): VolumeUse[] {
   return usersOf(view, name)
     .flatMap(({ service }) => view.find('task', 'service', service.ID))
@@ -162,7 +165,7 @@ function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volu
   return isRecent(Date.parse(Outcome.EndedAt), failureShownMs, now) && usersOf(view, Spec.Name).length === 0;
 }
 
-/** The next change of a record; undefined when it is right. */
+/** Returns the next correction of a record; undefined when the record is accurate. */
 function correct(view: View, volume: Volume): Change | undefined {
   const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
   const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
@@ -184,7 +187,7 @@ function correct(view: View, volume: Volume): Change | undefined {
     : undefined;
 }
 
-/** Whether all its users have asked to run anywhere. The record would name an outdated copy once they have moved. */
+/** Whether all services of the volume have opted out of `sticky`. After their tasks move, a record would be outdated. */
 function isDeclined(view: View, name: string): boolean {
   const labels = usersOf(view, name).map(({ service }) =>
     serviceOption(service.Spec.Labels, 'volume.sticky'),
@@ -193,8 +196,8 @@ function isDeclined(view: View, name: string): boolean {
 }
 
 /**
- * The node that has the data although the record does not say so: the record is from a backup of the cluster that is
- * older than a move, or the owner's machine has joined as another node.
+ * Returns the node that really has the data when the record names another node. That happens when the record comes from a cluster
+ * backup that predates a move, or when the owner's machine has rejoined as a new node.
  */
 function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
   const owner = view.get('node', volume.NodeID);
@@ -202,39 +205,38 @@ function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
   const newest = Math.max(volume.Generation, ...nodes.map((node) => generationOn(node, volume)));
   if (newest === volume.Generation && owner && !owner.Status.HasLeft) return undefined;
   const marked = nodes.filter((node) => generationOn(node, volume) === newest);
-  // Only the host's name identifies a volume that was never marked.
+  // A volume that never got a marker can be identified only by its host's name.
   const named = volume.Seen === 'marker' ? [] : nodes.filter((node) => nodeName(node) === volume.Hostname);
   const [holder, ...others] =
     marked.length > 0 ? marked : named.filter((node) => generationOn(node, volume) === 0);
   return others.length === 0 ? holder : undefined;
 }
 
-/** 0 when the node has no copy with the record's marker. */
+/** Returns 0 when the node has no copy with the record's marker. */
 function generationOn(node: ClusterNode, volume: Volume): number {
   const marker = copyOn(node, volume.Spec.Name)?.Marker;
   return marker?.ID === volume.ID ? marker.Generation : 0;
 }
 
-/** The reconcilers of their services replace evicted tasks, and the replacements wait until the volume is available. */
+/** Evicted tasks are replaced by their services' reconcilers, and the replacements wait until the volume is available. */
 function evictions(view: View, volume: Volume): Change[] {
   const { Name } = volume.Spec;
   const elsewhere = tasksBoundTo(view, Name).filter(
     (task) => task.NodeID !== volume.NodeID && mayRun(task) && claimsOfTask(view, task).includes(Name),
   );
   const held = volume.Operation?.StopsUsers ? liveTasksOf(view, volume).filter(mayRun) : [];
-  // Several volumes are reconciled in one entry, which is refused if it updates a task twice.
+  // When several volumes refuse a task, only the first evicts it, because one log entry must not update a task twice.
   const isFirstToRefuse = (task: Task) =>
     volumesOfTask(view, task).find((one) => refusalOn(view, one, task.NodeID))?.ID === volume.ID;
   return [...elsewhere, ...held]
     .filter((task) => !task.Private.Eviction && isFirstToRefuse(task))
     .map((task) => {
       const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
-      // Not `merge`: the store writes times into the same field, which a merge could revert.
+      // This is an `update`, because the store writes times into the same field and a `merge` could revert them.
       return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
     });
 }
 
-function mayRun({ Status: { State }, DesiredState }: Task): boolean {
-  const isWanted = DesiredState !== 'shutdown' && DesiredState !== 'remove';
-  return isWanted && compareTaskStates(State, 'assigned') >= 0 && !isTerminal(State);
+function mayRun(task: Task): boolean {
+  return isLive(task) && compareTaskStates(task.Status.State, 'assigned') >= 0;
 }

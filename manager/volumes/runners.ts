@@ -1,4 +1,4 @@
-/** The list of the runners for the kinds of operations on volumes. */
+/** Lists the runner for each kind of volume operation. */
 
 import { runBackup } from './backups/backups.ts';
 import { runRestore } from './backups/restores.ts';

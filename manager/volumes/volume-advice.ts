@@ -9,10 +9,9 @@ import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf, isS3Target } from '../../proto/options/backup-options.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
-import { namedNodes } from '../../proto/problems/examined-nodes.ts';
-import { startRemedy } from '../../proto/problems/node-problems.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
+import { namedNodes, startRemedy } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
 import { backupServiceOf, volumesSavedWith } from '../model/volumes/backup-policy.ts';
@@ -28,9 +27,8 @@ import {
   refusalOfSource,
   volumesMovedWith,
 } from '../model/volumes/operations.ts';
-import { presentUsersOf } from '../model/volumes/present-users.ts';
 import { lastUseOfCopy, seriesOf } from '../model/volumes/records.ts';
-import { volumesPlacedWith } from '../model/volumes/users.ts';
+import { presentUsersOf, volumesPlacedWith } from '../model/volumes/users.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { moveTargets, nodesForServices } from './operations/move-targets.ts';
 
@@ -38,12 +36,12 @@ interface Scene {
   readonly view: View;
   readonly volume: Volume;
   readonly name: string;
-  /** How commands name a node. */
+  /** Returns the name or id by which commands refer to a node. */
   readonly reference: (id: NodeId) => string;
   readonly table: NodeTable;
 }
 
-/** A remedy that goes back to a copy. `isContinued`: the lost data came from that copy, by moves alone. */
+/** A remedy that reverts to a copy. `isContinued` means that the lost data descended from that copy only through moves. */
 interface CopyRemedy {
   readonly remedy: Remedy;
   readonly isContinued: boolean;
@@ -58,14 +56,14 @@ export function volumeAdviser(view: View): (name: string, state: VolumeState) =>
     const volume = volumeNamed(view, name);
     if (!volume) return choices(view, name, reference);
     const scene = { view, volume, name, reference, table };
-    // The problem of a usable volume is that its node is drained.
+    // A usable volume has a problem only when its node is drained.
     if (state === 'ready' || state === 'reserved') return afterDrain(scene);
     const ways = presentUsersOf(view, name).length === 0 ? [removal(scene, state)] : withoutCopy(scene);
     return withCopy(scene, state, ways);
   };
 }
 
-/** For a name without a record, of which several nodes have data. */
+/** Returns the remedies for a volume name that has no record but has data on several nodes. */
 function choices(view: View, name: string, reference: Scene['reference']): Remedy[] {
   const nodes = candidatesFor(view, name).filter((id) => view.get('node', id)?.Status.State !== 'down');
   return [
@@ -89,12 +87,12 @@ function comparison(name: string): Remedy {
 
 function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
   const activate = {
-    Text: 'to end the drain',
+    Text: 'to make the node active again',
     Command: `shoal node update --availability active ${reference(volume.NodeID)}`,
   };
   const volumes = volumesMovedWith(view, volume);
   if (volumes.some((one) => one.Operation || (hasData(one) && refusalOfSource(view, one)))) return [activate];
-  // A pinned slot would leave the files of its bind mounts behind.
+  // No move is offered, because moving a pinned slot would leave the files of its bind mounts behind.
   if (!volumes.every(hasData) && reasonToStay(view, volumes)) return [activate];
   const targets = moveTargets(view, volumes, false, table).filter(({ refusal }) => !refusal);
   const [target] = byPreference(
@@ -112,12 +110,12 @@ function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
   ];
 }
 
-/** A command has to name each directory of a host that it changes. */
+/** A command must name each host directory that it changes. */
 function directoryFlags(name: string, volumes: readonly Volume[]): string {
   return volumes.map(({ Path, Spec }) => (Path && Spec.Name !== name ? ` --with ${Spec.Name}` : '')).join('');
 }
 
-/** Puts the remedy that keeps the recorded copy beside the other `ways`. */
+/** Returns `ways`, preceded by the remedy that keeps the recorded copy if there is such a remedy. */
 function withCopy(
   { view, volume, name, reference }: Scene,
   state: VolumeState,
@@ -132,7 +130,7 @@ function withCopy(
     return [{ Text }, ...ways];
   }
   if (state !== 'replaced') return [...ways];
-  const Text = 'if that copy has the right data, use it in place of the lost one';
+  const Text = 'if that copy has the right data, use it instead of the lost volume';
   return [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }, ...ways];
 }
 
@@ -143,13 +141,13 @@ function removal({ name, volume }: Scene, state: VolumeState): Remedy {
       Command: `shoal volume rm --force ${name}`,
     };
   return state === 'node-down' || state === 'node-removed'
-    ? { Text: 'if its data is no longer needed, give it up', Command: `shoal volume rm --force ${name}` }
+    ? { Text: 'if its data is no longer needed, remove it', Command: `shoal volume rm --force ${name}` }
     : { Text: 'if it is no longer needed, delete what is left of it', Command: `shoal volume rm ${name}` };
 }
 
 /**
- * Tasks need all their volumes on one node, so a node that has some of them comes first. The order does not depend on
- * tasks, because the advice would change with each of them.
+ * Sorts nodes by preference. Tasks need all their volumes on one node, so a node that has some of the volumes comes first. The
+ * order ignores the nodes' tasks, because the advice would otherwise change whenever a task does.
  */
 function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[]): ClusterNode[] {
   const owners = new Set(volumesPlacedWith(view, volume).map(({ NodeID }) => NodeID));
@@ -157,7 +155,7 @@ function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[])
   return nodes.toSorted((a, b) => rank(a) - rank(b) || nodeName(a).localeCompare(nodeName(b)));
 }
 
-/** The remedies that do without the recorded copy: a backup and other copies, then no data. */
+/** Returns the remedies that abandon the recorded copy: first a backup or another copy, and last an empty volume. */
 function withoutCopy(scene: Scene): Remedy[] {
   const { view, volume, name, reference, table } = scene;
   const able = nodesForServices(view, volumesPlacedWith(view, volume), table);
@@ -166,7 +164,7 @@ function withoutCopy(scene: Scene): Remedy[] {
   if (!best)
     return [
       {
-        Text: 'no node can run its services now: add a node or change their constraints, and then look here again',
+        Text: 'no node can run its services now: add a node or change their constraints, and then check again',
       },
     ];
   if (!hasData(volume))
@@ -176,7 +174,7 @@ function withoutCopy(scene: Scene): Remedy[] {
         Command: `shoal volume assign ${name} ${reference(best.ID)}`,
       },
     ];
-  // Only `assign` ends the operation of a volume whose node was removed.
+  // When a volume's node was removed during an operation, only `shoal volume assign` can end that operation.
   const receivers = volume.Operation
     ? []
     : nodes.filter((node) => !refusalOfHost(node) && !refusalOfOverwrite(volume, node, true));
@@ -200,7 +198,7 @@ function withoutCopy(scene: Scene): Remedy[] {
     ...(empty
       ? [
           {
-            Text: `to give up all its data and start empty${volume.Path ? `, if ${nodeName(empty)} has no files in ${volume.Path}` : ''}`,
+            Text: `to discard all its data and start empty${volume.Path ? `, if ${nodeName(empty)} has no files in ${volume.Path}` : ''}`,
             Command: `shoal volume assign ${name} ${reference(empty.ID)} --empty`,
           },
         ]
@@ -213,7 +211,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const [first] = receivers;
   if (!settings || !first) return [];
   const last = volume.Backup?.LastSuccess;
-  // A cluster that was restored from its own backup does not know the backups of volumes that were made after that.
+  // A cluster that was restored from its own backup doesn't know about volume backups that are newer than that backup.
   const knownUntil = Date.parse(last?.At ?? volume.CreatedAt);
   const mayHaveLater = view
     .find('node', 'role', 'manager')
@@ -229,7 +227,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
     ];
   const node = receivers.find((one) => !dumpObstacle(view, volume, one));
   if (!node) {
-    const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${dumpObstacle(view, volume, first)}, and then look here again`;
+    const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${dumpObstacle(view, volume, first)}, and then check again`;
     return [{ Text, DataFrom: last.At }];
   }
   const isShared = isS3Target(settings.target) || node.ID === volume.NodeID;
@@ -237,10 +235,10 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const together = volumesSavedWith(view, volume).filter(({ Backup }) => Backup?.LastSuccess?.At === last.At);
   const isAlone = refusalOfNewDirectories(view, together, node.ID) !== undefined;
   const others = isAlone ? [] : together.slice(1).map(({ Spec }) => Spec.Name);
-  const loss = `give up all later changes${others.length > 0 ? `, also of ${others.join(', ')}` : ''}`;
+  const loss = `discard all later changes${others.length > 0 ? `, also of ${others.join(', ')}` : ''}`;
   const flags = `--node ${reference(node.ID)} --force${isAlone ? ' --alone' : directoryFlags(name, together)}`;
   if (mayHaveLater) {
-    const Text = `${condition}restore its latest backup, of ${timeText(last.At)} or later, and ${loss}`;
+    const Text = `${condition}restore its latest backup (${timeText(last.At)} or later) and ${loss}`;
     return [{ Text, Command: `shoal volume restore ${name} ${flags}` }];
   }
   const restore = {
@@ -249,7 +247,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
     DataFrom: last.At,
   };
   if (!mayLackEarlierData(volume)) return [restore];
-  // The backup may be that of an empty volume, so the user has to see the others.
+  // The last backup may be of an empty volume, so the user must review the other snapshots.
   const Text = `its last backup may lack data from before "shoal volume assign"; to choose a backup`;
   return [
     readOnly(Text, `shoal volume snapshots ${name}`),
@@ -257,7 +255,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   ];
 }
 
-/** What has to be done before `node` can load the volume's backups; undefined when it can, or they are no dumps. */
+/** Returns what must be done before `node` can load the volume's dumps; undefined if nothing, or if the backups are not dumps. */
 function dumpObstacle(view: View, volume: Volume, node: ClusterNode): string | undefined {
   const service = backupServiceOf(view, volume)?.Spec;
   if (!service || serviceOption(service.Labels, 'backup.dump') === undefined) return undefined;
@@ -271,7 +269,7 @@ function mayLackEarlierData(volume: Volume): boolean {
   return volume.AssignedGeneration !== undefined && volume.Restored?.Series !== seriesOf(volume);
 }
 
-/** The best old copy that can be read now. */
+/** Returns the remedy that reverts to the best old copy that is currently readable. */
 function oldCopy({ view, volume, name, reference }: Scene, [receiver]: readonly ClusterNode[]): CopyRemedy[] {
   if (!receiver) return [];
   const readable = oldCopiesOf(view, name).filter(({ IsNodeDown }) => !IsNodeDown);
@@ -282,7 +280,7 @@ function oldCopy({ view, volume, name, reference }: Scene, [receiver]: readonly 
       `shoal volume export ${Name} - | shoal volume import --force --node ${reference(receiver.ID)} ${name} -`,
       `shoal volume rm ${Name}`,
     ];
-    // An old copy with a marker of its own was recorded, so tasks may have changed it.
+    // An old copy with its own marker once had a record, so tasks may have changed it. Its former marker is then meaningless.
     const marker = copy?.Marker ? undefined : copy?.FormerMarker;
     return copyRemedy(volume, marker, `the old copy on ${Node}`, steps.join(' && '));
   });
@@ -300,7 +298,7 @@ function copyRemedy(
     ? ' and was replaced by a restore, an import or "shoal volume assign"'
     : '';
   const age = use ? `which was in use until ${timeText(use.until)}${replaced}` : 'whose age is unknown';
-  const Text = `go back to ${copy}, ${age}, and give up all later changes`;
+  const Text = `go back to ${copy}, ${age}, and discard all later changes`;
   return {
     remedy: { Text, Command, ...(use && { DataFrom: use.until }) },
     isContinued: use?.isReplaced === false,
@@ -312,7 +310,7 @@ function compareCopies(a: CopyRemedy, b: CopyRemedy): number {
   return Number(b.isContinued) - Number(a.isContinued) || timeOf(b).localeCompare(timeOf(a));
 }
 
-/** Data that a user has replaced follows the backup even if it is newer, because it may be empty or damaged. */
+/** A copy that a user has replaced ranks after the backup even if it is newer, because the copy may be empty or damaged. */
 function bestFirst(name: string, ofBackup: readonly Remedy[], copies: readonly CopyRemedy[]): Remedy[] {
   const savedAt = ofBackup.find(({ DataFrom }) => DataFrom)?.DataFrom;
   const isNewer = ({ remedy, isContinued }: CopyRemedy) =>

@@ -1,6 +1,6 @@
 /**
- * The leader's link to the volumes of nodes. In: agents' streams, and requests of other components. Out: inventories in
- * the store, requests to agents, and markers on adopted volumes. It has no timer while nothing is asked.
+ * The leader's side of the streams that manage volumes on nodes. In: agents' streams, and requests of other components. Out:
+ * inventories in the store, requests to agents, and markers on adopted volumes. No timer runs while no request is pending.
  */
 
 import type { VolumeOrder } from '../../proto/generated/shoal/v1/VolumeOrder.ts';
@@ -10,8 +10,8 @@ import type { NodeId, VolumeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { stackLabel, type Task, type Volume } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
-import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { untilAborted, within } from '../../proto/runtime/runtime.ts';
+import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import { untilAborted } from '../../proto/runtime/runtime.ts';
 import { inventoryOfWire, resultOf } from '../../proto/volumes/messages.ts';
 import type {
   VolumeProgressOf,
@@ -19,56 +19,45 @@ import type {
   VolumeRequestOf,
   VolumeResponseOf,
 } from '../../proto/volumes/requests.ts';
+import type { ComponentOptions } from '../model/component-options.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { copyOn, mayHoldData, reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
 import { unrecordedPaths } from '../model/volumes/directories.ts';
-import { InventoryWriter, type InventoryWriterOptions } from './inventory-writer.ts';
+import type { NodeStream } from '../node-streams/node-streams.ts';
+import { errorAbout, type RequestOptions, RequestStreams } from '../node-streams/request-streams.ts';
+import { InventoryWriter } from './inventory-writer.ts';
 
-/** A node is ready a moment before its stream is open. */
 const streamWaitMs = 3_000;
 
-export interface VolumeRequestOptions<Kind extends VolumeRequestKind> {
-  /** Cancels the request on the node, and rejects with the signal's reason. */
-  readonly signal?: AbortSignal | undefined;
-  readonly onProgress?: ((progress: VolumeProgressOf<Kind>) => void) | undefined;
-  /** Cancels the request and rejects with 'timeout'. Absent: it may take as long as the stream lasts. */
-  readonly timeoutMs?: number | undefined;
-}
+export type VolumeRequestOptions<Kind extends VolumeRequestKind> = RequestOptions<VolumeProgressOf<Kind>>;
 
-interface PendingRequest {
-  onProgress(progress: VolumeReply): void;
-  onResponse(response: VolumeReply): void;
-}
-
-interface Watcher {
-  readonly sink: Sink<VolumeOrder>;
-  /** By the id of the request. Absent until it is needed, like `marked`, because most nodes have no volumes. */
-  pending?: Map<number, PendingRequest>;
-  /** The generations that the node was asked to mark. */
+interface Watcher extends NodeStream<VolumeOrder> {
+  /** The generation that the node was asked to mark for each volume. Created on demand, because most nodes have no volumes. */
   marked?: Map<VolumeId, number>;
-  /** Resolves when the last inventory is stored; absent before the first one. */
+  /** Resolves when the latest inventory is stored; absent until the first inventory arrives. */
   stored?: Promise<void>;
   hasStoredInventory?: true;
 }
 
 export class VolumeHosts {
-  readonly #options: InventoryWriterOptions;
+  readonly #options: ComponentOptions;
   readonly #writer: InventoryWriter;
-  readonly #watchers = new Map<NodeId, Watcher>();
-  /** Requests that wait for a node's stream. */
-  readonly #waiting = new Set<{ readonly nodeId: NodeId; wake(): void }>();
-  #lastRequestId = 0;
+  readonly #watchers: RequestStreams<VolumeOrder, VolumeReply, Watcher>;
 
-  constructor(options: InventoryWriterOptions) {
+  constructor(options: ComponentOptions) {
     this.#options = options;
     this.#writer = new InventoryWriter(options);
+    this.#watchers = new RequestStreams<VolumeOrder, VolumeReply, Watcher>({
+      clock: options.clock,
+      describe: (nodeId) => `node ${this.#name(nodeId)}`,
+      cancellation: (id) => ({ cancel: id }),
+    });
   }
 
   stop(): void {
     this.#writer.stop();
-    for (const nodeId of [...this.#watchers.keys()]) this.#close(nodeId);
-    for (const { wake } of this.#waiting) wake();
+    this.#watchers.stop();
   }
 
   /** Must be called with each commit. */
@@ -85,97 +74,60 @@ export class VolumeHosts {
       if (event.kind === 'node' && event.object.Description !== event.previous?.Description)
         this.#addDirectoriesOn(event.object.ID);
       if (event.kind === 'cluster' && event.object.FeatureVersion !== event.previous?.FeatureVersion)
-        for (const nodeId of this.#watchers.keys()) this.#addDirectoriesOn(nodeId);
-      // The connection of a host that lost power stays open for a long time.
+        for (const nodeId of this.#watchers.byNode.keys()) this.#addDirectoriesOn(nodeId);
+      // Closes the stream here, because the connection of a host that lost power stays open for a long time.
       if (event.kind === 'node' && (event.op === 'remove' || hasGoneDown(event)))
-        this.#close(event.object.ID);
+        this.#watchers.close(event.object.ID);
     }
   }
 
-  /** Opens a node's stream, which replaces an earlier one. */
+  /** Opens a node's stream, and ends an earlier stream without an error. */
   watch(nodeId: NodeId, sink: Sink<VolumeOrder>): DuplexHandle<VolumeReport> {
-    this.#close(nodeId);
-    const watcher: Watcher = { sink };
-    this.#watchers.set(nodeId, watcher);
-    for (const waiting of this.#waiting) if (waiting.nodeId === nodeId) waiting.wake();
-    const isCurrent = () => this.#watchers.get(nodeId) === watcher;
+    this.#watchers.close(nodeId);
+    const watcher: Watcher = { nodeId, sink };
     return {
+      ...this.#watchers.open(watcher),
       report: (report) => {
-        if (isCurrent()) this.#onReport(nodeId, watcher, report);
-      },
-      close: () => {
-        if (isCurrent()) this.#close(nodeId);
+        if (this.#watchers.isOpen(watcher)) this.#onReport(watcher, report);
       },
     };
   }
 
   /**
-   * Resolves with the node's response, once the store has the inventory that came before it. Rejects with the agent's
-   * error, with 'unavailable' when the node is not connected or its stream ends, and with 'not-supported' for stock
-   * engines and older agents.
+   * Resolves with the node's response, once the store has the inventory that preceded the response. Rejects with the agent's
+   * error, with 'unavailable' when the node is not connected or its stream ends, and with 'not-supported' for stock engines and
+   * older agents.
    */
   async request<Kind extends VolumeRequestKind>(
     nodeId: NodeId,
     kind: Kind,
     request: VolumeRequestOf<Kind>,
-    { signal, onProgress, timeoutMs }: VolumeRequestOptions<Kind> = {},
+    options: VolumeRequestOptions<Kind> = {},
   ): Promise<VolumeResponseOf<Kind>> {
-    const watcher = this.#watchers.get(nodeId) ?? (await untilAborted(this.#awaitStream(nodeId), signal));
-    signal?.throwIfAborted();
-    if (this.#watchers.get(nodeId) !== watcher) throw this.#notConnected(nodeId);
-    const id = ++this.#lastRequestId;
-    watcher.pending ??= new Map();
-    const { pending, sink } = watcher;
-    const responded = new Promise<VolumeReply>((resolve, reject) => {
-      const forward = (progress: VolumeReply): void => {
-        try {
-          onProgress?.(resultOf(progress));
-        } catch (error) {
-          reject(error);
-        }
-      };
-      pending.set(id, { onProgress: forward, onResponse: resolve });
+    if (!this.#watchers.byNode.has(nodeId)) await untilAborted(this.#awaitStream(nodeId), options.signal);
+    const json = JSON.stringify(request);
+    const response = await this.#watchers.request(nodeId, (id) => ({ request: { id, kind, json } }), {
+      ...options,
+      onProgress: (progress) => options.onProgress?.(resultOf(progress)),
     });
-    void sink.send({ request: { id, kind, json: JSON.stringify(request) } });
-    let response: VolumeReply | undefined;
-    try {
-      const wanted = untilAborted(responded, signal);
-      response = await (timeoutMs === undefined ? wanted : within(this.#options.clock, timeoutMs, wanted));
-    } finally {
-      pending.delete(id);
-      if (!response && this.#watchers.get(nodeId) === watcher) void sink.send({ cancel: id });
-    }
-    if (response) return resultOf(response);
-    throw new ShoalError(
-      'timeout',
-      `node ${this.#name(nodeId)} did not answer within ${timeoutMs! / 1000} s`,
-    );
+    return resultOf(response);
   }
 
-  async #awaitStream(nodeId: NodeId): Promise<Watcher> {
+  async #awaitStream(nodeId: NodeId): Promise<void> {
     const node = this.#options.store.get('node', nodeId);
-    if (!node) throw new ShoalError('unavailable', `node ${nodeId} is not part of the cluster`);
+    if (!node) throw errorAbout(nodeId, 'unavailable', `node ${nodeId} is not part of the cluster`);
     if (!reportsVolumes(node)) {
-      throw new ShoalError(
+      throw errorAbout(
+        nodeId,
         'not-supported',
         `node ${nodeName(node)} runs a stock engine or an older shoald, which can't manage volumes for the cluster: install the current shoald there`,
       );
     }
-    if (node.Status.State !== 'down') {
-      const waiting = { nodeId, wake: () => {} };
-      const opened = new Promise<void>((resolve) => {
-        waiting.wake = resolve;
-      });
-      this.#waiting.add(waiting);
-      await within(this.#options.clock, streamWaitMs, opened);
-      this.#waiting.delete(waiting);
-    }
-    const watcher = this.#watchers.get(nodeId);
-    if (!watcher) throw this.#notConnected(nodeId);
-    return watcher;
+    if (node.Status.State !== 'down') await this.#watchers.awaitOpen(nodeId, streamWaitMs);
   }
 
-  #onReport(nodeId: NodeId, watcher: Watcher, { inventory, progress, response }: VolumeReport): void {
+  #onReport(watcher: Watcher, { inventory, progress, response }: VolumeReport): void {
+    const { nodeId } = watcher;
     if (inventory) {
       watcher.stored = new Promise((resolve) => {
         this.#writer.write(nodeId, inventoryOfWire(inventory), () => {
@@ -187,19 +139,19 @@ export class VolumeHosts {
         });
       });
     }
-    if (progress) watcher.pending?.get(progress.id ?? 0)?.onProgress(progress);
+    if (progress) this.#watchers.onProgress(watcher, progress.id ?? 0, progress);
     if (response) {
       void Promise.resolve(watcher.stored).then(() =>
-        watcher.pending?.get(response.id ?? 0)?.onResponse(response),
+        this.#watchers.onResponse(watcher, response.id ?? 0, response),
       );
     }
   }
 
-  /** A node that can't mark a volume is asked once for each stream. */
+  /** Asks the owner to mark a volume. If marking fails, the request is not repeated on the same stream. */
   #mark(volume: Volume): void {
     const { store, log } = this.#options;
     const { ID, Generation, NodeID, Spec } = volume;
-    const watcher = this.#watchers.get(NodeID);
+    const watcher = this.#watchers.byNode.get(NodeID);
     if (!watcher?.hasStoredInventory || watcher.marked?.get(ID) === Generation) return;
     if (!needsMarker(store, volume)) return;
     watcher.marked ??= new Map();
@@ -212,40 +164,25 @@ export class VolumeHosts {
   }
 
   #addDirectoriesOn(nodeId: NodeId): void {
-    if (!this.#watchers.get(nodeId)?.hasStoredInventory) return;
+    if (!this.#watchers.byNode.get(nodeId)?.hasStoredInventory) return;
     for (const task of this.#options.store.find('task', 'node', nodeId)) this.#addDirectories(task);
   }
 
-  /** Only the node knows whether a task's path is a directory. It then reports a copy, which gets a record. */
+  /** Only the node knows whether a task's path is a directory. If so, the node reports it as a copy, which then gets a record. */
   #addDirectories(task: Task): void {
     const { store, log } = this.#options;
     for (const { path = '', nameIn } of unrecordedPaths(store, task)) {
       const [node, name] = [store.get('node', task.NodeID), nameIn(1)];
-      if (!node || !this.#watchers.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
+      if (!node || !this.#watchers.byNode.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
       const stack = store.get('service', task.ServiceID)?.Spec.Labels[stackLabel];
       this.request(node.ID, 'add-directory', {
         name,
         path,
         labels: stack ? { [stackLabel]: stack } : {},
       }).catch((error: unknown) =>
-        log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a path is not recorded'),
+        log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a host path could not be recorded'),
       );
     }
-  }
-
-  #close(nodeId: NodeId): void {
-    const watcher = this.#watchers.get(nodeId);
-    if (!watcher) return;
-    this.#watchers.delete(nodeId);
-    watcher.sink.end();
-    for (const { onResponse } of watcher.pending?.values() ?? []) {
-      const error_message = `the connection between node ${this.#name(nodeId)} and the leader ended`;
-      onResponse({ error_code: 'unavailable', error_message });
-    }
-  }
-
-  #notConnected(nodeId: NodeId): ShoalError {
-    return new ShoalError('unavailable', `node ${this.#name(nodeId)} is not connected to the leader`);
   }
 
   #name(nodeId: NodeId): string {
@@ -260,7 +197,7 @@ function hasGoneDown({ object, previous }: { object: NodeState; previous?: NodeS
   return object.Status.State === 'down' && previous?.Status.State !== 'down';
 }
 
-/** Whether the owner's copy is the record's data but lacks its marker, as after the adoption from a running task. */
+/** Whether the owner's copy holds the recorded data but has no marker, as when the volume was adopted from a running task. */
 function needsMarker(
   view: View,
   { ID, Generation, NodeID, Spec, IsReserved, Operation, Seen }: Volume,

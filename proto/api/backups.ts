@@ -3,7 +3,7 @@ import type { BackupState } from '../objects/volume.ts';
 import type { StartedOperation } from '../volumes/operations.ts';
 
 export interface BackupStatus extends BackupState {
-  /** Empty for the cluster's own backup. */
+  /** The volume's name. Empty for the cluster's own backup. */
   readonly Volume: string;
   readonly IsOverdue: boolean;
 }
@@ -11,36 +11,36 @@ export interface BackupStatus extends BackupState {
 /** An element of GET /swarm/volumes/NAME/snapshots, which lists the oldest first. */
 export interface ListedSnapshot {
   readonly ID: string;
-  /** RFC 3339. */
+  /** When the snapshot was made, in RFC 3339. */
   readonly Time: string;
-  /** In bytes. */
+  /** The size in bytes. */
   readonly Size: number;
   /** `pause`, `live` or `dump`. */
   readonly Mode: string;
-  /** The node that made it. */
+  /** The node that made the snapshot. */
   readonly Node: string;
-  /** The volumes that were saved as of the same moment. */
+  /** The other volumes that were saved at the same moment. */
   readonly Together: readonly string[];
 }
 
 /** The body of POST /swarm/volumes/NAME/restore. */
 export interface RestoreVolumeRequest {
-  /** The start of an id. Default: `latest`. */
+  /** A prefix of the snapshot's id. Default: `latest`. */
   readonly Snapshot?: string;
   readonly Node?: string;
   /** The volume that gets the data. Default: NAME. */
   readonly As?: string;
-  /** Allows replacing data. */
+  /** Whether the restore may replace existing data. */
   readonly Force?: boolean;
-  /** Leaves out the volumes that were saved together with NAME. */
+  /** Whether to restore only NAME, without the volumes that were saved together with it. */
   readonly Alone?: boolean;
-  /** The directories of the host that are restored with NAME. Each has to be named. */
+  /** The host directories to restore together with NAME. Each must be listed explicitly. */
   readonly With?: readonly string[];
 }
 
 /** The response to POST /swarm/volumes/NAME/restore. */
 export interface RestoreVolumeResponse extends StartedOperation {
-  /** That of NAME. */
+  /** The snapshot from which the volume NAME is restored. */
   readonly Snapshot: ListedSnapshot;
   /** The volumes that were saved together with NAME, and are not restored. */
   readonly LeftOut: readonly string[];

@@ -6,7 +6,7 @@ import { isShoalError } from '../runtime/errors.ts';
 
 const mostAttempts = 10;
 
-/** Runs `readAndChange`, at most ten times, until nothing else changes the object between its read and its write. */
+/** Runs `readAndChange`, and repeats it when another writer changed the object in between. Makes at most ten attempts. */
 export async function retryOnConflict<T>(readAndChange: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
     try {

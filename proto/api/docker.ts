@@ -1,4 +1,4 @@
-/** Docker's responses, as far as clients read them. */
+/** The parts of Docker's responses that Shoal's clients read. */
 import type { Cluster, ClusterNode, IPAMConfig, Labels, NodeProblem } from '../objects/objects.ts';
 
 export interface Info {
@@ -27,8 +27,10 @@ export interface SwarmInfo {
   readonly Nodes?: number;
   readonly Managers?: number;
   readonly Cluster?: Pick<Cluster, 'ID' | 'Spec' | 'TLSInfo' | 'FeatureVersion'>;
-  /** Why other nodes may not reach this node at its address. */
+  /** A warning that explains why other nodes may be unable to reach this node at its address. */
   readonly AddressWarning?: string;
+  /** `AddressWarning`, split into its cause and remedies. Daemons of 0.3.0 don't send this field. */
+  readonly AddressProblem?: { readonly Cause: string; readonly Remedies: readonly string[] };
 }
 
 export type ListedNode = Omit<ClusterNode, 'Private' | 'Problems'> & {

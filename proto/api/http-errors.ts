@@ -4,7 +4,7 @@
  */
 import { type ErrorCode, isErrorCode, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 
-/** Also the name of the trailer when a response fails after it has begun. */
+/** The header with the error code. A response that fails after it has begun sends a trailer of the same name. */
 export const errorCodeHeader = 'shoal-error-code';
 
 /** SwarmKit's names of error codes, as in the messages that Docker passes on. */
@@ -18,17 +18,17 @@ const swarmKitCodes: Partial<Record<ErrorCode, string>> = {
   'not-supported': 'Unimplemented',
 };
 
-/** An error that SwarmKit's managers would return. Its response has the prefix that Docker's messages then have. */
+/** Creates an error that SwarmKit's managers would return. Its HTTP response gets the same message prefix as Docker's. */
 export function swarmError(code: ErrorCode, message: string): ShoalError {
   return new ShoalError(code, message, { details: { swarmkit: swarmKitCodes[code] ?? '' } });
 }
 
-/** A thrown ShoalError in the form of swarmError; other errors unchanged. */
+/** Converts a ShoalError with swarmError. Returns other errors unchanged. */
 export function asSwarmError(error: unknown): unknown {
   return isShoalError(error) && swarmKitCodes[error.code] ? swarmError(error.code, error.message) : error;
 }
 
-/** The response that reports `error`. An error that is not ours gets the code `otherwise`. */
+/** Builds the HTTP response for `error`. An error other than a ShoalError gets the code `otherwise`. */
 export function errorResponse(error: unknown, otherwise: ErrorCode) {
   const { code, message, details, httpStatus } = isShoalError(error)
     ? error
@@ -43,27 +43,22 @@ export function errorResponse(error: unknown, otherwise: ErrorCode) {
   return { status: httpStatus, headers, body };
 }
 
-/** The error that a response reports. `code` is the value of errorCodeHeader. */
+/** Converts an HTTP error response to a ShoalError. `code` is the value of errorCodeHeader. */
 export function errorOfResponse(status: number, code: unknown, body: string): ShoalError {
   const message = messageOfBody(body, status).replace(/^rpc error: code = \w+ desc = /, '');
   if (typeof code === 'string' && isErrorCode(code)) return new ShoalError(code, message);
-  return new ShoalError(foreignCode(status, message), message, { details: code ? {} : { sentCode: 'none' } });
+  return new ShoalError(foreignCode(status, message), message);
 }
 
 /** Docker's message for an unknown route, which all releases send. */
-export const unknownRoute = 'page not found';
+export const unknownPath = 'page not found';
 
-/**
- * Whether the daemon lacks a route that 0.3.0 or a later release added. Daemons that have such a route send a code with
- * every error. It says nothing about older routes, where a missing object has no code either.
- */
-export function lacksRoute(error: unknown): boolean {
-  return (
-    isShoalError(error, 'not-found') && (error.details.sentCode === 'none' || error.message === unknownRoute)
-  );
+/** Whether the error means that the daemon has no handler for the request, which can happen with an older release. */
+export function lacksHandler(error: unknown): boolean {
+  return isShoalError(error, 'not-found') && error.message === unknownPath;
 }
 
-/** Docker Engines and daemons up to 0.2.0 send no code, and only their message tells a conflict from other failures. */
+/** Docker Engines send no error code, so only the message distinguishes a conflict from other failures. */
 function foreignCode(status: number, message: string): ErrorCode {
   if (message.includes('update out of sequence')) return 'out-of-sequence';
   if (status === 404) return 'not-found';

@@ -18,45 +18,45 @@ export interface MissingBlobs {
 }
 
 export interface ImagePush {
-  /** As the user's engine names it. */
+  /** The image's name in the user's engine. */
   readonly Name: string;
   /** The stack that the image belongs to. A user who is limited to one stack may leave it out. */
   readonly Stack?: string;
   /** The digest of the image's configuration, which lists the layers. */
   readonly Config: string;
-  /** True: kept until it is removed or its name gets another image. False: kept while a revision needs it. */
+  /** A tagged image is kept until it is removed or its tag moves. An untagged image is kept while a service revision needs it. */
   readonly IsTagged: boolean;
 }
 
 export interface ListedImage {
-  /** With a tag, such as `shop/web:latest`. */
+  /** The image's name with its tag, such as `shop/web:latest`. */
   readonly Name: string;
   readonly Digest: string;
-  /** What a service's spec names: `shoal.internal/NAME@DIGEST`. */
+  /** The reference that a service's spec uses: `shoal.internal/NAME@DIGEST`. */
   readonly Reference: string;
   readonly Stack?: string;
   readonly Platform: { readonly OS: string; readonly Architecture: string };
-  /** The paths that it declares as volumes. */
+  /** The paths that the image declares as volumes. */
   readonly Volumes: readonly string[];
-  /** Of all its blobs, uncompressed. */
+  /** The total uncompressed size of the image's blobs. */
   readonly Size: number;
   readonly PushedAt: string;
   readonly IsTagged: boolean;
   /**
-   * Whether the caller's deploys use it for its plain name, in place of a registry's image. That is so for a tagged image
+   * Whether the caller's deploys resolve the plain name to this image instead of a registry's. That is true for a tagged image
    * that the caller or an admin has pushed.
    */
   readonly IsDefault: boolean;
-  /** The names of the services that run it, and of the others that have it in their history. */
+  /** The names of the services that run the image or have the image in their history. */
   readonly Services: readonly string[];
   readonly History: readonly string[];
-  /** Only with `?copies=true`: how many managers have all its blobs, how many lack some, and how many did not answer. */
+  /** How many managers have all of the image's blobs, lack some, or did not answer. Present only with `?copies=true`. */
   readonly Copies?: { readonly Complete: number; readonly Incomplete: number; readonly Unknown: number };
 }
 
-/** A name whose image a service runs is refused. Images in a service's history only lose their tag. */
+/** The result of removing a name. Removal is refused while a service runs the image. Images in a service's history only lose their tag. */
 export interface ImageRemoval {
-  /** References. */
+  /** The references of the removed images. */
   readonly Removed: readonly string[];
   readonly Kept: readonly { readonly Reference: string; readonly History: readonly string[] }[];
 }

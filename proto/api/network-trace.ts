@@ -2,18 +2,18 @@ export interface TraceStep {
   /** The host's name. */
   readonly Node: string;
   readonly Text: string;
-  /** The connection ends at this step. */
+  /** Whether the connection fails at this step. */
   readonly Breaks: boolean;
 }
 
-/** A task where the connection may end. */
+/** A task that the connection may reach. */
 export interface TraceEnd {
   readonly Task: string;
   readonly Node: string;
   readonly Address: string;
   readonly Steps: readonly TraceStep[];
   readonly Reached: boolean;
-  /** Whether a real connection has tested the whole path; otherwise Reached follows from the state of the kernels. */
+  /** Whether a real connection has tested the whole path. If false, `Reached` is inferred from the nodes' kernel state. */
   readonly Probed: boolean;
 }
 
@@ -21,13 +21,13 @@ export interface NetworkTrace {
   readonly From: string;
   readonly To: string;
   readonly Steps: readonly TraceStep[];
-  /** One for each address of the name. */
+  /** One path for each address that the name resolves to. */
   readonly Ways: readonly {
     readonly Address: string;
     readonly Steps: readonly TraceStep[];
     readonly Ends: readonly TraceEnd[];
   }[];
-  /** Whether every path, none, or only some reach a task. */
+  /** Whether all paths reach a task (`reached`), none does (`broken`), or only some do (`partly`). */
   readonly Outcome: 'reached' | 'broken' | 'partly';
 }
 

@@ -1,8 +1,8 @@
 /** Responses about networks that are not part of Docker's API. */
 
-/** Names of the nodes that have programmed something, and of those that are up and have not yet. */
+/** The names of the nodes that have applied an update to their kernel, and of the live nodes that have not applied it yet. */
 export interface Programming {
-  /** The update that sent its present state to the nodes; 0 when none has yet. */
+  /** The number of the update that sent the current state to the nodes, or 0 when it has not been sent. */
   readonly Version: number;
   readonly Programmed: readonly string[];
   readonly Missing: readonly string[];
@@ -14,27 +14,27 @@ export interface NetworkEndpoints {
     readonly Name: string;
     /** The node's own addresses on the network. */
     readonly Addresses: readonly string[];
-    /** The last update that it has programmed; 0 when unknown. */
+    /** The last update that the node has programmed, or 0 when unknown. */
     readonly Version: number;
-    /** `silent`: the node is up, but its data plane is not connected to the leader. */
+    /** The state `silent` means that the node is up, but its data plane is not connected to the leader. */
     readonly State: 'current' | 'behind' | 'silent' | 'down';
     readonly Problems: readonly string[];
   }[];
   readonly Services: readonly (Programming & {
     readonly ID: string;
     readonly Name: string;
-    /** None in dnsrr mode. */
+    /** The service's virtual addresses. Empty in dnsrr mode. */
     readonly VirtualAddresses: readonly string[];
     readonly Ports: readonly string[];
   })[];
   readonly Endpoints: readonly (Programming & {
-    /** web.1 */
+    /** The task's name, such as `web.1`. */
     readonly Name: string;
     readonly Service: string;
     readonly TaskID: string;
     readonly Node: string;
     readonly Addresses: readonly string[];
-    /** `draining`: gets no new connections. */
+    /** A `draining` task gets no new connections. */
     readonly State: 'serving' | 'draining';
   })[];
 }
@@ -44,8 +44,8 @@ export interface NetworkDifference {
   /** The last update that was sent to the node; 0 when none was. */
   readonly Version: number;
   /**
-   * What the node would run now, in order: lines of nft, ip, bridge, wg, sysctl and iptables. Empty when nothing
-   * differs.
+   * The commands for nft, ip, bridge, wg, sysctl and iptables that the node would run now, in order. Empty when its kernel is up
+   * to date.
    */
   readonly Operations: readonly string[];
 }

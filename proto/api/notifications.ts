@@ -4,20 +4,20 @@ import type { Problem } from './problems.ts';
 export const webhookFormats = ['json', 'slack', 'ntfy'] as const;
 export type WebhookFormat = (typeof webhookFormats)[number];
 
-/** The body of a request in the format `json`. Users' programs read it, so fields are only ever added. */
+/** The body of a webhook request in the format `json`. Users' programs parse it, so fields may be added but never removed. */
 export interface Notification {
   readonly Version: 1;
-  /** A manager repeats it when it retries the request. */
+  /** The id stays the same when a manager retries the request. */
   readonly ID: string;
   readonly Type: 'problems' | 'test';
   readonly Time: string;
   readonly Cluster: { readonly ID: string; readonly Name: string };
-  /** The host name of the manager that sends it. */
+  /** The host name of the manager that sends the notification. */
   readonly Manager: string;
   readonly Began: readonly Problem[];
-  /** As they were announced, without remedies. */
+  /** The problems that have ended, as they were announced but without remedies. */
   readonly Ended: readonly Problem[];
-  /** The number of further problems, which are announced when others have ended. */
+  /** The number of problems that were left out. They are announced once other problems have ended. */
   readonly Omitted: number;
 }
 
@@ -32,13 +32,13 @@ export interface WebhookRequest {
 export interface Delivery {
   readonly Time: string;
   readonly IsDelivered: boolean;
-  /** The HTTP status, or why there is none. */
+  /** The HTTP status, or the reason why there was no response. */
   readonly Answer: string;
 }
 
 export interface ListedWebhook {
   readonly Name: string;
-  /** Scheme, host and port. The rest of the URL is a secret. */
+  /** The scheme, host and port of the webhook's URL. The rest of the URL is a secret. */
   readonly Origin: string;
   readonly Format: WebhookFormat;
   readonly CreatedAt: string;

@@ -3,9 +3,9 @@
 import type { NetworkId, NodeId, SecretId, ServiceId, TaskId } from '../objects/ids.ts';
 import type * as objects from '../objects/objects.ts';
 import type { DesiredState, TaskState } from '../objects/task-state.ts';
-import type { ListedRoute } from '../routes/listing.ts';
 import type { AddressedPort } from '../syntax/port-syntax.ts';
 import type { Problem } from './problems.ts';
+import type { ListedRoute } from './routes.ts';
 
 export interface NodeRow extends Pick<objects.NodeSpec, 'Availability' | 'Labels'> {
   ID: NodeId;
@@ -27,17 +27,17 @@ export interface ServiceRow {
   Mode: keyof objects.ServiceMode;
   Running: number;
   Completed: number;
-  /** Tasks that are to run; for a job, to complete. */
+  /** The number of tasks that should be running. For a job, it is the number of tasks that should complete. */
   Desired: number;
   Ports: AddressedPort[];
-  /** Absent without routes. */
+  /** Absent when the service has no routes. */
   Routes?: ListedRoute[];
   Networks: string[];
   Secrets: SecretId[];
   Update: (Pick<objects.UpdateStatus, 'State' | 'Message'> & { Done: number }) | undefined;
   Cron: CronRow | undefined;
   Autoscale: string | undefined;
-  /** Whether Reason is the last failure of a task. Daemons of 0.2.0 don't send it. */
+  /** Whether `Reason` describes the last failure of a task. Daemons of 0.2.0 don't send this field. */
   HasFailed?: boolean;
   Reason: string | undefined;
 }
@@ -87,19 +87,19 @@ export interface Amounts {
 /** One line of the response. */
 export interface OverviewMessage {
   readonly Changed: { [K in RowKind]?: Rows[K][] };
-  /** Ids, which may include some that the client never got. The tasks of a service are removed with it. */
+  /** The ids of removed objects, which may include ids that the client never received. A service's tasks are removed with the service. */
   readonly Removed: { [K in RowKind]?: string[] };
-  /** The whole list, when it has changed. Daemons of 0.2.0 don't send it. */
+  /** The whole list of problems, sent when it has changed. Daemons of 0.2.0 don't send it. */
   readonly Problems?: readonly Problem[];
   /** Whether further lines follow at once. */
   readonly More: boolean;
 }
 
 export interface Usage {
-  /** How often nodes measure at present. */
+  /** The nodes' current interval between measurements. */
   readonly PeriodMs: number;
-  /** Of the selected tasks together, oldest first. `Time` is in seconds since the epoch. */
+  /** The combined usage of the selected tasks, oldest first. `Time` is in seconds since the epoch. */
   readonly History: readonly (Amounts & { readonly Time: number })[];
-  /** Of all measured nodes and services, by id. */
+  /** The latest usage of all measured nodes and services, keyed by id. */
   readonly Latest: Readonly<Record<string, Amounts>>;
 }

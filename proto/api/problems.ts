@@ -28,50 +28,50 @@ export type ProblemKind = (typeof problemKinds)[number];
 
 export interface ProblemObject {
   readonly Type: 'cluster' | 'node' | 'service' | 'volume' | 'network' | 'user';
-  /** Empty for the cluster. */
+  /** The object's id. Empty when the object is the cluster. */
   readonly ID: string;
   readonly Name: string;
 }
 
 /** One way to deal with a problem. */
 export interface Remedy {
-  /** What it does, when it applies, and which data it discards. */
+  /** What the remedy does, when it applies, and which data it discards. */
   readonly Text: string;
-  /** A complete line for a shell. Unless it is read-only, it ends the problem if the condition in `Text` holds. */
+  /** A complete shell command. Unless it is read-only, it fixes the problem if the condition in `Text` holds. */
   readonly Command?: string;
-  /** The name of the host on which root has to run the command. Without it, any client of the cluster can. */
+  /** The host on which root has to run the command. If absent, any client of the cluster can run it. */
   readonly Host?: string;
-  /** The command only shows more about the problem. */
+  /** Set when the command only shows more information about the problem. */
   readonly IsReadOnly?: true;
-  /** The time of the data that it brings back, in RFC 3339. Clients show the age, which would keep changing the list. */
+  /** When the data that the remedy restores was saved, in RFC 3339. Clients compute the age, so that the list stays stable. */
   readonly DataFrom?: string;
 }
 
 export interface Advised {
-  /** The best remedy comes first. Managers of 0.3.0 don't send it, so clients read it with `adviceOf`. */
+  /** The remedies, best first. Managers of 0.3.0 don't send this field, so clients read it through `adviceOf`. */
   readonly Advice: readonly Remedy[];
   /** The same remedies as lines of text. */
   readonly Remedies: readonly string[];
 }
 
 export interface Problem extends Advised {
-  /** The same as long as the problem lasts, also when its kind or cause changes. */
+  /** The id stays the same while the problem lasts, even if its kind or cause changes. */
   readonly ID: string;
   readonly Kind: ProblemKind;
   readonly Object: ProblemObject;
-  /** A sentence about the object, without its name. It can contain what users and their programs wrote. */
+  /** A sentence about the object that omits the object's name. It may contain text from users or their programs. */
   readonly Cause: string;
-  /** When it began, in RFC 3339. */
+  /** When the problem began, in RFC 3339. */
   readonly Since: string;
-  /** It follows from an update or a restart that is going as it should, so nobody is notified. */
+  /** Set when the problem results from a normal update or restart. No notification is sent then. */
   readonly IsPlanned?: true;
   /** The task whose log may show the cause. */
   readonly TaskID?: TaskId;
-  /** What `shoal doctor --fix` does about it. */
+  /** What `shoal doctor --fix` does about the problem. */
   readonly Fix?: { readonly action: 'renew-certificate' | 'prune-images'; readonly nodeId: NodeId };
 }
 
-/** `cluster`, a node's name, or the type and name of another object. */
+/** Returns the object's display name: `cluster`, a node's name, or the type and name of any other object. */
 export function objectText({ Type, Name }: ProblemObject): string {
   if (Type === 'cluster') return Type;
   return Type === 'node' ? Name : `${Type} ${Name}`;

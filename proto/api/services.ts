@@ -1,29 +1,32 @@
 /** Responses about services and tasks that are not part of Docker's API. */
 
 import type { CronRun } from '../objects/objects.ts';
-import type { ListedRoute } from '../routes/listing.ts';
+import type { DescribedUpdate, FieldChange } from '../objects/service.ts';
 import type { Problem } from './problems.ts';
+import type { ListedRoute } from './routes.ts';
 
 /** One change of a service, or one deployment of a stack. Responses list the newest first. */
 export interface HistoryEntry {
-  /** The number of the revision or deployment; 0 when only the stack's services have a record of it. */
+  /** The number of the revision or deployment. It is 0 for a deployment that only the stack's services have recorded. */
   readonly Number: number;
   readonly At: string;
   readonly By: string;
   readonly What: string;
-  /** Whether a rollback to it is possible. */
+  /** The structured form of `What`. Absent if the change was recorded, or the response sent, by release 0.3.0 or earlier. */
+  readonly Updates?: readonly DescribedUpdate[] | undefined;
+  /** Whether a rollback to this entry is possible. */
   readonly IsKept: boolean;
 }
 
 /** The history of a task, and the reason for its present state. */
 export interface TaskWhy {
   readonly ID: string;
-  /** `web.1`, or `web.NODEID` for a global service. */
+  /** The task's name, such as `web.1`, or `web.NODEID` for a global service. */
   readonly Name: string;
   readonly Node: string;
   readonly State: string;
   readonly DesiredState: string;
-  /** Empty for a task that runs as desired. */
+  /** Why the task is in its current state. Empty when the task runs as desired. */
   readonly Reason: string;
   readonly Timeline: readonly {
     readonly At: string;
@@ -37,29 +40,26 @@ export interface TaskWhy {
 export interface ServiceWhy {
   readonly ID: string;
   readonly Name: string;
-  /**
-   * What the service as a whole waits for (its update's message, dependencies), and what nodes are not able to do for
-   * it.
-   */
+  /** Why the whole service waits (for its update or its dependencies), and what nodes can't do for the service. */
   readonly Reasons: readonly string[];
-  /** Its entries in the list of problems. Daemons of 0.2.0 don't send them. */
+  /** The service's entries in the list of problems. Daemons of 0.2.0 don't send them. */
   readonly Problems?: readonly Problem[];
-  /** Absent without routes. */
+  /** Absent when the service has no routes. */
   readonly Routes?: readonly ListedRoute[];
   readonly Tasks: readonly TaskWhy[];
 }
 
 /** The preview of one task: the node it would be placed on, or why there is none. */
 export interface TaskPreview {
-  /** `web.1`, or `web.HOST` for a global service. */
+  /** The task's name, such as `web.1`, or `web.HOST` for a global service. */
   readonly Task: string;
-  /** Empty when no node is suitable. */
+  /** The node on which the task would be placed. Empty when no node is suitable. */
   readonly Node: string;
-  /** Why no node is suitable; else empty. */
+  /** Why no node is suitable. Empty when the task has a node. */
   readonly Reason: string;
   /** The node of the task that this one replaces. */
   readonly From?: string;
-  /** The volumes, or the pinned slot, that decide on its node. */
+  /** The volumes, or the pinned slot, that determine the task's node. */
   readonly Volumes?: readonly string[];
 }
 
@@ -74,10 +74,14 @@ export interface ServicePreview {
 }
 
 /** A service that changes, with the differences between its specs. */
-export type PlannedService = ServicePreview & { readonly Differences: readonly string[] };
+export interface PlannedService extends ServicePreview {
+  readonly Differences: readonly string[];
+  /** The same differences in structured form. Managers of 0.3.0 don't send them. */
+  readonly Changes?: readonly FieldChange[];
+}
 
 export interface Plan {
-  /** Identifies everything in the plan except the nodes, which are decided only when tasks are placed. */
+  /** Identifies the plan's content. The nodes are excluded, because they are chosen only when the tasks are placed. */
   readonly Version: string;
   readonly Services: readonly PlannedService[];
 }
@@ -101,12 +105,12 @@ export interface Run {
   StartedAt?: string;
   EndedAt?: string;
   Iteration?: number;
-  /** The run's last failed task, else its last task; absent when its tasks are no longer kept. */
+  /** The run's last failed task, or its last task if none failed. Absent when the run's tasks have been deleted. */
   TaskID?: string;
   Outcome: CronRun['Outcome'];
 }
 
-/** The plan for removing another object than a service or stack, or for moving or restoring a volume. */
+/** The plan for removing an object other than a service or stack, or for moving or restoring a volume. */
 export interface ActionPlan {
   /** With `?planVersion=`, the action is refused unless its plan still has this version. */
   readonly Version: string;

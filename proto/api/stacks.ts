@@ -1,7 +1,39 @@
 /** The requests and responses of /stacks and of imports. */
 
-import type { CompiledStack } from '../compose/compose.ts';
-import { type Labels, stackLabel } from '../objects/objects.ts';
+import {
+  type ConfigSpec,
+  type Labels,
+  type NetworkSpec,
+  type SecretSpec,
+  type ServiceSpec,
+  stackLabel,
+} from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+
+/** A stack's objects. They refer to networks, secrets and configs by name. */
+export interface CompiledStack {
+  readonly services: ServiceSpec[];
+  readonly networks: NetworkSpec[];
+  readonly secrets: SecretSpec[];
+  readonly configs: ConfigSpec[];
+  /** Each warning has the form `file:line: path: message`. */
+  readonly warnings: readonly string[];
+  /** Unsupported features, in the same format as `warnings`. A stack that uses any of them can't be deployed. */
+  readonly refusals: readonly string[];
+  /** Maps `kind name`, such as `network app_default`, to the object's position as `file:line: path`. */
+  readonly places: ReadonlyMap<string, string>;
+  /** The merged files with substituted variables and without the contents of secrets, as a compose file. */
+  readonly source: string;
+}
+
+/** Checks a stack's name by Docker's rule. Throws ShoalError 'invalid-argument'. */
+export function checkStackName(name: string): void {
+  if (/^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/.test(name)) return;
+  throw new ShoalError(
+    'invalid-argument',
+    `invalid stack name ${JSON.stringify(name)}: letters, digits, - and _ only, starting and ending with a letter or digit`,
+  );
+}
 
 export type StackObjectKind = 'service' | 'network' | 'secret' | 'config';
 
@@ -30,11 +62,11 @@ export interface ImportSummary {
   readonly refused: readonly Refusal[];
   /** Hostnames of nodes that get new labels. */
   readonly labelled: readonly string[];
-  /** Hostnames without a node. */
+  /** Hostnames for which this cluster has no node. */
   readonly absent: readonly string[];
   /** Names of new stacks. */
   readonly stacks: readonly string[];
-  /** The volumes that are recorded on their hosts; absent before 0.3.0. */
+  /** The volumes that the import records, each with its host. Releases before 0.3.0 don't send this field. */
   readonly volumes?: readonly { readonly name: string; readonly hostname: string }[];
 }
 
@@ -51,7 +83,7 @@ export interface ObjectName {
   Name: string;
 }
 
-/** The value of `filters` with which /services lists those of a stack. */
+/** Returns the `filters` value that makes /services list the services of a stack. */
 export function servicesFilter(stack: string): string {
   return JSON.stringify({ label: [`${stackLabel}=${stack}`] });
 }
@@ -70,7 +102,7 @@ export function deployBody(compiled: CompiledStack, prune: boolean) {
   };
 }
 
-/** `Spec`: the type of the specs, which managers have yet to check. */
+/** The body of an import. The type `Spec` is `unknown` until the managers have validated the specs. */
 export interface ImportBody<Spec = unknown> {
   readonly Origin: string;
   readonly Networks: readonly Spec[];

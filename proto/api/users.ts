@@ -3,11 +3,11 @@ import type { User } from '../objects/access.ts';
 
 export interface UserResponse extends Omit<User, 'Certificate'> {
   readonly ExpiresAt: string;
-  /** The user's client still trusts a root that was replaced. */
+  /** Whether the user's client still trusts a root certificate that has been replaced. */
   readonly HasFormerRoot: boolean;
 }
 
-/** What a user's client needs besides its key, which never leaves it. */
+/** What a user's client needs besides its private key, which never leaves the client. */
 export interface IssuedResponse extends UserResponse {
   readonly Certificate: string;
   readonly TrustRoot: string;

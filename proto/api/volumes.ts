@@ -1,15 +1,18 @@
-/** Requests and responses of /swarm/volumes. Docker's /volumes is about one engine, and stays with that engine. */
+/** Requests and responses of /swarm/volumes. Docker's /volumes concerns a single engine, and that engine answers it. */
 
 import type { BackupState, VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
 import { isSlotPin } from '../options/volume-mounts.ts';
+import { nounWithNames } from '../syntax/wording.ts';
 import type { Advised } from './problems.ts';
 import type { ActionPlan } from './services.ts';
 
 /**
- * - `reserved`: no task has started on it yet.
- * - `busy`: it has an operation.
- * - `missing`, `replaced`: its node no longer has it, or has another volume of its name.
- * - `ambiguous`: it has no record because several nodes have data of that name, and a task waits for the user's choice.
+ * The states of a volume:
+ *
+ * - `reserved`: no task has started on the volume yet.
+ * - `busy`: an operation is in progress.
+ * - `missing`, `replaced`: the node no longer has the volume, or has a different volume of that name.
+ * - `ambiguous`: there is no record because several nodes have data of that name, and a task waits for the user's choice.
  */
 export const volumeStates = [
   'ready',
@@ -23,23 +26,23 @@ export const volumeStates = [
 ] as const;
 export type VolumeState = (typeof volumeStates)[number];
 
-/** Absent where the node was not asked, did not answer in time, or can't see its engine's directories. */
+/** The fields are absent when the node was not queried, did not answer in time, or can't see its engine's directories. */
 export interface VolumeSize {
-  /** In bytes. */
+  /** The size in bytes. */
   readonly Size?: number;
-  /** The last change of a file in it, RFC 3339. */
+  /** When a file in the volume last changed, in RFC 3339. */
   readonly ChangedAt?: string;
 }
 
 /** An element of GET /swarm/volumes. Sizes are measured only with `?size=true`, so polling costs the nodes nothing. */
 export interface ListedVolume extends VolumeSize {
-  /** The id, the node and the generation are empty while the name has no record. */
+  /** The volume's id. The id, the node and the generation are empty if the cluster has no record of the volume. */
   readonly ID: string;
   readonly Name: string;
   readonly Stack: string;
   readonly NodeID: string;
   readonly Node: string;
-  /** The directory of the node that has the data. Absent for a volume of the engine. */
+  /** The host directory that holds the data. Absent for an engine volume. */
   readonly Path?: string;
   readonly Generation: number;
   readonly CreatedAt?: string;
@@ -59,32 +62,30 @@ export interface ListedVolumeUser {
   /** Absent when all slots mount the volume. */
   readonly Slot?: number;
   readonly IsWritable: boolean;
-  /** Whether its tasks run only on the volume's node. Global services, for example, don't. */
+  /** Whether the service's tasks run only on the volume's node. This is false for global services, for example. */
   readonly IsBound: boolean;
 }
 
-/**
- * GET /swarm/volumes/NAME. It also answers for names that nodes have and the cluster does not record, with the state
- * `unrecorded`.
- */
+/** The response of GET /swarm/volumes/NAME. A volume that exists on nodes but has no record gets the state `unrecorded`. */
 export interface InspectedVolume extends Omit<ListedVolume, 'State'> {
   readonly State: VolumeState | 'unrecorded';
-  /** The other volumes that tasks mount together with it, and that therefore have to be on its node. */
+  /** The other volumes that tasks mount together with this volume, and that must therefore be on the same node. */
   readonly PlacedWith: readonly string[];
-  /** The current copy first. */
+  /** The volume's copies. The current copy comes first. */
   readonly Copies: readonly ListedCopy[];
   readonly OldCopies: readonly ListedOldCopy[];
 }
 
-/** A volume of the name on one node, as that node last reported it. */
+/** One node's volume with this name, as the node last reported it. */
 export interface ListedCopy extends VolumeSize {
   readonly NodeID: string;
   readonly Node: string;
   readonly IsNodeDown: boolean;
   /**
-   * `outdated`: it was the volume's data before a move, a restore or `assign`. `unused`: it was created for a task that
-   * never started. `removed`: it stayed when a volume of this name was removed. `unknown`: nothing says how it
-   * relates to the volume.
+   * - `outdated`: the copy was the volume's data before a move, a restore or `assign`.
+   * - `unused`: the copy was created for a task that never started.
+   * - `removed`: the copy stayed behind when a volume of this name was removed.
+   * - `unknown`: the copy's relation to the volume is unknown.
    */
   readonly Status: 'current' | 'outdated' | 'unused' | 'removed' | 'unknown';
 }
@@ -92,48 +93,50 @@ export interface ListedCopy extends VolumeSize {
 /** Data that a move, an import or a restore has replaced. It is kept for a week in a volume with another name. */
 export interface ListedOldCopy extends ListedCopy {
   readonly Name: string;
-  /** RFC 3339. */
+  /** When the old copy expires, in RFC 3339. */
   readonly KeptUntil: string;
 }
 
 /** An element of GET /swarm/volume-copies: data on a node that is not the current data of a recorded volume. */
 export interface OtherCopy extends VolumeSize {
-  /** Of a directory of the node. */
+  /** The path, if the copy is a host directory. */
   readonly Path?: string;
   readonly Name: string;
-  /** The stack that it was created for; empty when the node doesn't know. */
+  /** The stack that the copy was created for. Empty when the node doesn't know. */
   readonly Stack: string;
   readonly NodeID: string;
   readonly Node: string;
   readonly IsNodeDown: boolean;
   /**
-   * - `outdated`, `unknown`: the volume is on another node, and this was its data, or nothing says what it is.
-   * - `old`: a move, an import or a restore has replaced it.
-   * - `removed`: it stayed behind when the volume was removed. No task starts on it.
-   * - `in-use`, `unused`: a service mounts it without a record, as a global one does, or no service does.
+   * - `outdated`: the volume is on another node, and this copy is its former data.
+   * - `unknown`: the volume is on another node, and this copy's relation to it is unknown.
+   * - `old`: a move, an import or a restore has replaced this copy.
+   * - `removed`: the copy stayed behind when the volume was removed. No task starts on it.
+   * - `in-use`: a service, such as a global service, mounts the copy without a record.
+   * - `unused`: no service mounts the copy.
    */
   readonly Status: 'outdated' | 'unknown' | 'old' | 'removed' | 'in-use' | 'unused';
-  /** The volume's current data is lost or on a node that is down, so the user may need this copy. */
+  /** Whether the user may need this copy, because the volume's current data is lost or is on a node that is down. */
   readonly IsLastResort: boolean;
   /** When an old copy expires, RFC 3339. The old copy of a directory stays until the user deletes it. */
   readonly KeptUntil?: string;
 }
 
-/** `db` or `db.2`. */
+/** Returns the name of the service or replica that mounts a volume, such as `db` or `db.2`. */
 export function userName({ Service, Slot }: Pick<ListedVolumeUser, 'Service' | 'Slot'>): string {
   return Slot === undefined ? Service : `${Service}.${Slot}`;
 }
 
-/** `node down`, or the operation: `being moved to node h2`. */
+/** Returns the volume's state for display, such as `node down`, or its operation, such as `being moved to node h2`. */
 export function stateText({ State, Operation }: Pick<InspectedVolume, 'State' | 'Operation'>): string {
   if (State === 'busy' && Operation) return Operation.Description;
   return State === 'ambiguous' ? 'needs a choice' : State.replace('-', ' ');
 }
 
-/** What the names in a task's preview mean for the task. */
+/** Explains how the volumes or the pinned slot in a task's preview bind the task to its node. */
 export function boundText(names: readonly string[]): string {
   if (names.every(isSlotPin)) return 'pinned to its node';
-  return `stays with ${names.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')}`;
+  return `stays with ${nounWithNames('volume', names)}`;
 }
 
 /** The body of POST /swarm/volumes/NAME/assign. */
@@ -155,7 +158,7 @@ export interface AssignResponse {
 
 /** The response of DELETE /swarm/volumes/NAME. */
 export interface RemoveResponse {
-  /** About data that stays on nodes. */
+  /** Warnings about data that stays on nodes. */
   readonly Warnings: readonly string[];
 }
 
@@ -175,8 +178,8 @@ export interface VolumeRemovalPlan extends ActionPlan {
 export interface MovePlan extends ActionPlan {
   /** The node that the plan is for. Absent when no node was named and none is suitable. */
   readonly NodeID?: string;
-  /** Why a drain leaves the volume, and those that move with it, on their node. `Reason` completes "because …". */
+  /** Why a drain does not move this volume or the volumes mounted with it. `Reason` is printed after "because". */
   readonly Stays?: { readonly Reason: string; readonly Volumes: readonly string[] };
-  /** All other nodes, the best first. */
+  /** All other nodes, with the best target first. */
   readonly Targets: readonly { readonly ID: string; readonly Name: string; readonly Refusal?: string }[];
 }

@@ -1,12 +1,12 @@
 /**
- * Backups: the whole cluster in one sealed file, including the CA's key and secrets.
+ * The backup file: the whole cluster in one encrypted file, including the CA's key and secrets.
  *
- * In: the store's snapshot, and a key. Out: the file, in pieces; or the content of a file, or an error that
- * explains why it can't be opened. Only the cluster's id, the time and similar data of the head are in plain text.
+ * In: the store's snapshot, and a key. Out: the file, in pieces; or the content of a file, or an error that explains why it can't
+ * be opened. Only the head, with the cluster's id, the time and similar data, is in plain text.
  *
- * The file: magic number, length and JSON of the head, the content (gzip, then AES-256-GCM with a key derived from
- * the user's by scrypt), the tag. The head is authenticated. The content: length and JSON of the facts, then the
- * store's snapshot.
+ * The file consists of a magic number, the head's length and JSON, the content, and the authentication tag, which also covers the
+ * head. The content is compressed with gzip and encrypted with AES-256-GCM, under a key that scrypt derives from the user's key.
+ * It consists of the length and JSON of the facts, followed by the store's snapshot.
  */
 import { createCipheriv, createDecipheriv, createHmac, scrypt, timingSafeEqual } from 'node:crypto';
 import { PassThrough } from 'node:stream';
@@ -25,22 +25,20 @@ const lengthBytes = 4;
 const pieceBytes = 256 * 1024;
 const newKeyBytes = 32;
 const backupKeyPrefix = 'SHOALBACKUP-1-';
-/** 32 MiB and about a tenth of a second. */
+/** These scrypt parameters need 32 MiB and about a tenth of a second. */
 const cost = { N: 2 ** 15, r: 8, p: 1 };
 const costMemoryBytes = 64 * 1024 * 1024;
 
-/**
- * The key that opens a backup: the cluster's unlock key at that time, or one that was given or generated for it.
- */
+/** The key that opens a backup: the cluster's unlock key at that time, or a key that was given or generated for the backup. */
 export type SealedUnder = 'unlock-key' | 'backup-key';
 
 /** The head of the file, which is readable without a key. */
 export interface BackupHead {
   readonly format: 1;
   readonly clusterId: string;
-  /** RFC 3339. */
+  /** When the backup was created, in RFC 3339. */
   readonly createdAt: string;
-  /** The version of the program that wrote it. */
+  /** The version of the program that wrote the backup. */
   readonly version: string;
   readonly sealedUnder: SealedUnder;
 }
@@ -50,7 +48,7 @@ export interface BackupFacts {
   /** The index of the last entry in the backup. */
   readonly index: number;
   readonly term: number;
-  /** The manager that created it. */
+  /** The manager that created the backup. */
   readonly nodeId: string;
   readonly members: readonly { readonly raftId: number; readonly nodeId: string; readonly address: string }[];
 }
@@ -58,25 +56,22 @@ export interface BackupFacts {
 export interface Backup {
   readonly head: BackupHead;
   readonly facts: BackupFacts;
-  /** See Store.snapshot. */
+  /** The serialized store; see Store.snapshot. */
   readonly state: Uint8Array;
 }
 
-/**
- * The content of a new backup; the state may be in pieces that are created when they are read, see
- * Store.snapshotPieces.
- */
+/** The content of a new backup. The state may be a lazy sequence of pieces; see Store.snapshotPieces. */
 export type BackupToSeal = Omit<Backup, 'state'> & { readonly state: Uint8Array | Iterable<Uint8Array> };
 
 /** The head as written, with the parameters for deriving the key. */
 interface WrittenHead extends BackupHead {
   readonly salt: string;
   readonly nonce: string;
-  /** Distinguishes a wrong key from a damaged file. */
+  /** A check value that distinguishes a wrong key from a damaged file. */
   readonly keyCheck: string;
 }
 
-/** Generates a key for one backup, in the form that users store. */
+/** Generates a key for one backup, in the text form that users keep. */
 export function newBackupKey(random: Random): string {
   return `${backupKeyPrefix}${Buffer.from(random.bytes(newKeyBytes)).toString('base64url')}`;
 }
@@ -165,7 +160,7 @@ export async function openBackup(file: Uint8Array, key: string): Promise<Backup>
 export function whichKey({ sealedUnder, createdAt }: BackupHead): string {
   return sealedUnder === 'unlock-key'
     ? `it is encrypted with the unlock key that the cluster had on ${createdAt} (SWMKEY-1-…)`
-    : `it is encrypted with the key that was given or printed when it was made on ${createdAt}`;
+    : `it is encrypted with the key that was given or printed when the backup was created on ${createdAt}`;
 }
 
 function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; headEnd: number } {
@@ -188,7 +183,7 @@ function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; hea
   }
 }
 
-/** The head is only authenticated once the key is known, so a damaged one may contain anything. */
+/** The file's head can't be authenticated before the key is known, so it is treated as untrusted input here. */
 function readHead(text: string): WrittenHead {
   const read: unknown = JSON.parse(text);
   if (typeof read !== 'object' || read === null) throw new Error('it is not a JSON object');
@@ -204,7 +199,7 @@ function readHead(text: string): WrittenHead {
   if (format !== 1) {
     throw new ShoalError(
       'not-supported',
-      `the backup has format ${format}, and this version reads format 1: use the version that wrote it (${version})`,
+      `the backup has format ${format}, but this version reads only format 1: use the version that wrote it (${version})`,
     );
   }
   const sealedUnder = textOf('sealedUnder');

@@ -3,7 +3,7 @@ import { isS3Target } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { parseEnvFile } from '../syntax/env-file.ts';
 
-/** Other variables of restic would run commands on the nodes, or read their files. */
+/** Only these variables are allowed, because restic's other variables could run commands on the nodes or read their files. */
 const resticVariables = [
   'RESTIC_PASSWORD',
   'AWS_ACCESS_KEY_ID',
@@ -13,7 +13,7 @@ const resticVariables = [
 ];
 export const clusterKeyVariable = 'SHOAL_BACKUP_KEY';
 
-/** Where repositories are, and restic's variables for them. */
+/** The location of the repositories, and the environment variables with which restic accesses them. */
 export interface RepositoryAccess {
   readonly target: string;
   readonly environment: Readonly<Record<string, string>>;
@@ -22,31 +22,31 @@ export interface RepositoryAccess {
 export interface BackupCredentials {
   readonly access: RepositoryAccess;
   /**
-   * Encrypts the cluster's own backup once more, and stays on the managers. Workers get the restic password, which must
-   * not give them the cluster's CA key and secrets.
+   * The key that encrypts the cluster's own backup a second time. It never leaves the managers, because workers get the restic
+   * password and must not be able to read the cluster's CA key and secrets.
    */
   readonly clusterKey: string | undefined;
 }
 
-/** `source` begins the messages, such as "secret backup". Throws 'invalid-argument'. */
+/** Parses backup credentials. Throws 'invalid-argument' with a message that starts with `source`, such as "secret backup". */
 export function readBackupCredentials(
   source: string,
   content: Uint8Array,
   target: string,
 ): BackupCredentials {
   const { [clusterKeyVariable]: clusterKey, ...environment } = readBackupVariables(source, content);
-  // Without keys, restic would look for others on the node and at the metadata service of a cloud.
+  // Without S3 keys, restic would look for credentials on the node and at the cloud's metadata service.
   const needed = resticVariables.slice(0, isS3Target(target) ? 3 : 1);
   const missing = needed.filter((name) => !(name in environment));
   if (missing.length > 0) throw invalid(source, `lacks ${missing.join(' and ')}: add a line NAME=value`);
   if (clusterKey !== undefined && Object.values(environment).includes(clusterKey))
-    throw invalid(source, `must have a value for ${clusterKeyVariable} that no other variable has`);
+    throw invalid(source, `must give ${clusterKeyVariable} a value that no other variable has`);
   return { access: { target, environment }, clusterKey };
 }
 
-export function readBackupVariables(source: string, content: Uint8Array): Record<string, string> {
+function readBackupVariables(source: string, content: Uint8Array): Record<string, string> {
   const known = [...resticVariables, clusterKeyVariable];
-  const form = `It must have lines NAME=value, with these names: ${known.join(', ')}`;
+  const form = `Each line must be NAME=value, with one of these names: ${known.join(', ')}`;
   let variables: ReturnType<typeof parseEnvFile>;
   try {
     variables = parseEnvFile(source, content);
@@ -56,18 +56,15 @@ export function readBackupVariables(source: string, content: Uint8Array): Record
   const values: Record<string, string> = {};
   for (const [name, value] of variables) {
     if (!known.includes(name)) {
-      // A line may be a bare password.
+      // Don't quote an unrecognized line, because it may be a bare password.
       const which = value && /^(RESTIC|AWS|SHOAL)_[A-Z_]+$/.test(name) ? `the variable ${name}` : 'a line';
       throw invalid(source, `has ${which}, which is not supported. ${form}`);
     }
     if (!value) throw invalid(source, `has no value for ${name}`);
     if (name in values) throw invalid(source, `has ${name} twice`);
-    // A shell that reads the same file would get another value, with which plain restic can't open the backups.
+    // A shell that sources the same file would read a different value, so plain restic could not open the backups.
     if (/[\s'"`$\\;&|<>()\p{Cc}]|(^|:)~/u.test(value))
-      throw invalid(
-        source,
-        `has spaces, quotes or other special characters of shells in ${name}: remove them`,
-      );
+      throw invalid(source, `has spaces, quotes or other special shell characters in ${name}: remove them`);
     values[name] = value;
   }
   return values;

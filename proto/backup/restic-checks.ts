@@ -4,24 +4,25 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isS3Target } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { andMore } from '../syntax/wording.ts';
 import { runLocking } from './restic-locks.ts';
 import { type ResticProgram, wrongContent } from './restic-program.ts';
 
 const verdict = /^Fatal: (repository contains errors|LoadIndex returned errors)/m;
-/** The first form is that of release 0.14. */
+/** Matches restic's message about a damaged pack file. The first alternative is the wording of restic 0.14. */
 const damagedPack = /^(?:Pack ID does not match, want|pack) ([\da-f]{64})(?:,| contains \d+ errors)/;
-/** restic's own advice is left out, because it does not save the data again. */
+/** Matches restic's findings but not its advice, because following that advice would not back up the lost data again. */
 const finding = /^(error|pack [\da-f]{8}|Pack ID)/;
 const missingData =
   /not found in repository|^Load\(<data\/.*(no such file|key does not exist|file is too short)/;
 
 export interface Damage {
   readonly reason: string;
-  /** The files whose content is wrong. */
+  /** The pack files whose content is damaged. */
   readonly packs: readonly string[];
 }
 
-/** Checks the structure, and reads the part `subset` of the data, such as 2/7. Throws when the check can't be made. */
+/** Checks the repository's structure, and reads the `subset` of its data, such as 2/7. Throws when the check can't run. */
 export async function findDamage(
   program: ResticProgram,
   subset = '1/1',
@@ -40,20 +41,19 @@ export async function findDamage(
   if (result.status === 0) return undefined;
   if (!verdict.test(result.stderr)) throw program.failureOf(result);
   const [pack] = packs;
-  const others = packs.size > 1 ? ` and ${packs.size - 1} more` : '';
   const reason = pack
-    ? `the content of the file ${pathOfPack(pack)}${others} has changed`
+    ? `the content of the file ${pathOfPack(pack)}${andMore(packs.size - 1)} has changed`
     : program.reasonOf({ ...result, stderr: first ?? result.stderr });
   return { reason, packs: [...packs] };
 }
 
-/** Whether an error line of a restore shows damage. From a server, an early end can also be a broken connection. */
+/** Whether a restore's error line indicates damage. For a remote target, an early end of file may just be a lost connection. */
 export function showsDamage(program: ResticProgram, line: string): boolean {
   if (wrongContent.test(line) || missingData.test(line)) return true;
   return !isS3Target(program.location) && /^Load\(<data\/.*EOF$/.test(line);
 }
 
-/** Afterwards the index lists only data that can be read. Otherwise a backup would refer to the damaged data again. */
+/** Removes unreadable data from the index, so that the next backup doesn't refer to the damaged data again. */
 export async function removeDamagedData(program: ResticProgram): Promise<void> {
   const rebuildIndex = async (...flags: string[]) =>
     program.outputOf(await runLocking(program, ['rebuild-index', '--quiet', ...flags]));
@@ -69,9 +69,12 @@ export async function removeDamagedData(program: ResticProgram): Promise<void> {
   await rebuildIndex();
 }
 
-/** Keeps the intact data of the files, and deletes the files. Resolves with false before release 0.17, which can't. */
+/**
+ * Keeps the intact data of the damaged pack files, and deletes those files. Resolves with false for restic before 0.17, which
+ * can't do that.
+ */
 async function salvage(program: ResticProgram, packs: readonly string[]): Promise<boolean> {
-  // restic leaves copies of the files in its working directory.
+  // Use a temporary directory, because restic leaves copies of the pack files in its working directory.
   const directory = await mkdtemp(join(tmpdir(), 'shoal-repair-'));
   try {
     const result = await runLocking(program, ['repair', 'packs', ...packs], { directory });

@@ -1,4 +1,4 @@
-/** Runs the commands of restic that lock a repository, and removes the locks whose processes are known to have ended. */
+/** Runs the restic commands that lock a repository, and removes locks whose processes are known to have exited. */
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import type { ProgramResult } from '../runtime/run-program.ts';
@@ -11,7 +11,7 @@ export async function runLocking(
 ): Promise<ProgramResult> {
   const result = await program.run(args, options);
   if (result.status === 0 || !/already locked/.test(result.stderr)) return result;
-  // Without the flag, restic keeps the lock of another host until it has not been renewed for 30 minutes.
+  // Without --remove-all, restic keeps another host's lock until it has not been renewed for 30 minutes.
   await program.run(['unlock', ...((await hasOnlyDeadLocks(program)) ? ['--remove-all'] : [])]);
   return program.run(args, options);
 }
@@ -30,11 +30,11 @@ async function hasOnlyDeadLocks(program: ResticProgram): Promise<boolean> {
         : program.options.lostHosts?.includes(lock.hostname);
     if (!isDead) return false;
   }
-  // Another restic may have started while the locks were read.
+  // List the locks again, because another restic process may have started while they were being read.
   return ids.length > 0 && (await list()) === listed;
 }
 
-/** restic only tests that the process exists, which is also true of a zombie, and of another program after a reboot. */
+/** restic only tests that the lock's pid exists, which is also true for a zombie or for another program after a reboot. */
 async function isRunningRestic(pid: number): Promise<boolean> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   return /^\d+ \(.*restic.*\) [^Z]/.test(stat);

@@ -1,6 +1,6 @@
 /**
  * Runs restic for one repository. In: a target with its credentials, which restic gets only through its environment. Out:
- * restic's result, or an error with the cause. A call that makes no progress is ended.
+ * restic's result, or an error with the cause. A call that makes no progress is stopped.
  */
 import { readFile } from 'node:fs/promises';
 import { ShoalError } from '../runtime/errors.ts';
@@ -8,26 +8,26 @@ import { type ProgramOptions, type ProgramResult, runProgram } from '../runtime/
 import type { Clock, Timer } from '../runtime/runtime.ts';
 import type { RepositoryAccess } from './backup-secret.ts';
 
-/** restic records an absolute path. This one is the same on all nodes, so that a move starts no new series. */
+/** restic records absolute paths. This path is the same on all nodes, so a moved volume continues its series of snapshots. */
 const workingDirectory = '/proc/self/cwd';
-/** Without them restic would not find the host's proxy and CA certificates. */
+/** restic needs these variables to find the host's proxy and CA certificates. */
 const inheritedVariable = /^((https?|no)_proxy|ssl_cert_(file|dir)|tmpdir)$/i;
-/** Longer than restic, from release 0.17 on, waits before it repeats a stuck request. */
+/** The stall timeout is longer than the time after which restic 0.17 and later retries a stuck request. */
 const stallMinutes = 10;
-/** More than restic's status lines and the renewals of its lock amount to in that time. */
+/** The I/O that counts as progress. It is more than restic's status lines and lock renewals cause within `stallMinutes`. */
 const progressBytes = 256 * 1024;
-/** A function of Go, or the file and line below it. */
+/** Matches a line of a Go stack trace: a function's name, or the file and line number below it. */
 const stackLine = /^(\t.*\.(go|s):\d+.*|[\w./-]+\.[\w.()*[\]]+)$/;
-/** restic's errors for a file of the repository whose content has changed. */
+/** Matches restic's errors about a repository file whose content is corrupted. */
 export const wrongContent = /invalid data returned|ciphertext verification failed|nonce is invalid/;
 
 export interface ResticOptions {
   readonly access: RepositoryAccess;
-  /** Below the target. */
+  /** The repository's path, relative to the target. */
   readonly repository: string;
   readonly clock: Clock;
   readonly signal?: AbortSignal | undefined;
-  /** Absent: restic uses no cache. */
+  /** If absent, restic uses no cache. */
   readonly cacheDirectory?: string | undefined;
   /** The names of hosts that the cluster has lost. Their locks are removed. */
   readonly lostHosts?: readonly string[] | undefined;
@@ -35,9 +35,9 @@ export interface ResticOptions {
 
 export interface CallOptions
   extends Pick<ProgramOptions, 'signal' | 'directory' | 'onOutput' | 'onErrorLine'> {
-  /** A command that gets restic's command as further arguments, and replaces itself with it. */
+  /** A wrapper command. It receives restic's command line as further arguments and execs it. */
   readonly wrapper?: readonly string[];
-  /** Changes while restic works without reading or writing much. */
+  /** Returns a value that changes while restic makes progress with little I/O. */
   readonly position?: () => string;
 }
 
@@ -64,7 +64,7 @@ export class ResticProgram {
     return this.#watched([...wrapper, 'restic', ...cache, ...args], { ...call, environment });
   }
 
-  /** Runs a script for a repository in a directory, whose path is $0. */
+  /** Runs a shell script for a repository in a local directory. The script gets the directory's path as $0. */
   shell(script: string, ...args: string[]): Promise<ProgramResult> {
     return this.#watched(['/bin/sh', '-c', script, this.location, ...args], {});
   }
@@ -107,7 +107,7 @@ export class ResticProgram {
     }
     const holder = /already locked (?:exclusively )?by (PID \d+ on \S+)/.exec(result.stderr)?.[1];
     if (holder) {
-      const message = `${location} is already locked by a restic with ${holder}: try again when it has ended. If it was killed, its lock expires within 30 minutes`;
+      const message = `${location} is already locked by a restic process with ${holder}: try again when that process has finished. If it was killed, its lock expires within 30 minutes`;
       return new ShoalError('failed-precondition', message);
     }
     const code = /no space left|quota exceeded/i.test(result.stderr) ? 'disk-full' : 'failed-precondition';
@@ -117,7 +117,7 @@ export class ResticProgram {
     return new ShoalError(code, `restic failed for ${location}: ${this.reasonOf(result)}${advice}`);
   }
 
-  /** restic's last lines, without stack traces and repeated attempts. A server may repeat a key in its error. */
+  /** Returns restic's last error lines, without stack traces, retries or credentials. A server may echo a key in its error. */
   reasonOf({ status, stderr }: Omit<ProgramResult, 'stdout'>): string {
     const lines = stderr
       .split('\n')
@@ -133,8 +133,8 @@ export class ResticProgram {
 }
 
 /**
- * Before release 0.17 restic waits forever for a server, and every release does for a share. Most of its commands report
- * no progress, so the kernel's count of the bytes that it has read and written decides.
+ * Detects a stalled restic. Before 0.17, restic waits forever for a server, and every release waits forever for a network share.
+ * Most commands report no progress, so this watches the kernel's count of bytes that restic has read and written.
  */
 function watchProgress(clock: Clock, pid: number, position = () => '', onStall = () => {}): Timer {
   let last = { bytes: 0, position: '' };

@@ -1,7 +1,7 @@
 /**
- * The adapter for restic, from release 0.14 on. In: a target with its credentials. Out: the snapshots of one repository,
- * new snapshots, and restored directories. Only other processes touch the target: a share that hangs would block the few
- * threads that do all file operations of this process.
+ * The adapter for restic 0.14 and later. In: a target with its credentials. Out: the snapshots of one repository, new snapshots,
+ * and restored directories. Only child processes access the target, because a hanging share would block the few threads that do
+ * all file operations of this process.
  */
 
 import { isS3Target, type Retention } from '../options/backup-options.ts';
@@ -12,28 +12,28 @@ import { findDamage, lacksData, removeDamagedData, showsDamage } from './restic-
 import { runLocking } from './restic-locks.ts';
 import { type ResticOptions, ResticProgram } from './restic-program.ts';
 import {
+  formatTag,
+  formatTags,
   parseSnapshots,
   type Snapshot,
   type SnapshotFacts,
   shortId,
-  tagOf,
-  tagsOf,
 } from './snapshot-tags.ts';
 
-/** restic records a host name. It is the same on all nodes, so that a move starts no new series. */
+/** restic records a host name. This name is the same on all nodes, so moving a volume doesn't start a new series of snapshots. */
 const hostName = 'shoal';
 const listTimeoutMs = 45_000;
-/** restic 0.18 keeps repeating a failed request, even when the server has refused the keys. */
+/** Limits restic's retries, because restic 0.18 keeps repeating a failed request even when the server has refused the keys. */
 const listRetries = 3;
 const partialStatus = 3;
 const missingStatus = 10;
 const outputLength = 4_000;
-/** The errors for a file that was removed, or replaced with one of another type, after restic had listed it. */
+/** Matches the errors for a file that was removed, or replaced with a different file type, after restic had listed it. */
 const vanished =
   /(no such file or directory|not a directory|too many levels of symbolic links|changed type, refusing to archive|readlink .*: invalid argument)$/i;
 /**
- * restic must write a lock and an index before it can delete anything, so a repository in a directory has a file that is
- * given up when the target is full. Its content is random, because the file system may compress.
+ * restic must write a lock and an index before it can delete anything. So a repository in a directory has a reserve file, which
+ * is deleted when the target is full. Its content is random, because the file system may compress.
  */
 const reserveFile = '"$0/shoal-reserve"';
 const makeReserve = `[ -e ${reserveFile} ] || head -c 524288 /dev/urandom >${reserveFile} || rm -f ${reserveFile}`;
@@ -45,15 +45,15 @@ const unconfinedStatus = 99;
 const withoutLinks = `mount -n --bind -o ro,nosymfollow "./$0" "./$0" && findmnt -no VFS-OPTIONS -M "./$0" | grep -q nosymfollow || exit ${unconfinedStatus}; exec "$@"`;
 
 export const clusterRepository = 'cluster';
-/** The only file in the snapshots of that repository. */
+/** The only file in the snapshots of the cluster's own repository. */
 export const clusterEntry = 'cluster.backup';
 
-/** Throws 'invalid-argument' for a name that no volume can have, which might lead to another repository. */
+/** Throws 'invalid-argument' for an invalid volume name, because such a name might point to another repository. */
 export function volumeRepository(name: string): string {
   if (/^[a-zA-Z0-9][\w.-]{0,254}$/.test(name)) return `volumes/${name}`;
   throw new ShoalError(
     'invalid-argument',
-    `${JSON.stringify(name)} is not the name of a volume: "shoal volume ls" lists the names, also those of directories`,
+    `${JSON.stringify(name)} is not the name of a volume: "shoal volume ls" lists the names of volumes and host directories`,
   );
 }
 
@@ -67,7 +67,7 @@ export class Restic {
     this.location = this.#program.location;
   }
 
-  /** The oldest first; undefined when there is no repository. */
+  /** Returns the snapshots, oldest first, or undefined when the repository doesn't exist. */
   async snapshots(): Promise<Snapshot[] | undefined> {
     const program = this.#program;
     const suspect = isS3Target(this.location) ? 'the address and the firewall' : 'the share and its server';
@@ -87,7 +87,7 @@ export class Restic {
     return parseSnapshots(program.outputOf(result));
   }
 
-  /** As `snapshots`, but creates a missing repository. */
+  /** Like `snapshots`, but creates a missing repository. */
   async open(): Promise<Snapshot[]> {
     const snapshots = await this.snapshots();
     if (!snapshots) this.#program.outputOf(await this.#program.run(['init']));
@@ -96,14 +96,14 @@ export class Restic {
   }
 
   /**
-   * Saves `entry` of `directory` with its owner and mode, and returns the snapshot's id. `isCopy`: the files' times
-   * don't show whether they have changed, and no task writes to them. Leaves no snapshot when a file could not be read,
-   * unless a task has removed that file.
+   * Backs up `entry` in `directory` with its owner and mode, and returns the snapshot's id. `isCopy` means that no task writes to
+   * the files and that their timestamps don't indicate changes. An unreadable file discards the snapshot, unless a task removed
+   * the file.
    */
   async backup(directory: string, entry: string, facts: SnapshotFacts, isCopy: boolean): Promise<string> {
     const program = this.#program;
-    // With --json, release 0.14 leaves out the reasons of errors.
-    const flags = ['--host', hostName, '--tag', tagsOf(facts).join(','), '--one-file-system'];
+    // Don't pass --json: with that flag, restic 0.14 omits the reasons for errors.
+    const flags = ['--host', hostName, '--tag', formatTags(facts).join(','), '--one-file-system'];
     if (isCopy || this.#isRepairing) flags.push('--force');
     let output = '';
     let hasVanished = false;
@@ -129,7 +129,7 @@ export class Restic {
         () => '',
         () => `; remove the incomplete snapshot with "restic forget ${id}"`,
       );
-      // The reason follows the path, which can be very long.
+      // Shorten the middle of the line, because the reason comes after the path, which can be very long.
       const stderr = unread?.replace(/^(.{200}).+(.{200})$/, '$1…$2') ?? result.stderr;
       const message = `restic could not read all files: ${program.reasonOf({ ...result, stderr })}${left}`;
       throw new ShoalError('failed-precondition', message);
@@ -143,7 +143,7 @@ export class Restic {
     await this.#change(['forget', '--quiet', ...ids]);
   }
 
-  /** Removes the snapshots of this cluster, stack and series that no rule keeps, and then the data that only they had. */
+  /** Removes the snapshots of this cluster, stack and series that no retention rule keeps, and then prunes unreferenced data. */
   async applyRetention(retention: Retention, facts: SnapshotFacts): Promise<void> {
     const flags = retentionFlags(retention, facts);
     if (flags) await this.#change(['forget', '--quiet', '--prune', ...flags]);
@@ -168,13 +168,13 @@ export class Restic {
     if (!isS3Target(this.location)) await this.#program.shell(makeReserve);
   }
 
-  /** What is damaged, as a sentence. `subset`: the part of the data that is read, such as 2/7. Default: all. */
+  /** Returns a sentence that describes any damage. `subset` is the part of the data to read, such as 2/7. The default is all data. */
   async findDamage(subset?: string, { locks = true } = {}): Promise<string | undefined> {
     const damage = await findDamage(this.#program, subset, locks);
     return damage && `${this.location}: ${damage.reason}`;
   }
 
-  /** The next backup reads all files, and saves the removed data again if they still have it. */
+  /** Removes damaged data. The next backup then reads all files, and saves the removed data again if the files still have it. */
   async removeDamagedData(): Promise<void> {
     await removeDamagedData(this.#program);
     this.#isRepairing = true;
@@ -185,9 +185,9 @@ export class Restic {
   }
 
   /**
-   * Writes a snapshot's entry into `directory`, and reads it again to verify it. It takes no lock, because the target may
-   * be read-only, full, or locked by the node whose loss calls for the restore. A prune at the same time can only make it fail.
-   * Throws 'corrupted' when data of the snapshot is damaged or missing.
+   * Writes a snapshot's entry into `directory`, and reads it again to verify it. It takes no lock, because the target may be
+   * read-only, full, or locked by the lost node whose data is being restored. A concurrent prune can at worst make the restore
+   * fail. Throws 'corrupted' when data of the snapshot is damaged or missing.
    */
   async restore(id: string, directory: string): Promise<void> {
     const args = ['restore', '--no-lock', '--quiet', '--verify', '--target', directory, id];
@@ -208,7 +208,7 @@ export class Restic {
     this.#program.outputOf(await runLocking(this.#program, args));
   }
 
-  /** restic would create the directory, and then fill the node's own disk while a share is not mounted. */
+  /** The target directory must exist. If a share is not mounted, restic would create the directory and fill the node's own disk. */
   async #requireDirectory(signal: AbortSignal): Promise<void> {
     const { access, clock } = this.#program.options;
     if (isS3Target(access.target)) return;
@@ -219,24 +219,24 @@ export class Restic {
   }
 }
 
-/** Undefined when all snapshots are kept. */
+/** Returns restic's flags for the retention rules, or undefined when all snapshots are kept. */
 function retentionFlags(
   retention: Retention,
   { cluster, stack, series }: SnapshotFacts,
 ): string[] | undefined {
   const rules = Object.entries(retention).map(([rule, count]) => `--keep-${rule}=${count}`);
-  const tags = [tagOf('cluster', cluster), tagOf('stack', stack), tagOf('series', series)];
+  const tags = [formatTag('cluster', cluster), formatTag('stack', stack), formatTag('series', series)];
   return rules.length > 0 ? ['--tag', tags.join(','), '--group-by', 'host', ...rules] : undefined;
 }
 
 function unconfined({ stderr }: ProgramResult): ShoalError {
   return new ShoalError(
     'failed-precondition',
-    `the mode live needs a mount that follows no links, which takes root, Linux 5.10 and util-linux 2.37 or newer${stderr && ` (${stderr.split('\n')[0]})`}: upgrade the node, or remove the label shoal.backup.mode`,
+    `the backup mode live needs a mount that does not follow symbolic links, which requires root, Linux 5.10 and util-linux 2.37 or newer${stderr && ` (${stderr.split('\n')[0]})`}: upgrade the node, or remove the label shoal.backup.mode`,
   );
 }
 
-/** Before release 0.17 the status is 1 for every error. */
+/** Before 0.17, restic exits with status 1 for every error. */
 function isMissing({ status, stderr }: ProgramResult): boolean {
   const missing = /unable to open config file: .*(no such file or directory|(key|bucket) does not exist)/i;
   return status === missingStatus || (status === 1 && missing.test(stderr));

@@ -3,40 +3,40 @@
 export interface SnapshotFacts {
   /** The id of the cluster. Retention leaves the snapshots of other clusters and stacks alone. */
   readonly cluster: string;
-  /** Empty outside of stacks. */
+  /** The volume's stack. Empty when the volume belongs to no stack. */
   readonly stack: string;
   /**
-   * The same while a volume's data continues. Retention leaves other series alone, so that the backups of a volume
-   * that started empty again never replace those with its former data.
+   * Identifies one continuous history of a volume's data. Retention ignores other series, so the backups of a volume that
+   * restarted empty never displace the backups of its former data.
    */
   readonly series: string;
-  /** The same for the snapshots of volumes that were backed up together, and for a backup that a new leader repeats. */
+  /** Identifies one backup run. Volumes that are backed up together share this id, and a new leader's retry reuses it. */
   readonly run: string;
   /** `pause`, `live`, `dump` or `cluster`; empty for a snapshot that Shoal did not make. */
   readonly mode: string;
-  /** The name of the node that made it. */
+  /** The name of the node that made the snapshot. */
   readonly node: string;
-  /** The total length of its files. */
+  /** The total size of the snapshot's files. */
   readonly bytes: number;
-  /** The other volumes of its run. */
+  /** The other volumes of the same run. */
   readonly together: readonly string[];
 }
 
 export interface Snapshot extends SnapshotFacts {
   readonly id: string;
-  /** RFC 3339. */
+  /** When the snapshot was made, in RFC 3339. */
   readonly time: string;
 }
 
 /** restic splits tags at commas. */
-export function tagOf(name: keyof SnapshotFacts, value: string | number): string {
+export function formatTag(name: keyof SnapshotFacts, value: string | number): string {
   return `${name}=${encodeURIComponent(value)}`;
 }
 
-export function tagsOf({ together, ...facts }: SnapshotFacts): string[] {
+export function formatTags({ together, ...facts }: SnapshotFacts): string[] {
   return [
-    ...Object.entries(facts).map(([name, value]) => tagOf(name as keyof SnapshotFacts, value)),
-    ...together.map((name) => tagOf('together', name)),
+    ...Object.entries(facts).map(([name, value]) => formatTag(name as keyof SnapshotFacts, value)),
+    ...together.map((name) => formatTag('together', name)),
   ];
 }
 
@@ -63,12 +63,12 @@ export function parseSnapshots(json: string): Snapshot[] {
     .sort((left, right) => left.time.localeCompare(right.time));
 }
 
-/** The form that restic shows. */
+/** Shortens a snapshot's id as restic does. */
 export function shortId(id: string): string {
   return id.slice(0, 8);
 }
 
-/** The newest snapshot for `latest`, else those whose id begins with `wanted`. */
+/** Returns the newest snapshot if `wanted` is `latest`, and otherwise the snapshots whose id begins with `wanted`. */
 export function snapshotsMatching<T extends { readonly id: string }>(all: readonly T[], wanted: string): T[] {
   return wanted === 'latest' ? all.slice(-1) : all.filter(({ id }) => wanted !== '' && id.startsWith(wanted));
 }

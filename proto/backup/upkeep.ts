@@ -1,33 +1,33 @@
 /**
- * What happens to a repository around each new snapshot, for volumes and for the cluster. In: the retention, and the check
- * that is due or was asked for. Out: room on a full target, the result of the check, and a repository without old snapshots.
+ * Maintains a repository around each new snapshot, for volumes and for the cluster. In: the retention, and the check that is due
+ * or was requested. Out: free space on a full target, the result of the check, and a repository without expired snapshots.
  */
 import type { Retention } from '../options/backup-options.ts';
 import { isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 import type { Restic } from './restic.ts';
 import { type SnapshotFacts, shortId } from './snapshot-tags.ts';
 
-/** A scheduled check reads about this much, so that it neither delays other backups nor causes much traffic. */
+/** A scheduled check reads about this many bytes, so that it neither delays other backups nor causes much traffic. */
 const checkedBytes = 2 ** 30;
-/** After this many checks, even the largest repository has been read once. */
+/** After this many checks, even the largest repository has been read completely. */
 const maximumParts = 30;
 
 export interface Upkeep {
   readonly retention: Retention;
-  /** The start of the id of the last snapshot of a backup that succeeded. */
+  /** A prefix of the snapshot id of the last successful backup. */
   readonly lastGood?: string | undefined;
-  /** The last check found damage. An old snapshot may then be the only one that can be restored. */
+  /** Whether the last check found damage, in which case an old snapshot may be the only restorable snapshot. */
   readonly isDamaged?: boolean;
-  /** `all` reads all data, and `repair` repairs first. A number counts the checks, and selects the part that is read. */
+  /** `all` reads all data, and `repair` repairs first. A number is the count of checks, which selects the part to read. */
   readonly check?: 'all' | 'repair' | number | undefined;
 }
 
-/** With neither `damage` nor `error`, the repository is intact. */
+/** The result of a repository check. The repository is intact if both `damage` and `error` are absent. */
 export interface CheckResult {
   readonly damage?: string;
   /** Why the check could not be completed. */
   readonly error?: string;
-  /** Only after a repair: the snapshots that it has removed, because data of theirs is lost. */
+  /** The snapshots that a repair has removed because some of their data is lost. Present only after a repair. */
   readonly removed?: readonly string[];
 }
 
@@ -38,8 +38,8 @@ export interface UpkeepResult {
 }
 
 /**
- * Runs `upload`. If it fails while the retention has snapshots to remove, it runs again without them. Servers have many
- * words for a full bucket, so the error need not say that the target is full.
+ * Runs `upload`. If it fails while expired snapshots exist, removes them and tries again. This applies to any error, because
+ * servers report a full bucket in many different ways.
  */
 export async function uploadMakingRoom(
   restic: Restic,
@@ -67,14 +67,17 @@ function withAdvice(error: unknown): unknown {
   return new ShoalError('disk-full', message, { cause: error });
 }
 
-/** Resolves with whether it has removed snapshots. On a full target it also removes what a failed upload has left. */
+/**
+ * Removes expired snapshots, and resolves with whether there were any. On a full target it also removes the leftovers of a failed
+ * upload.
+ */
 async function makeRoom(
   restic: Restic,
   facts: SnapshotFacts,
   { retention, lastGood }: Upkeep,
   isFull: boolean,
 ): Promise<boolean> {
-  // The newest snapshot may be incomplete, or lack those of the volumes that are saved with it.
+  // Keep the last good snapshot. The newest snapshot may be incomplete, or the other volumes of its run may have no snapshot.
   const expired = (await restic.expired(retention, facts)).filter(
     (id) => !lastGood || !id.startsWith(lastGood),
   );
@@ -82,7 +85,7 @@ async function makeRoom(
   return expired.length > 0;
 }
 
-/** Follows the upload of the snapshot `id`. The check comes first, so that no intact snapshot makes way for a damaged one. */
+/** Runs after the snapshot `id` was uploaded. The check precedes pruning, so that a damaged snapshot never displaces an intact snapshot. */
 export async function checkAndPrune(
   restic: Restic,
   id: string,
@@ -122,13 +125,13 @@ async function checkOf(
   return { ...(damage && { damage }), ...(check === 'repair' && { removed }) };
 }
 
-/** It takes no lock, so its result is wrong if a backup removes data at the same time. */
+/** This check takes no lock, so its result is wrong if a backup removes data at the same time. */
 export async function checkWithoutBackup(
   restic: Restic,
   check: 'all' | number,
   bytes: number,
 ): Promise<CheckResult> {
-  // This also finds out quickly that the target hangs.
+  // Listing the snapshots also detects a hanging target quickly.
   if (!(await restic.snapshots())) return { error: `${restic.location} does not exist` };
   const damage = await restic.findDamage(check === 'all' ? undefined : partOf(check, bytes), {
     locks: false,
@@ -136,13 +139,13 @@ export async function checkWithoutBackup(
   return damage ? { damage } : {};
 }
 
-/** The part of the data that the check with the number `count` reads, in restic's form. */
+/** Returns the subset of the data that check number `count` reads, in restic's notation. */
 export function partOf(count: number, bytes: number): string {
   const parts = Math.min(Math.max(Math.ceil(bytes / checkedBytes), 1), maximumParts);
   return `${(count % parts) + 1}/${parts}`;
 }
 
-/** Snapshots of another series stay, because the volume doesn't have their data, and most of it can still be read. */
+/** Removes incomplete snapshots of this series. Other series are kept: they are the only copy of their mostly readable data. */
 async function removeIncomplete(restic: Restic, newId: string, facts: SnapshotFacts) {
   const removed: string[] = [];
   const kept: string[] = [];

@@ -1,7 +1,7 @@
 /**
- * A connection for bulk data: a TLS connection of its own from a node to a manager's port, so that it delays no
- * heartbeat and isn't copied by gRPC. The node sends its request as one line of JSON. The manager answers with one line,
- * which may be an error. Plain bytes follow.
+ * Connections for bulk data. Each is a separate TLS connection from a node to a manager's port, so it delays no heartbeat and
+ * avoids gRPC's copying. The node sends its request as one line of JSON. The manager answers with one line, which may be an
+ * error. Plain bytes follow.
  */
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
@@ -12,7 +12,7 @@ import { asShoalError, isErrorCode, messageOf, ShoalError } from '../runtime/err
 import { type Clock, untilAborted, within } from '../runtime/runtime.ts';
 import { splitHostPort } from '../syntax/host-port.ts';
 
-/** The kernel then finds a peer that has vanished while no data flows. */
+/** TCP keepalives let the kernel detect a vanished peer while no data flows. */
 const keepaliveMs = 5_000;
 const handshakeTimeoutMs = 10_000;
 const maxRequestBytes = 64 * 1024;
@@ -25,7 +25,7 @@ export function writeLine(socket: Duplex, value: object): void {
   socket.write(`${JSON.stringify(value)}\n`);
 }
 
-/** Leaves the bytes after the line in the socket. The socket must have a listener for errors. */
+/** Reads one line and leaves the following bytes in the socket. The socket must have a listener for errors. */
 function readLine(socket: Duplex, maxBytes: number): Promise<Line> {
   return new Promise((resolve, reject) => {
     let received = Buffer.alloc(0);
@@ -50,7 +50,7 @@ function readLine(socket: Duplex, maxBytes: number): Promise<Line> {
 export interface ConnectionOptions {
   readonly identity: NodeIdentity;
   readonly clock: Clock;
-  /** Closes the connection, also after it was opened. */
+  /** Aborting this signal closes the connection, even after it was opened. */
   readonly signal: AbortSignal;
 }
 
@@ -94,8 +94,8 @@ export async function openConnection(
 }
 
 /**
- * The manager's side. `authorize` is called before anything is read. An error of either function becomes the answer, so
- * `serve` must not throw once it has answered.
+ * Handles the manager's side of a connection. `authorize` is called before anything is read. An error from `authorize` or `serve`
+ * is sent as the answer, so `serve` must not throw once it has answered.
  */
 export async function serveConnection<Caller>(
   socket: Socket,
@@ -108,7 +108,7 @@ export async function serveConnection<Caller>(
   try {
     const caller = authorize();
     const request = await within(clock, handshakeTimeoutMs, readLine(socket, maxRequestBytes));
-    if (!request) throw new ShoalError('timeout', 'the node did not name its transfer');
+    if (!request) throw new ShoalError('timeout', 'the node did not send its transfer request in time');
     await serve(request, caller);
   } catch (error) {
     const { code, message } = asShoalError(error);
@@ -125,7 +125,7 @@ export function answerAndClose(socket: Duplex, clock: Clock, answer: object): vo
 }
 
 function prepare(socket: Socket): void {
-  // Errors also close the socket, which its users notice.
+  // Errors can be ignored here, because an error also closes the socket, which the code that uses the socket detects.
   socket.on('error', () => {});
   socket.setNoDelay(true).setKeepAlive(true, keepaliveMs);
 }

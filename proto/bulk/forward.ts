@@ -7,8 +7,8 @@ import type { Clock } from '../runtime/runtime.ts';
 const maxQueuedBytes = 1024 * 1024;
 
 /**
- * As `from.pipe(to)`, but everything that arrives in one turn of the event loop is written at once. TLS delivers pieces
- * of 16 KiB, and a system call for each would take most of the CPU time. When `to` closes, the rest of `from` is dropped.
+ * Like `from.pipe(to)`, but everything that arrives in one turn of the event loop is written at once. TLS delivers pieces of 16
+ * KiB, and a system call for each would take most of the CPU time. When `to` closes, the rest of `from` is dropped.
  */
 export function forward(from: Readable, to: Writable, clock: Clock): void {
   const flush = (): void => to.uncork();

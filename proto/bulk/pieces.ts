@@ -6,8 +6,8 @@ import { type Clock, within } from '../runtime/runtime.ts';
 
 const silenceMs = 60_000;
 
-/** The time that the reader needs for a piece does not count as silence. The stream is left open. */
-export async function* piecesOf(stream: Readable, clock: Clock): AsyncGenerator<Buffer> {
+/** Yields the stream's chunks, and leaves the stream open. Time spent by the consumer doesn't count towards the timeout. */
+export async function* readPieces(stream: Readable, clock: Clock): AsyncGenerator<Buffer> {
   const pieces: AsyncIterator<Buffer> = stream.iterator({ destroyOnReturn: false });
   try {
     for (;;) {
@@ -18,7 +18,7 @@ export async function* piecesOf(stream: Readable, clock: Clock): AsyncGenerator<
       yield next.value;
     }
   } finally {
-    // Not awaited, because it waits for a read that is still under way.
+    // Don't await this call, because it waits for a read that is still in progress.
     pieces.return?.().catch(() => {});
   }
 }

@@ -7,8 +7,7 @@ import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { type ErrorCode, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
-import type { Clock } from '../runtime/runtime.ts';
-import { untilAborted } from '../runtime/runtime.ts';
+import { type Clock, untilAborted } from '../runtime/runtime.ts';
 import { maximumMinor } from '../runtime/version.ts';
 
 /** Clients ping before anything else, so an engine that hangs must not delay the response for long. */
@@ -21,10 +20,10 @@ type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 
 export interface EngineRequest {
   readonly method: 'GET' | 'POST' | 'DELETE';
-  /** May contain a query string in place of `query`. */
+  /** The request path. It may contain a query string as an alternative to `query`. */
   readonly path: string;
   readonly query?: Query | undefined;
-  /** JSON, as a value or as text. */
+  /** The JSON body, as a value or as text. */
   readonly body?: object | string | undefined;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
@@ -34,7 +33,7 @@ export interface EngineResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly text: string;
-  /** Undefined when the body is empty or not JSON. */
+  /** The parsed body, or undefined when the body is empty or not JSON. */
   readonly json: unknown;
 }
 
@@ -46,9 +45,9 @@ interface EngineHost {
 export class EngineClient {
   readonly #host: EngineHost;
   #minor = maximumMinor;
-  /** The oldest minor version that the engine accepts; undefined: not known. */
+  /** The oldest minor API version that the engine accepts. Undefined while it is unknown. */
   #oldestMinor: number | undefined;
-  /** The engine's newest minor version, as it reported it last. */
+  /** The newest minor API version that the engine supports, according to its last report. */
   #reportedMinor: number | undefined;
 
   constructor(host: EngineHost) {
@@ -59,7 +58,7 @@ export class EngineClient {
     return this.#host.clock;
   }
 
-  /** Opens a connection for the caller alone. Rejects with a ShoalError that says why that failed. */
+  /** Opens a connection that only the caller uses. Rejects with a ShoalError that gives the reason. */
   async connect(): Promise<Duplex> {
     return this.#host.connectEngine();
   }
@@ -70,8 +69,8 @@ export class EngineClient {
   }
 
   /**
-   * `path` with the API version for a request on behalf of a client: the version that the client requested, or the
-   * nearest one that the engine accepts. Engines 29.0 to 29.2 accept none before 1.44.
+   * Prefixes `path` with the API version for a request on behalf of a client. It uses the client's version, or the nearest
+   * version that the engine accepts. Engines 29.0 to 29.2 accept no version before 1.44.
    */
   async versionedPath(requestedMinor: number | undefined, path: string): Promise<string> {
     if (requestedMinor === undefined) return path;
@@ -81,7 +80,7 @@ export class EngineClient {
     return `/v1.${Math.max(requestedMinor, this.#oldestMinor ?? 0)}${path}`;
   }
 
-  /** Undefined when the engine does not respond in time. */
+  /** Reads the oldest minor API version that the engine accepts. Returns undefined if the engine doesn't respond in time. */
   async #readOldestMinor(): Promise<number | undefined> {
     const response = await this.#requestSoon('/version');
     if (response === undefined) return undefined;
@@ -95,7 +94,7 @@ export class EngineClient {
     if (response === undefined) return undefined;
     const minor = minorOf(response.headers['api-version']);
     if (minor !== undefined && minor !== this.#reportedMinor) {
-      // Another release may have taken the engine's place.
+      // The engine may have been upgraded or downgraded since the last ping.
       this.#reportedMinor = minor;
       this.#oldestMinor = undefined;
       this.#minor = Math.min(maximumMinor, minor);
@@ -109,9 +108,8 @@ export class EngineClient {
   }
 
   /**
-   * Sends a request and reads the whole response, also when its status is an error. Rejects with a ShoalError when
-   * the engine can't be reached or does not respond in time, so that an engine that hangs does not block what the
-   * cluster responds.
+   * Sends a request and reads the whole response, even for an error status. Rejects with a ShoalError when the engine can't be
+   * reached or does not respond in time, so that a hanging engine doesn't block the cluster's responses.
    */
   async request(
     request: Omit<EngineRequest, 'signal'>,
@@ -140,7 +138,7 @@ export class EngineClient {
     return this.json({ method: 'DELETE', path, query });
   }
 
-  /** As `stream`, but resolves with the response's JSON. There is no time limit: stopping a container may take hours. */
+  /** Like `stream`, but resolves with the response's JSON. There is no time limit, because stopping a container may take hours. */
   async json<T>(request: EngineRequest): Promise<T> {
     return (await read(await this.stream(request))).json as T;
   }
@@ -196,7 +194,7 @@ export class EngineClient {
       outgoing.on('error', (error) => reject(engineUnavailable(error)));
       outgoing.end(typeof body === 'object' ? JSON.stringify(body) : body);
     });
-    // Node reports an abort only when the connection is open, and opening it may take minutes.
+    // Node reports an abort only once the connection is open, and connecting may take minutes.
     return untilAborted(sent, signal);
   }
 }
@@ -211,7 +209,7 @@ async function read(response: IncomingMessage): Promise<EngineResponse> {
   }
 }
 
-/** 44 for `1.44`; undefined for anything else. */
+/** Returns the minor version, such as 44 for `1.44`, or undefined when the value is not such a version. */
 function minorOf(version: unknown): number | undefined {
   const minor = /^1\.(\d+)$/.exec(String(version))?.[1];
   return minor === undefined ? undefined : Number(minor);
@@ -232,7 +230,7 @@ const codeOfStatus: Readonly<Record<number, ErrorCode>> = {
   503: 'unavailable',
 };
 
-/** The engine's error response as a ShoalError with the same message. `failureCode` is for the status 500. */
+/** Converts the engine's error response to a ShoalError with the same message. Status 500 gets the code `failureCode`. */
 export function engineError(
   { status, text, json }: EngineResponse,
   failureCode: ErrorCode = 'internal',

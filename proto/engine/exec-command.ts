@@ -3,7 +3,7 @@
  */
 export interface ExecCommand {
   readonly command: readonly string[];
-  /** NAME=VALUE. */
+  /** Environment variables as NAME=VALUE. */
   readonly env: readonly string[];
   readonly user: string;
   readonly workingDir: string;
@@ -11,7 +11,7 @@ export interface ExecCommand {
   readonly stdin: boolean;
   readonly stdout: boolean;
   readonly stderr: boolean;
-  /** Empty: the engine's default, ctrl-p and ctrl-q. */
+  /** The key sequence that detaches from the command. If empty, the engine's default applies: ctrl-p, ctrl-q. */
   readonly detachKeys: string;
   readonly privileged: boolean;
 }

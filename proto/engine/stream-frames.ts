@@ -17,7 +17,7 @@ export function frame(stream: number, data: Uint8Array): Buffer {
   return Buffer.concat([header, data]);
 }
 
-/** The frames in `chunks`, which may end anywhere in a frame. An incomplete last frame is dropped, as Docker does. */
+/** Yields the frames in `chunks`. A chunk may end in the middle of a frame. As in Docker, an incomplete last frame is dropped. */
 export async function* frames(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<{ readonly stream: number; readonly data: Buffer }> {

@@ -1,7 +1,7 @@
-/** What agents and other managers ask of a manager about the cluster's images, on connections for bulk data. */
+/** The requests about the cluster's images that agents and managers send to a manager, over bulk data connections. */
 
 import { type ConnectionOptions, openConnection } from '../bulk/connection.ts';
-import { piecesOf } from '../bulk/pieces.ts';
+import { readPieces } from '../bulk/pieces.ts';
 import type { ImageBlob } from '../objects/image.ts';
 import { imageProtocol } from '../rpc/link-version.ts';
 import { messageOf, ShoalError } from '../runtime/errors.ts';
@@ -10,18 +10,18 @@ import type { ImageContent } from './manifest.ts';
 
 const readAnswerMs = 30_000;
 
-/** `image` is the reference in a spec. A worker may ask only for the images of its tasks. */
+/** The image requests by kind. `image` is the reference from a spec. A worker may request only the images of its own tasks. */
 export interface ImageRequests {
-  /** Answered when the manager has all blobs of the image, which it may first fetch from other managers. */
+  /** The manager answers once it has all blobs of the image. It may first fetch them from other managers. */
   content: { request: { readonly image: string }; answer: ImageContent };
-  /** The blob's bytes from `offset` on follow the answer. */
+  /** The answer is followed by the blob's bytes, starting at `offset`. */
   read: {
     request: { readonly digest: string; readonly offset: number; readonly image?: string };
     answer: object;
   };
-  /** For managers. Answered when the blobs are on the disk; the manager at `from` has them. */
+  /** Makes the manager fetch the blobs from the manager at `from`, and answer once they are on disk. Only managers may send this. */
   fetch: { request: { readonly blobs: readonly ImageBlob[]; readonly from: string }; answer: object };
-  /** For managers: the blobs on the disk. */
+  /** Lists the blobs on the manager's disk. Only managers may send this. */
   list: { request: object; answer: { readonly digests: readonly string[] } };
 }
 
@@ -37,8 +37,8 @@ export async function askManager<Kind extends Exclude<keyof ImageRequests, 'read
 }
 
 /**
- * The bytes of a blob. When a manager fails, the next one continues at the same place. Throws 'not-found' when all of
- * them say that they lack it, and otherwise 'unavailable'. Addresses that fail are moved to the end of `addresses`.
+ * Streams a blob from the managers. When one manager fails, the next continues at the same offset. Throws 'not-found' when all
+ * managers report that they lack the blob, and otherwise 'unavailable'. Failed addresses are moved to the end of `addresses`.
  */
 export async function* readBlob(
   addresses: string[],
@@ -58,7 +58,7 @@ export async function* readBlob(
         (signal) => openConnection(address, imageProtocol, request, { ...options, signal }),
       );
       try {
-        for await (const piece of piecesOf(socket, options.clock)) {
+        for await (const piece of readPieces(socket, options.clock)) {
           offset += piece.length;
           yield piece;
         }

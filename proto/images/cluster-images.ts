@@ -6,7 +6,7 @@ export const clusterHost = 'shoal.internal';
 
 const component = '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*';
 const nameWithTag = new RegExp(`^${component}(?:/${component})*:\\w[\\w.-]{0,127}$`);
-/** Engines allow 255 characters, with the host. */
+/** Engines allow names of 255 characters, including the host. */
 const maxRepositoryLength = 200;
 
 export function isDigest(text: unknown): text is string {
@@ -17,15 +17,15 @@ export function isClusterImage(image: string): boolean {
   return image.startsWith(`${clusterHost}/`);
 }
 
-/** The digest of an image that the cluster keeps; undefined for other images, and when it names none. */
+/** Returns the digest of an image that the cluster keeps, or undefined for other images and for names without a digest. */
 export function clusterDigestOf(image: string): string | undefined {
   const digest = isClusterImage(image) ? image.split('@')[1] : undefined;
   return isDigest(digest) ? digest : undefined;
 }
 
 /**
- * The name under which the cluster keeps `image`, with a tag: `shop` is `shop:latest`. A registry's host stays a part of
- * it, with `-` before the port. Undefined when that is no valid name.
+ * Returns the name under which the cluster keeps `image`, always with a tag: `shop` becomes `shop:latest`. A registry's host
+ * stays part of the name, with `-` before the port. Returns undefined when the result is not a valid name.
  */
 export function clusterNameOf(image: string): string | undefined {
   const [given = ''] = image.split('@');
@@ -39,7 +39,7 @@ export function clusterReference(name: string, digest: string): string {
   return `${clusterHost}/${name}@${digest}`;
 }
 
-/** The reference of a spec's image as the cluster lists it; undefined for other images, and without a digest. */
+/** Returns the reference under which the cluster lists a spec's image. Undefined unless it is a cluster image with a digest. */
 export function storedReferenceOf(image: string): string | undefined {
   const digest = clusterDigestOf(image);
   const name = digest && clusterNameOf(image);
@@ -47,8 +47,8 @@ export function storedReferenceOf(image: string): string | undefined {
 }
 
 /**
- * The name of a service's image in a node's engine. An engine can't be given a digest under another host than the one
- * that it was pulled from, so the digest becomes the tag.
+ * Returns the name of a service's image in a node's engine. An engine knows a digest only under the host that it was pulled from,
+ * so the digest becomes the tag.
  */
 export function engineImageName(image: string): string {
   const digest = clusterDigestOf(image);

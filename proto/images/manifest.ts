@@ -5,7 +5,7 @@ export const manifestType = 'application/vnd.oci.image.manifest.v1+json';
 
 export type ImageContent = Pick<Image, 'Config' | 'Layers'>;
 
-export function manifestOf({ Config, Layers }: ImageContent): string {
+export function formatManifest({ Config, Layers }: ImageContent): string {
   const descriptor = (mediaType: string, { Digest, Size }: ImageBlob) => ({
     mediaType,
     digest: Digest,
@@ -19,12 +19,12 @@ export function manifestOf({ Config, Layers }: ImageContent): string {
   });
 }
 
-/** Each blob once; an image may have the same layer twice. */
+/** Returns the image's blobs without duplicates. An image may have the same layer twice. */
 export function blobsOf({ Config, Layers }: ImageContent): ImageBlob[] {
   return [...new Map([Config, ...Layers].map((blob) => [blob.Digest, blob])).values()];
 }
 
-/** What brings back an image whose blobs no manager has. */
+/** Returns the remedy for an image whose blobs no manager has. */
 export function pushAgain(name: string): string {
-  return `run \`shoal compose up --build\` in its project, or \`shoal image push ${name}\` on a machine that has it`;
+  return `run \`shoal compose up --build\` in the image's project, or \`shoal image push ${name}\` on a machine that has the image`;
 }

@@ -8,7 +8,7 @@ export function isImageId(image: string): boolean {
   return /^(sha256:)?[0-9a-f]{64}$/.test(image);
 }
 
-/** The first part of an image's name if that looks like a host. */
+/** Returns the first path segment of an image name if that segment looks like a registry host. */
 function hostOf(image: string): string | undefined {
   const [first = '', ...rest] = image.split('/');
   return rest.length > 0 && (/[.:]/.test(first) || first === 'localhost') ? first : undefined;
@@ -20,22 +20,22 @@ export function registryOf(image: string): string {
   return host === undefined || hostsOfDockerHub.includes(host) ? dockerHub : host;
 }
 
-/** The registry that a key of Docker's `auths` stands for. Older clients and many CI systems write URLs there. */
+/** Returns the registry for a key in Docker's `auths`. Older clients and many CI systems use URLs as keys. */
 export function registryOfLoginKey(key: string): string {
   const [host = ''] = key.replace(/^https?:\/\//, '').split('/');
   return hostsOfDockerHub.includes(host) ? dockerHub : host;
 }
 
 /**
- * A value of X-Registry-Auth with the padding of base64. Engines pull anonymously when it is missing, and services that
- * were created with `shoal` 0.2.0 or earlier have stored their credentials without it.
+ * Adds base64 padding to a value of X-Registry-Auth. Without padding, engines pull anonymously. Services created with `shoal`
+ * 0.2.0 or earlier have unpadded credentials.
  */
 export function paddedRegistryAuth(value: string): string {
   const missing = (4 - (value.length % 4)) % 4;
   return missing === 3 ? value : `${value}${'='.repeat(missing)}`;
 }
 
-/** An image's name with all that Docker adds to a short one: `nginx` is `docker.io/library/nginx:latest`. */
+/** Expands a short image name as Docker does: `nginx` becomes `docker.io/library/nginx:latest`. */
 export function fullImageName(image: string): string {
   const [name = '', digest] = image.split('@');
   const parts = name.split('/');
@@ -47,7 +47,7 @@ export function fullImageName(image: string): string {
   return `${[host, ...path].join('/')}${tag}${digest === undefined ? '' : `@${digest}`}`;
 }
 
-/** As the docker CLI stores it: with a tag, and without what Docker Hub's short names leave out. */
+/** Returns the name as the docker CLI stores it: with a tag, and without Docker Hub's default prefixes. */
 export function familiarName(image: string): string {
   return fullImageName(image).replace(/^docker\.io\/(library\/(?=[^/]+$))?/, '');
 }

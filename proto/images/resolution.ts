@@ -1,7 +1,7 @@
 /**
- * Resolves the tags of images to digests, for the command line client and the dashboard. In: specs of services, and
- * functions that ask a manager about images. Out: specs that name a digest and its platforms, and a warning for each
- * image that could not be resolved. An image that was pushed to the cluster comes before that of a registry.
+ * Resolves image tags to digests, for the command line client and the dashboard. In: service specs, and functions that query a
+ * manager about images. Out: specs with a digest and its platforms, and a warning for each image that could not be resolved. An
+ * image that was pushed to the cluster takes precedence over a registry's image.
  */
 import type { ListedImage } from '../api/images.ts';
 import { type Platform, type ServiceSpec, stackLabel } from '../objects/objects.ts';
@@ -9,10 +9,10 @@ import { isShoalError, messageOf } from '../runtime/errors.ts';
 import { clusterNameOf, isClusterImage } from './cluster-images.ts';
 import { familiarName, fullImageName, isImageId } from './references.ts';
 
-/** Docker's label with the image as the stack's file names it. */
+/** Docker's label that holds the image name as written in the stack's file. */
 export const stackImageLabel = 'com.docker.stack.image';
 
-/** Engines have no limit for a registry that accepts a request and doesn't answer it. */
+/** Engines have no timeout for a registry that accepts a request and never answers. */
 export const lookUpTimeoutMs = 20_000;
 
 export const resolveChoices = ['always', 'changed', 'never'] as const;
@@ -36,13 +36,13 @@ export interface ImageSources {
 export interface Resolved {
   readonly specs: ServiceSpec[];
   readonly warnings: string[];
-  /** One line for each name that stands for an image of the cluster. */
+  /** One note for each image name that was resolved to an image stored in the cluster. */
   readonly notes: string[];
 }
 
 /**
- * As `docker stack deploy --resolve-image`. `deployed` has the specs that the cluster has. A manager keeps the digest of
- * a service whose image arrives with the same name and without one.
+ * Works like `docker stack deploy --resolve-image`. `deployed` has the cluster's current specs. A manager keeps a service's
+ * deployed digest when the new spec has the same image name and no digest.
  */
 export async function resolveStackImages(
   specs: readonly ServiceSpec[],
@@ -57,7 +57,7 @@ export async function resolveStackImages(
     const stored = storedOf(spec);
     return stored !== undefined && isPinnedFrom(imageOf(stored), imageOf(spec));
   };
-  // A name that no registry had at the last deploy may have been pushed since.
+  // An image that was in no registry at the last deploy may have been pushed since then.
   const open = specs.filter(
     (spec) => isPlainName(imageOf(spec)) && (isWanted(spec) || (when === 'changed' && !keepsDigest(spec))),
   );
@@ -70,7 +70,7 @@ export async function resolveStackImages(
     const pushed = pushedOf(spec);
     if (pushed) {
       notes.add(
-        `${familiarName(imageOf(spec))} is the image that was pushed to the cluster (${pushed.Digest.slice(7, 19)}); no registry is asked.`,
+        `${familiarName(imageOf(spec))} is the image that was pushed to the cluster (${pushed.Digest.slice(7, 19)}); no registry is queried.`,
       );
       return withImage(spec, pushed.Reference, [pushed.Platform]);
     }
@@ -83,8 +83,8 @@ export async function resolveStackImages(
 }
 
 /**
- * For a service that is created, or that is given an image. The platforms of its former image are dropped. Without
- * `sources`, the image stays as it is.
+ * Resolves the image of a new service, or of a service that gets a new image. The former image's platforms are dropped. Without
+ * `sources`, the image stays unresolved.
  */
 export async function resolveImage(
   given: ServiceSpec,
@@ -97,7 +97,7 @@ export async function resolveImage(
   return { spec: specs[0]!, ...messages };
 }
 
-/** Whether `stored` is the tag `requested` with a digest, that of a registry or of an image that the cluster keeps. */
+/** Whether `stored` is the tag `requested` pinned to a digest. The digest may be from a registry or from a cluster image. */
 export function isPinnedFrom(stored: string, requested: string): boolean {
   const [name = '', digest] = stored.split('@');
   if (digest === undefined) return false;
@@ -106,19 +106,22 @@ export function isPinnedFrom(stored: string, requested: string): boolean {
   return fullImageName(name) === fullImageName(requested);
 }
 
-/** Whether an image of the cluster could stand for `image`. */
+/** Whether the name `image` could resolve to an image stored in the cluster. */
 function isPlainName(image: string): boolean {
   return (
     !image.includes('@') && !isClusterImage(image) && !isImageId(image) && clusterNameOf(image) !== undefined
   );
 }
 
-/** `compose up` sets both for the images that it builds. */
+/** Whether the spec already has a cluster image and its platforms. `compose up` sets both for the images that it builds. */
 function isSettled(spec: ServiceSpec): boolean {
   return isClusterImage(imageOf(spec)) && spec.TaskTemplate.Placement?.Platforms !== undefined;
 }
 
-/** Docker and older managers pass the request on to the engine, which a user may not be allowed to ask. */
+/**
+ * Treats errors as an empty list. Docker and older managers forward the request to the engine, which the user may not be allowed
+ * to query.
+ */
 function noneIfUnknown(error: unknown): ListedImage[] {
   if (
     (['not-found', 'not-supported', 'permission-denied'] as const).some((code) => isShoalError(error, code))
@@ -127,7 +130,7 @@ function noneIfUnknown(error: unknown): ListedImage[] {
   throw error;
 }
 
-/** The image of the service's own stack comes first, then one without a stack, then the newest. */
+/** Chooses a cluster image for the spec. It prefers the service's own stack, then images without a stack, then the newest. */
 function defaultImageOf(spec: ServiceSpec, listed: readonly ListedImage[]): ListedImage | undefined {
   const name = clusterNameOf(imageOf(spec));
   const rank = ({ Stack }: ListedImage) => (!Stack ? 1 : Stack === spec.Labels[stackLabel] ? 0 : 2);
@@ -136,7 +139,7 @@ function defaultImageOf(spec: ServiceSpec, listed: readonly ListedImage[]): List
     .sort((a, b) => rank(a) - rank(b) || b.PushedAt.localeCompare(a.PushedAt))[0];
 }
 
-/** The image without its digest, if it has a tag too. */
+/** Removes the digest from an image reference that also has a tag. */
 export function withoutDigest(image: string): string {
   return /^([^@]+:[\w.-]+)@/.exec(image)?.[1] ?? image;
 }
@@ -145,13 +148,13 @@ export function imageOf(spec: ServiceSpec): string {
   return spec.TaskTemplate.ContainerSpec.Image;
 }
 
-/** Neither field: there is nothing to ask, and nothing to warn of. */
+/** The result of a look-up. With neither field set, no look-up was needed and no warning is due. */
 interface Answer {
   readonly found?: Distribution;
   readonly reason?: string;
 }
 
-/** Each image once, so that services with the same tag get the same digest. */
+/** Looks up each image only once, so that services with the same tag get the same digest. */
 async function lookUpAll(images: readonly string[], lookUp: LookUp): Promise<Map<string, Answer>> {
   const asked = new Map<string, Promise<Answer>>();
   const answers = images.map(async (image) => {
@@ -162,7 +165,7 @@ async function lookUpAll(images: readonly string[], lookUp: LookUp): Promise<Map
   return new Map(await Promise.all(answers));
 }
 
-/** Other text is refused by the manager, and must not become part of a path. */
+/** Only valid references are looked up. The manager refuses other text, which must not become part of a URL path. */
 const reference = /^\w[\w.:@-]*(\/\w[\w.:@-]*)*$/;
 
 async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
@@ -172,7 +175,7 @@ async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
   } catch (error) {
     // A simulated engine has no registry, and an image with a digest is the same on all nodes anyway.
     if (isShoalError(error, 'not-supported') || image.includes('@')) return {};
-    // The manager refuses the deploy, and says why.
+    // No warning is needed, because the manager will refuse the deploy and give the reason.
     if (isClusterImage(image)) return {};
     return { reason: messageOf(error).replace(/\s+/g, ' ').trim() };
   }
@@ -184,7 +187,7 @@ function pinned(spec: ServiceSpec, { Descriptor, Platforms }: Distribution): Ser
   return withImage(spec, Image, platformsOf(Platforms ?? []));
 }
 
-/** Without `platforms`, the placement stays as it is. */
+/** Returns the spec with a new image. If `platforms` is empty, the placement is unchanged. */
 export function withImage(spec: ServiceSpec, Image: string, platforms: readonly Platform[]): ServiceSpec {
   const { TaskTemplate } = spec;
   const Platforms = platforms.map(({ Architecture, OS }) => ({ Architecture, OS }));
@@ -193,7 +196,10 @@ export function withImage(spec: ServiceSpec, Image: string, platforms: readonly 
   return { ...spec, TaskTemplate: { ...TaskTemplate, ContainerSpec, ...placement } };
 }
 
-/** Attestations are listed as `unknown`. As with Docker, `arm` stands for all architectures, because nodes have several names for it. */
+/**
+ * Attestations are listed with the platform `unknown` and are skipped. As in Docker, `arm` matches every architecture, because
+ * nodes have several names for it.
+ */
 function platformsOf(listed: NonNullable<Distribution['Platforms']>): Platform[] {
   const platforms = listed
     .filter(({ os }) => os !== 'unknown')
@@ -206,7 +212,7 @@ function platformsOf(listed: NonNullable<Distribution['Platforms']>): Platform[]
 
 function warningOf(image: string, reason: string, keepsDigest: boolean): string {
   const consequence = keepsDigest
-    ? 'Its services keep the digest that they have, so a newer image with this tag is not deployed.'
+    ? 'Services that use it keep the digest that they already have, so a newer image with this tag is not deployed.'
     : 'Each node will access it independently, possibly leading to different nodes running different versions of the image.';
   const needsLogin = /unauthorized|denied|authentication|authorization|credentials/i.test(reason);
   const remedy = needsLogin

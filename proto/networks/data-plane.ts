@@ -1,6 +1,6 @@
 /**
- * Determines a node's data plane. Containers on a network of the cluster can reach each other if their nodes have
- * the same one, so the scheduler keeps a network's tasks on one data plane.
+ * Determines a node's data plane. Containers on a cluster network can reach each other only if their nodes have the same data
+ * plane, so the scheduler keeps a network's tasks on one data plane.
  */
 import {
   dataPlaneLabel,
@@ -14,13 +14,13 @@ import type { ClusterNode } from '../objects/objects.ts';
  * The kinds of data planes:
  *
  * - `local`: containers of one engine reach each other over its own bridges.
- * - `proxy`: as `local`, and a TCP proxy answers ports published in ingress mode.
- * - `vxlan`: Shoal's overlay networks between hosts.
- * - `docker`: Docker's own overlay networks between engines. They are not compatible with Shoal's.
+ * - `proxy`: like `local`, plus a TCP proxy that serves ports published in ingress mode.
+ * - `vxlan`: Shoal's overlay networks.
+ * - `docker`: Docker's own overlay networks. They are not compatible with Shoal's.
  */
 export interface DataPlane {
   readonly kind: 'local' | 'proxy' | 'vxlan' | 'docker';
-  /** Equal for nodes with the same data plane. */
+  /** The key is equal for nodes with the same data plane. */
   readonly key: string;
 }
 
@@ -37,24 +37,24 @@ export function dataPlaneOf(node: ClusterNode): DataPlane {
   return { kind: isProxy ? 'proxy' : 'local', key: `engine ${engineOf(node)}` };
 }
 
-/** The key of all agents that answer published ports; no data plane has it. */
+/** The network key shared by all agents that serve published ports. It differs from the key of every data plane. */
 const publishingKey = 'publishing';
 
 /**
- * Equal for data planes whose tasks may share a network. Nodes with a proxy may share the ingress network with
- * `vxlan` nodes.
+ * Returns a key that is equal for data planes whose tasks may share a network. Nodes with a proxy may share the ingress network
+ * with `vxlan` nodes.
  */
 export function networkKey(plane: DataPlane, isIngress: boolean): string {
   return isIngress && (plane.kind === 'proxy' || plane.kind === 'vxlan') ? publishingKey : plane.key;
 }
 
-/** Whether the node's agent gets endpoints from the managers: it has networks between hosts, or a proxy. */
+/** Whether the node's agent receives endpoints from the managers, which it does if it has overlay networks or a proxy. */
 export function hasDataPlane(node: ClusterNode): boolean {
   const { kind } = dataPlaneOf(node);
   return kind === 'vxlan' || kind === 'proxy';
 }
 
-/** Whether the node answers published ports by a proxy. */
+/** Whether the node serves published ports through a TCP proxy. */
 export function isProxy(node: ClusterNode): boolean {
   return dataPlaneOf(node).kind === 'proxy';
 }
@@ -63,18 +63,18 @@ export function isProxy(node: ClusterNode): boolean {
 export function whyNotQueryable(node: ClusterNode): string {
   const missing = node.Description.Engine.Labels[dataPlaneMissingLabel];
   if (node.Status.State === 'down') return 'it is down';
-  if (missing !== undefined && !isProxy(node)) return `it has no networks between hosts: ${missing}`;
+  if (missing !== undefined && !isProxy(node)) return `it has no overlay networks: ${missing}`;
   switch (dataPlaneOf(node).kind) {
     case 'docker':
       return 'it is a Docker Engine';
     case 'local':
-      return 'it has no networks between hosts';
+      return 'it has no overlay networks';
     default:
       return 'its agent is not connected to the leader';
   }
 }
 
-/** The engine of a node: the one it names, or its own. */
+/** Identifies a node's engine by the id that the node reports, or else by the node itself. */
 export function engineOf(node: ClusterNode): string {
   return node.Description.Engine.Labels[engineIdLabel] || `node:${node.ID}`;
 }
@@ -84,7 +84,7 @@ export function hasRoutingMesh(plane: DataPlane): boolean {
   return plane.kind === 'vxlan' || plane.kind === 'docker';
 }
 
-/** Whether the node can encrypt a network's traffic between hosts, or has none. */
+/** Whether the node can encrypt its overlay network traffic. Also true for a node that has no such traffic. */
 export function canEncrypt(node: ClusterNode, plane: DataPlane): boolean {
   return plane.kind !== 'vxlan' || node.Description.Engine.Labels[encryptionLabel] !== undefined;
 }
@@ -93,10 +93,10 @@ export function canEncrypt(node: ClusterNode, plane: DataPlane): boolean {
 export interface DataPlaneMetrics {
   readonly networks: number;
   readonly services: number;
-  /** Tasks that this node's rules and DNS names lead to. */
+  /** The number of tasks that this node's forwarding rules and DNS names point to. */
   readonly endpoints: number;
   readonly problems: number;
-  /** Of the last update that is programmed; 0: none. */
+  /** The revision of the last programmed update, or 0 before the first update. */
   readonly revision: number;
   /** The age of the oldest update that is not programmed yet. */
   readonly lagMs: number;

@@ -1,6 +1,6 @@
 /**
- * What a subnet of the cluster would do to the networks of a node's host. Pure. A network's bridge puts its
- * subnet into the host's routing table, so the host no longer reaches other machines with such an address.
+ * Determines how a cluster subnet would harm the networks of a node's host. Pure. A network's bridge puts its subnet into the
+ * host's routing table, so the host no longer reaches other machines in that subnet.
  */
 
 import { engineBridge, type HostNetwork } from '../objects/host-networks.ts';
@@ -22,11 +22,11 @@ const harms = ['cuts-off', 'conflicts', 'hides'] as const;
 
 export interface Overlap {
   readonly harm: (typeof harms)[number];
-  /** Continues a sentence whose subject is the subnet. */
+  /** A phrase that describes the overlap. It follows the subnet in a sentence. */
   readonly what: string;
 }
 
-/** The addresses that an entry stands for; for an address, its LAN. Undefined when it is malformed. */
+/** Returns an entry's address range, or undefined if it is malformed. The range of a host address is that address's LAN. */
 export function rangeOf({ Address }: Pick<HostNetwork, 'Address'>): Subnet | undefined {
   return parseSubnet(Address.includes('/') ? Address : `${Address}/${Address.includes(':') ? 128 : 32}`);
 }
@@ -83,7 +83,7 @@ export function overlapWithHost(
   return harms.map((harm) => found.find((one) => one.harm === harm)).find((one) => one !== undefined);
 }
 
-/** How a network gets another subnet. */
+/** Returns advice on how to give a network a different subnet. */
 export function subnetRemedy(name: string, isIngress: boolean): string {
   const [users, flag] = isIngress ? ['publish ports or have routes', ' --ingress'] : ['use the network', ''];
   return `remove the services that ${users}, then run "shoal network rm ${name}" and "shoal network create -d overlay${flag} --subnet FREE_SUBNET ${name}"`;

@@ -10,18 +10,18 @@ export function obeysAddresses({ Description }: ClusterNode): boolean {
   return hasCapability(Description.Engine.Labels, 'port-addresses');
 }
 
-/** Whether the node is known to have the address. Nodes without overlay networks tell only the one from which they connect. */
+/** Whether the node is known to have the address. Nodes without overlay networks report only the address from which they connect. */
 export function hasAddress({ Status, HostNetworks = [] }: ClusterNode, address: string): boolean {
   if (isLoopback(address) || Status.Addr === address) return true;
   return HostNetworks.some((entry) => {
     if (entry.Kind === 'address') return hostOf(entry.Address) === address;
-    // Of the engine's bridges only the routes are reported.
+    // For the engine's bridges, nodes report only the routes and not the addresses.
     const range = engineBridge.test(entry.Device ?? '') && rangeOf(entry);
     return range && contains(range, parseAddress(address)!);
   });
 }
 
-/** Whether the node is meant to answer a port on `address`; undefined stands for all addresses. */
+/** Whether the node should serve a port that is published on `address`. Undefined means all addresses. */
 export function answersOn(node: ClusterNode, address: string | undefined): boolean {
   return address === undefined || (obeysAddresses(node) && hasAddress(node, address));
 }

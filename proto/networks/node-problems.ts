@@ -1,13 +1,14 @@
-/** What the problems that nodes report mean for tasks: which node can't run them, and which port no node can publish. Pure. */
+/** Interprets the problems that nodes report: which node can't run a task, and which port no node can publish. Pure. */
 
 import type { NetworkId, ServiceId } from '../objects/ids.ts';
+import { nodeName } from '../objects/node.ts';
 import type { ClusterNode, NodeProblem } from '../objects/objects.ts';
 import type { AddressedPort } from '../syntax/port-syntax.ts';
 import { dataPlaneOf, hasRoutingMesh, isProxy } from './data-plane.ts';
 import { answersOn } from './node-addresses.ts';
 import { portKey } from './published-ports.ts';
 
-/** The problem because of which a node gets no tasks that use `networks`; undefined when it has none. */
+/** Returns the problem that keeps tasks using `networks` off the node, or undefined when there is none. */
 export function blockingProblem(
   { Problems }: Pick<ClusterNode, 'Problems'>,
   networks: readonly NetworkId[],
@@ -19,8 +20,8 @@ export function blockingProblem(
 }
 
 /**
- * Why no node can publish a port of a service; undefined when one can, or has not reported yet.
- * `ingress`: the id of the ingress network, in a list that is empty without one.
+ * Returns why no node can publish one of a service's ports, or undefined when some node can or has not reported yet. `ingress`
+ * holds the id of the ingress network, and is empty when that network doesn't exist.
  */
 export function whyUnpublished(
   nodes: readonly ClusterNode[],
@@ -34,7 +35,7 @@ export function whyUnpublished(
     if (node.Status.State === 'down' || !(hasRoutingMesh(dataPlaneOf(node)) || isProxy(node))) continue;
     if (!answersOn(node, port.HostIP)) continue;
     const problem = node.Problems?.find(({ ServiceID, Port }) => ServiceID === service && Port === key);
-    if (problem) reason ??= `on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
+    if (problem) reason ??= `on node ${nodeName(node)}, ${problem.Message}`;
     else if (!blockingProblem(node, ingress)) return undefined;
   }
   return reason && `no node can publish a port of the service: ${reason}`;

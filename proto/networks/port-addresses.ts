@@ -1,7 +1,7 @@
 /**
- * The host addresses of published ports. Pure. Docker's API has no field for them, so a label of the service lists the
- * ports that have one, in the short form of `--publish`: `127.0.0.1:5432:5432/tcp,[::1]::80/tcp`. In: ports with
- * addresses, or a spec. Out: the other of the two.
+ * The host addresses of published ports. Pure. Docker's API has no field for them, so a service label lists the ports that have
+ * an address, in the short form of `--publish`: `127.0.0.1:5432:5432/tcp,[::1]::80/tcp`. This file converts between ports with
+ * addresses and a spec with that label.
  */
 import type { Labels, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
 import { messageOf, ShoalError } from '../runtime/errors.ts';
@@ -18,28 +18,28 @@ export function isLoopback(address: string): boolean {
   return address === '::1' || address.startsWith('127.');
 }
 
-/** Whether it stands for all addresses of a node. */
+/** Whether `address` means all addresses of a node. */
 export function isWildcard(address: string | undefined): address is undefined | '0.0.0.0' | '::' {
   return address === undefined || address === '0.0.0.0' || address === '::';
 }
 
-/** An address as it is written before a port: `127.0.0.1`, `[::1]`, and `*` for all. */
+/** Formats an address to precede a port, such as `127.0.0.1` or `[::1]`. All addresses are written as `*`. */
 export function addressText(address: string | undefined): string {
   if (address === undefined) return '*';
   return isIpv6(address) ? `[${address}]` : address;
 }
 
-/** `127.0.0.1:8080:80/tcp`. */
+/** Formats a port with its address, such as `127.0.0.1:8080:80/tcp`. */
 export function addressedPortText(port: AddressedPort): string {
   return `${addressText(port.HostIP)}:${entryKey(port)}`;
 }
 
-/** What an entry of the label has in common with its port in the spec. */
+/** Returns the key that matches an entry of the label to its port in the spec. */
 function entryKey({ PublishedPort, TargetPort, Protocol = 'tcp' }: PortConfig): string {
   return `${PublishedPort || ''}:${TargetPort}/${Protocol}`;
 }
 
-/** The entries of the label. Throws 'invalid-argument'. */
+/** Parses the entries of the port address label. Throws 'invalid-argument'. */
 function entriesOf({ Labels }: Spec): AddressedPort[] {
   const entries = new Map<string, AddressedPort>();
   let count = 0;
@@ -63,7 +63,7 @@ function parseEntry(text: string): AddressedPort[] {
   } catch (error) {
     throw refusal(messageOf(error));
   }
-  if (isWildcard(ports[0]?.HostIP)) throw refusal(`${JSON.stringify(text)} names no single address`);
+  if (isWildcard(ports[0]?.HostIP)) throw refusal(`${JSON.stringify(text)} does not name a single address`);
   return ports;
 }
 
@@ -72,8 +72,8 @@ export function hasPortAddresses({ Labels }: Spec): boolean {
 }
 
 /**
- * The ports of `spec`, once for each of their addresses. `ports` may be the same with the numbers that the allocator or
- * an engine has chosen.
+ * Returns the ports of `spec`, once for each of their addresses. `ports` may supply the same ports with the numbers that the
+ * allocator or an engine has chosen.
  */
 export function withAddresses(
   spec: Spec,
@@ -94,8 +94,8 @@ export function addressedPorts({ Spec, Endpoint }: Pick<Service, 'Spec' | 'Endpo
 }
 
 /**
- * Target ports that are published in ingress mode over TCP, but never on all addresses. A node with a proxy reaches its
- * tasks through ports of its engine, which must then be on the loopback address.
+ * Returns the target ports that are published in ingress mode over TCP, but only on specific addresses. A proxy node reaches its
+ * tasks through engine ports, which must be bound to loopback for these targets.
  */
 export function privateTargets(ports: readonly AddressedPort[]): Set<number> {
   const proxied = ports.filter((port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp');
@@ -116,7 +116,7 @@ export function boundByEngine(spec: Spec, reported: readonly PortConfig[]): Addr
   return [...withAddresses(spec, ports.get(true) ?? []), ...forProxy];
 }
 
-/** Throws 'invalid-argument' for a malformed label, and for an entry that names no port: the port that was meant would be public. */
+/** Throws 'invalid-argument' for a malformed label, and for an entry that matches no port, since a typo would leave a port public. */
 export function checkPortAddresses(spec: Spec): void {
   const keys = new Set(spec.EndpointSpec?.Ports?.map(entryKey));
   const stray = entriesOf(spec).find((entry) => !keys.has(entryKey(entry)));
@@ -126,7 +126,7 @@ export function checkPortAddresses(spec: Spec): void {
   );
 }
 
-/** The ports for a spec, and the label with their addresses if they have any. Throws 'invalid-argument'. */
+/** Splits ports with addresses into the spec's ports and the label that holds the addresses. Throws 'invalid-argument'. */
 export function splitAddresses(requested: readonly AddressedPort[]): { Ports: PortConfig[]; Labels: Labels } {
   const groups = groupBy(requested, (port) => (port.PublishedPort ? portKey(port) : entryKey(port)));
   const repeated = new Set<AddressedPort>();
@@ -140,13 +140,13 @@ export function splitAddresses(requested: readonly AddressedPort[]): { Ports: Po
   return { Ports, Labels: value === '' ? {} : { [portAddressesLabel]: value } };
 }
 
-/** The spec has a published port only once, so its addresses can't differ in anything else. */
+/** The spec lists each published port only once, so entries for the same port may differ only in their address. */
 function checkSamePort(group: readonly AddressedPort[]): void {
   const first = group[0]!;
   for (const port of group) {
     const both = `ports ${addressedPortText(first)} and ${addressedPortText(port)}`;
     if (isWildcard(port.HostIP) !== isWildcard(first.HostIP))
-      throw invalid(`${both} overlap: publish the port either on all addresses or on single ones`);
+      throw invalid(`${both} overlap: publish the port either on all addresses or on specific addresses`);
     if (port.TargetPort !== first.TargetPort || isIngressPort(port) !== isIngressPort(first)) {
       throw invalid(
         `${both} need the same target and mode, because they are the same published port: give one of them another number`,
@@ -160,7 +160,7 @@ function checkSamePort(group: readonly AddressedPort[]): void {
   }
 }
 
-/** Sorted, so that the same ports always give the same label, and with ranges, so that it stays short. */
+/** Sorts the entries, so that the same ports always give the same label, and joins them into ranges to keep the label short. */
 function formatEntries(ports: readonly AddressedPort[]): string {
   const groups = groupBy(ports, ({ HostIP, Protocol = 'tcp', PublishedPort, TargetPort }) =>
     [HostIP, Protocol, PublishedPort ? PublishedPort - TargetPort : 'any'].join(' '),

@@ -7,13 +7,10 @@ import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/
 import { hasRoutes } from '../routes/route.ts';
 import { groupBy } from '../runtime/grouping.ts';
 
-/** The range of ports assigned to services that publish one without a number, as in Docker. */
+/** The range from which a port is assigned when a service specifies no published port number, as in Docker. */
 export const openPorts = { first: 30_000, last: 32_767 };
 
-/**
- * The highest number of ports of a service: each needs a kernel rule on nodes, and is compared for each task being
- * placed.
- */
+/** The maximum number of ports per service. Each port needs a kernel rule on the nodes, and is compared whenever a task is placed. */
 export const mostPorts = 20_000;
 
 /**
@@ -62,7 +59,7 @@ export function needsIngress(spec: Pick<ServiceSpec, 'EndpointSpec' | 'Labels'>)
   return hasIngressPorts(spec) || hasRoutes(spec);
 }
 
-/** Protocol and number of a published port. Only one service may publish it in ingress mode. */
+/** Returns a key made of a published port's protocol and number. Only one service may publish each key in ingress mode. */
 export function portKey(port: PortConfig): string {
   return `${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? 0}`;
 }

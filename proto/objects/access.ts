@@ -2,7 +2,7 @@
 import type { UserId } from './ids.ts';
 import type { Meta } from './meta.ts';
 
-/** From the lowest to the highest. */
+/** The roles, from the fewest rights to the most. */
 export const userRoles = ['view', 'deploy', 'admin'] as const;
 export type UserRole = (typeof userRoles)[number];
 
@@ -10,9 +10,9 @@ export type UserRole = (typeof userRoles)[number];
 export interface Caller {
   readonly Name: string;
   readonly Role: UserRole;
-  /** The stacks that the role applies to. Empty: all, and objects outside of stacks. */
+  /** The stacks that the role applies to. An empty list means all stacks, and also objects outside of stacks. */
   readonly Stacks: readonly string[];
-  /** What the role `deploy` may do in addition: `bind-mounts`, `network:proxy`. */
+  /** Extra permissions for the role `deploy`, such as `bind-mounts` or `network:proxy`. */
   readonly Grants: readonly string[];
 }
 
@@ -25,7 +25,7 @@ export interface User extends Caller {
     /** SHA-256, in the form of X509Certificate.fingerprint256. */
     readonly Fingerprint: string;
     readonly ExpiresAt: string;
-    /** The cluster's TLSInfo.CertIssuerPublicKey at the time. */
+    /** The cluster's TLSInfo.CertIssuerPublicKey when the certificate was issued. */
     readonly IssuerPublicKey: string;
   };
 }
@@ -35,14 +35,14 @@ export interface StoredUser extends Meta<UserId> {
   readonly Spec: User;
 }
 
-/** `failed`: the change was not confirmed, and may or may not have been made. */
+/** The result `failed` means that the change was not confirmed, so it may or may not have been applied. */
 export const auditResults = ['done', 'refused', 'failed'] as const;
 
 /** One request that changed something or was refused. It has no secrets. */
 export interface AuditRecord {
   readonly ID: string;
   readonly Time: string;
-  /** A user's name, `certificate NAME` for a client of --tlscacert, `uid 1000` on a local socket. */
+  /** The caller: a user's name, `certificate NAME` for a client of --tlscacert, or `uid 1000` on a local socket. */
   readonly User: string;
   /** The client's address, or the local socket. */
   readonly Address: string;
@@ -62,7 +62,7 @@ export interface AuditedChange {
   readonly Difference: readonly string[];
 }
 
-/** Kinds of access to the hosts. */
+/** The grants that give a user's services access to the hosts. */
 export const hostGrants = [
   'bind-mounts',
   'docker-socket',
@@ -72,13 +72,13 @@ export const hostGrants = [
   'privileges',
 ] as const;
 
-/** The grant `KIND:NAME` lets a user's services use such an object outside of the user's stacks. */
+/** The grant `KIND:NAME` lets a user's services use an object of these kinds outside of the user's stacks. */
 export const sharedKinds = ['network', 'secret', 'config', 'volume'] as const;
 
-/** All grants, for help texts. `domain:NAME` allows routes for that name and for those below it. */
+/** All grants, for help texts. `domain:NAME` allows routes for that domain and its subdomains. */
 export const grantForms = [...hostGrants, ...[...sharedKinds, 'domain'].map((kind) => `${kind}:NAME`)].join(
   ', ',
 );
 
-/** What users who are no admins get in place of a join token. The docker CLI prints it without checking it. */
+/** The placeholder that non-admins get instead of a join token. The docker CLI prints it without checking it. */
 export const hiddenToken = '(hidden: only admins can read join tokens)';

@@ -1,24 +1,24 @@
 /** The addresses, routes and resolvers of a node's host, as it reports them. */
 
-/** The most important kind comes first. `gateway`: of a default route; `router`: of another route. */
+/** Ordered by importance. A `gateway` is the next hop of a default route, and a `router` is the next hop of another route. */
 export const hostNetworkKinds = ['address', 'gateway', 'resolver', 'router', 'route'] as const;
 
 export interface HostNetwork {
   readonly Kind: (typeof hostNetworkKinds)[number];
-  /** CIDR form for an address (with the prefix of its LAN) and for a route; else without prefix. */
+  /** Host addresses (with their LAN's prefix length) and routes are in CIDR form. The other kinds have no prefix length. */
   readonly Address: string;
-  /** The interface. */
+  /** The name of the network interface. */
   readonly Device?: string;
 }
 
 /** The names of the engine's own bridges, which a node reports as routes. */
 export const engineBridge = /^(?:docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 
-/** How many of them a node reports and managers store. */
+/** The maximum number of host networks that a node reports and managers store. */
 export const maxHostNetworks = 64;
 
 /**
- * The lowest vxlan id of new networks. A Docker Swarm counts its ids from 4096, as Shoal did before 0.3.0, and a host
- * can have each id only once for a UDP port. Ours start where no Swarm on the same host arrives.
+ * The lowest vxlan id of new networks. Docker Swarm counts its ids from 4096, as Shoal did before 0.3.0, and a host can use each
+ * id only once per UDP port. Shoal's ids start too high to collide with a Swarm on the same host.
  */
 export const ingressVxlanId = 5_700_000;

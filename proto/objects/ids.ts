@@ -26,7 +26,7 @@ export type WebhookId = Id<'webhook'>;
 export type CertificateId = Id<'certificate'>;
 export type AcmeAccountId = Id<'acmeAccount'>;
 
-/** Creates new identifiers; given to code that must not use random numbers itself. */
+/** Creates new identifiers. It is passed to code that must not generate random numbers itself. */
 export type NewId = <I extends Id<string>>() => I;
 
 const idLength = 25;
@@ -47,7 +47,7 @@ export function isId(text: string): boolean {
   return /^[0-9a-z]{25}$/.test(text);
 }
 
-/** Declares that `text`, which comes from outside, is the id of an object of kind K. */
+/** Casts `text` from an external source to an id type, without checking it. */
 export function asId<I extends Id<string>>(text: string): I {
   return text as I;
 }

@@ -5,24 +5,24 @@ import type { Labels } from './service-spec.ts';
 
 /** An image's configuration, or one of its layers as an uncompressed tar file. */
 export interface ImageBlob {
-  /** `sha256:…` */
+  /** The blob's digest, as `sha256:…`. */
   Digest: string;
   Size: number;
 }
 
 export interface Image extends Meta<ImageId> {
-  /** Name: with a tag and without the cluster's host, such as `shop/web:latest`. Labels: the stack's label. */
+  /** `Name` includes a tag but not the cluster's host, such as `shop/web:latest`. `Labels` has the stack's label. */
   Spec: { Name: string; Labels: Labels };
-  /** Of its manifest, which follows from `Config` and `Layers`. */
+  /** The digest of the image's manifest, which is derived from `Config` and `Layers`. */
   Digest: string;
   Config: ImageBlob;
   Layers: ImageBlob[];
   Platform: { OS: string; Architecture: string };
-  /** The paths that it declares as volumes. */
+  /** The paths that the image declares as volumes. */
   Volumes: string[];
-  /** The name stands for this image, which is kept for that. Other images are kept while a revision needs them. */
+  /** Whether the name refers to this image. Tagged images are always kept, and untagged ones while a revision needs them. */
   IsTagged: boolean;
   PushedAt: string;
-  /** The user's name; empty for an admin. */
+  /** The name of the user who pushed the image. Empty for an admin. */
   PushedBy: string;
 }

@@ -1,26 +1,26 @@
-/** Labels by which our agents describe themselves, in Engine.Labels of their node. */
+/** The labels in a node's Engine.Labels with which Shoal's agents describe themselves. */
 
 export const engineIdLabel = 'shoal.engine.id';
 
 /**
- * Label of our agents in Engine.Labels: `vxlan` when their networks reach other hosts, `proxy` when a proxy
- * answers published TCP ports instead. Without it neither.
+ * The agent label for the data plane: `vxlan` when the node's networks reach other hosts, or `proxy` when a proxy serves
+ * published TCP ports instead. Absent when the node has neither.
  */
 export const dataPlaneLabel = 'shoal.dataplane';
 
-/** Label of our agents that can encrypt traffic between hosts: what encrypts it. */
+/** The agent label that names the mechanism which encrypts traffic between hosts. Absent when the node can't encrypt. */
 export const encryptionLabel = 'shoal.dataplane.encryption';
 
-/** Label of our agents with a data plane that can't encrypt: the reason. */
+/** The agent label with the reason why the node's data plane can't encrypt. */
 export const encryptionMissingLabel = 'shoal.dataplane.encryption.missing';
 
-/** Label of our agents whose data plane lacks features or works differently: which, and why. */
+/** The agent label that says which features the node's data plane lacks or handles differently, and why. */
 export const dataPlaneLimitsLabel = 'shoal.dataplane.limits';
 
-/** Label of our agents without networks between hosts: the reason. */
+/** The agent label with the reason why the node has no overlay networks. */
 export const dataPlaneMissingLabel = 'shoal.dataplane.missing';
 
-/** Why a node has no networks between hosts, or limited ones, or can't encrypt them. */
+/** Why a node's overlay networks are unavailable, limited or unencrypted. */
 export type NetworkCause =
   | 'configured'
   | 'other-daemon'
@@ -35,21 +35,21 @@ export type NetworkCause =
 
 export type NetworkCauses = Partial<Record<'dataPlane' | 'encryption', NetworkCause | undefined>>;
 
-/** Labels with the NetworkCause of the reasons above, for programs. Agents up to 0.2.0 don't have them. */
+/** The labels that give the reasons above as a machine-readable NetworkCause. Agents up to 0.2.0 don't set them. */
 export const dataPlaneCauseLabel = 'shoal.dataplane.cause';
 export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
 
-/** Label of our agents in Engine.Labels while their engine does not answer: the reason. */
+/** The agent label with the reason why the engine doesn't answer. It is set only during the outage. */
 export const engineUnavailableLabel = 'shoal.engine.unavailable';
 
-/** Label of our agents in Engine.Labels while a disk of their engine is filling up: names the directory and says how far. */
+/** The agent label that is set while the engine's disk is filling up. Its value names the directory and its disk usage. */
 export const engineDiskLabel = 'shoal.engine.disk';
 
-/** Label of our agents in Engine.Labels: the address of their data path, where it is not the node's own. */
+/** The agent label with the data path address, if that differs from the node's address. */
 export const dataPathLabel = 'shoal.data-path.address';
 
 /** The version of the node's daemon; absent on stock engines and older daemons. */
 export const daemonVersionLabel = 'shoal.version';
 
-/** Label of our agents in Engine.Labels: the ports of their daemon that are not among usualHostPorts, separated by commas. */
+/** The agent label with the daemon's ports that are not among usualHostPorts, separated by commas. */
 export const daemonPortsLabel = 'shoal.daemon.ports';

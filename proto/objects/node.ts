@@ -13,7 +13,7 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 export interface NodeSpec {
   Name?: string;
   Labels: Labels;
-  /** The desired role; Private.Role is the one in the certificate. */
+  /** The desired role. Private.Role is the role in the node's certificate. */
   Role: NodeRole;
   Availability: NodeAvailability;
 }
@@ -38,37 +38,47 @@ export interface NodeDescription {
 
 /** A problem of a node's data plane. Without NetworkID and ServiceID it concerns the whole node. */
 export interface NodeProblem {
-  /** For users: what is wrong there and what to do. */
+  /** A message for users that says what is wrong on the node and what to do. */
   Message: string;
   NetworkID?: NetworkId;
   ServiceID?: ServiceId;
   /** The service's port that the node can't publish, as `tcp/8080`. */
   Port?: string;
-  /** The node gets no tasks on the network; without NetworkID, on any network between hosts. */
+  /** If set, the node gets no tasks that use the network. Without NetworkID, this applies to all overlay networks. */
   BlocksTasks?: true;
-  /** When the node first reported it; RFC 3339. */
+  /** When the node first reported the problem, in RFC 3339. */
   Since: string;
 }
 
-/** How a node serves routes, as it reported last. */
+/** The route server problems for which the managers can suggest a remedy themselves. */
+export type RouteCause = 'not-installed' | 'start-failed' | 'port-denied' | 'port-taken' | 'certificate';
+
+/** The state of a node's route server, according to the node's last report. */
 export interface RouteServerStatus {
   readonly IsServing: boolean;
-  /** Host: the only host name that is affected. Service: the name of the one whose tasks are the cause. Since: when the node first reported it; RFC 3339. */
+  /**
+   * `Host` is set when only that host name is affected. `Service` names the service whose tasks are the cause. `Since` is when
+   * the node first reported the problem, in RFC 3339.
+   */
   readonly Problems: readonly {
     Message: string;
     Remedy?: string;
+    /** A RouteCause, or an unknown value from a later release. */
+    Cause?: string;
+    /** The arguments of the `shoal service update` that resolves the problem, if it is a conflict. */
+    UpdateFlags?: string;
     Host?: string;
     Service?: string;
     Since: string;
   }[];
 }
 
-/** A container that is no task on a network of the cluster. */
+/** A standalone container's attachment to a cluster network. */
 export interface ContainerAttachment {
-  /** Chosen by the agent. */
+  /** The attachment's id, chosen by the agent. */
   ID: string;
   NetworkID: NetworkId;
-  /** Its DNS names on the network. */
+  /** The container's DNS names on the network. */
   Names: string[];
 }
 
@@ -77,87 +87,81 @@ export interface ContainerAddress {
   /** The attachment's id. */
   ID: string;
   NetworkID: NetworkId;
-  /** CIDR form; empty when no address was free. */
+  /** The addresses in CIDR form. Empty when no address was free. */
   Addresses: string[];
-  /** Why it has no addresses. */
+  /** Why the attachment has no addresses. */
   Err?: string;
 }
 
 export interface ClusterNode extends Meta<NodeId> {
   Spec: NodeSpec;
-  /** Empty strings and zeros until the node's agent has registered. */
+  /** The fields are empty strings and zeros until the node's agent has registered. */
   Description: NodeDescription;
   Status: {
     State: NodeState;
     Message?: string;
     Addr: string;
-    /** RFC 3339. The daemon announced its restart: its tasks stay until then, State is disconnected. */
+    /** Set when the daemon has announced a restart. Until this time (RFC 3339) the node keeps its tasks, and its State is disconnected. */
     RestartingUntil?: string;
-    /** The node is down because it has run `swarm leave`. */
+    /** Set when the node is down because it has run `swarm leave`. */
     HasLeft?: true;
-    /** The node is down because its host announced that it shuts down, which ends its tasks. */
+    /** Set when the node is down because its host announced a shutdown, which stops the node's tasks. */
     HasShutDown?: true;
   };
-  /**
-   * How far a manager's clock is ahead of the leader's, in ms, if more than a second apart. Kept by the
-   * leader.
-   */
+  /** How many ms a manager's clock is ahead of the leader's, if they differ by more than a second. The leader maintains this field. */
   ClockAheadMs?: number;
   /**
-   * The node's own address on each network that its tasks use: the load balancer's endpoint of a stock
-   * engine, the bridge's gateway (and DNS server) of ours. Assigned in the log entry that assigns the first
-   * task.
+   * The node's own address on each network that its tasks use. On a stock engine this is the load balancer's endpoint. On Shoal's
+   * agents it is the bridge's gateway and DNS server. It is assigned in the same log entry as the first task.
    */
   Attachments?: NetworkAttachment[];
   /**
-   * Addresses that it released recently, and gets again if needed. Its agent may not have received the
-   * removal yet, and a container attached meanwhile would prevent the network from ever getting another
-   * gateway.
+   * Addresses that the node released recently, and gets back if it needs an address again. The agent may not have received the
+   * release yet, and a container that was attached meanwhile would keep the network from ever changing its gateway.
    */
   FormerAttachments?: NetworkAttachment[];
-  /** Attachments of containers that are no tasks, as the node's agent last requested them. */
+  /** The attachments of standalone containers, as the node's agent last requested them. */
   ContainerAttachments?: ContainerAttachment[];
-  /** Their addresses; kept by the allocator. */
+  /** The addresses of the standalone containers. The allocator maintains this field. */
   ContainerAddresses?: ContainerAddress[];
-  /** The problems that its data plane reported last; absent or empty: none. */
+  /** The problems that the node's data plane last reported. Absent or empty when there are none. */
   Problems?: NodeProblem[];
-  /** Absent until it has tried to serve routes, and again when it is no longer to serve any. */
+  /** Absent until the node has tried to serve routes, and removed when the node should no longer serve any. */
   RouteServer?: RouteServerStatus;
-  /** The addresses, routes and resolvers of its host; absent for stock engines and older agents. */
+  /** The addresses, routes and resolvers of the node's host. Absent for stock engines and older agents. */
   HostNetworks?: readonly HostNetwork[];
-  /** The named volumes of its engine as last reported, by name; absent for stock engines and older agents. */
+  /** The engine's named volumes as last reported, sorted by name. Absent for stock engines and older agents. */
   Volumes?: readonly VolumeCopy[];
-  /** The last host that was refused because it had this node's identity too. RefusedAt: RFC 3339. */
+  /** The last host that was refused because it duplicated this node's identity. RefusedAt is in RFC 3339. */
   Duplicate?: { Addr: string; RefusedAt: string };
-  /** Present while the node is a member of the managers' group; kept by the leader. */
+  /** Present while the node is a member of the Raft group. The leader maintains this field. */
   ManagerStatus?: {
     Leader?: boolean;
     Reachability: 'unknown' | 'unreachable' | 'reachable';
     Addr: string;
-    /** Why it is unreachable although it is up: the leader and it have no common protocol version. */
+    /** Why the manager is unreachable although it is up: it has no protocol version in common with the leader. */
     Problem?: string;
   };
   Private: {
     /** The role in the certificate that was issued last. */
     Role: NodeRole;
-    /** When Status.State became down; ms since the epoch. Kept by the store. */
+    /** When Status.State became down, in ms since the epoch. The store maintains this field. */
     DownSince?: number;
-    /** When its agent reported that the engine does not answer; ms since the epoch. Kept by the store. */
+    /** When the agent reported that its engine does not answer, in ms since the epoch. The store maintains this field. */
     EngineDownSince?: number;
-    /** The manager that leaves the group in the same step in which this node gets its vote. */
+    /** The manager that this node replaces. It leaves the Raft group in the same change that makes this node a voter. */
     Replaces?: NodeId;
     Certificate?: {
       State: 'pending' | 'issued' | 'rotate';
-      /** PEM of the request and, once issued, of the certificate chain. */
+      /** The certificate request and, once it is issued, the certificate chain, both in PEM. */
       Csr: string;
       Pem: string;
       /**
-       * SHA-256 (hex) of the certificate that the node had when it requested this one, and of those issued in
-       * between, in that order. Each allows re-enrolment, because the node may not have received the later
-       * ones.
+       * The SHA-256 digests (hex) of the certificate that the node had when it made this request, followed by all certificates
+       * issued since. Each allows re-enrolment, because the node may not have received the later certificates.
        */
       FormerDigests?: readonly string[];
-      /** Set when the issuer's clock was behind: a time that had certainly passed; ms since the epoch. */
+      /** A lower bound for when the certificate was issued, in ms since the epoch. Set when the issuer's clock was behind. */
       IssuedAfter?: number;
     };
   };
@@ -166,12 +170,12 @@ export interface ClusterNode extends Meta<NodeId> {
 export interface TLSInfo {
   /** PEM of the root certificate(s). */
   TrustRoot: string;
-  /** Base64 DER. */
+  /** The issuer's subject, as DER in base64. */
   CertIssuerSubject: string;
   CertIssuerPublicKey: string;
 }
 
 /** A node has no hostname until its agent has registered. */
-export function nodeName({ Description, ID }: Pick<ClusterNode, 'Description' | 'ID'>): string {
-  return Description.Hostname || ID;
+export function nodeName(node: { ID: string; Description: { Hostname: string } }): string {
+  return node.Description.Hostname || node.ID;
 }

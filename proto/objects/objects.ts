@@ -1,8 +1,7 @@
 /**
- * The objects of the cluster, in the format of the Docker Engine API (1.41 to 1.52), so that `inspect` prints
- * what is stored. As there, times are RFC 3339 strings, durations nanoseconds, memory bytes, CPU 10⁻⁹ cores.
- * `Private` is for managers only and never returned by the API. Stored objects are immutable: a change
- * creates a new one.
+ * The objects of the cluster, in the format of the Docker Engine API (1.41 to 1.52), so that `inspect` prints what is stored. As
+ * in that API, times are RFC 3339 strings, durations are nanoseconds, memory is in bytes, and CPU is in 10⁻⁹ cores. `Private` is
+ * for managers only and never returned by the API. Stored objects are immutable: a change creates a new object.
  */
 
 import type { User } from './access.ts';
@@ -49,7 +48,7 @@ export interface SwarmSpec {
 export interface NetworkKey {
   Subsystem: 'networking:gossip' | 'networking:ipsec';
   LamportTime: number;
-  /** Base64 of 16 bytes. */
+  /** The key: 16 bytes in base64. */
   Key: string;
 }
 
@@ -61,16 +60,16 @@ export interface Cluster extends Meta<ClusterId> {
   SubnetSize: number;
   DataPathPort: number;
   JoinTokens: { Worker: string; Manager: string };
-  /** Which kinds of objects and entries all managers support. Absent: 1. */
+  /** The feature version, which says which kinds of objects and log entries all managers support. Defaults to 1. */
   FeatureVersion?: number;
-  /** Of its own backups in the backup target. */
+  /** Status of the cluster's own backups in the backup target. */
   Backup?: BackupState;
-  /** The time (ms since the epoch) of a user's last request for such a backup, and of the last one that the leader served. */
+  /** The times (ms since the epoch) of the last user request for a cluster backup, and of the last request that the leader served. */
   BackupRequested?: number;
   BackupServed?: number;
-  /** The check that belongs to the request of that time. */
+  /** The repository check that was requested together with the backup at the time `Requested`. */
   BackupCheck?: { Requested: number; Kind: RequestedCheck };
-  /** Only until feature version 2, which makes each user an object of its own. */
+  /** Users are stored here only before feature version 2, which makes each user a separate object. */
   Users?: readonly User[];
   Private: {
     /** PEM (PKCS#8) of the cluster CA's key. */
@@ -78,17 +77,17 @@ export interface Cluster extends Meta<ClusterId> {
     /** The key that unlocks managers' disks while autolock is on. */
     UnlockKey?: string;
     NetworkKeys: NetworkKey[];
-    /** The user chose DefaultAddrPool, so it is used from its start even if it equals the default. */
+    /** Set when the user chose DefaultAddrPool. Allocation then begins at the pool's start, even if the pool equals the default. */
     IsAddrPoolGiven?: true;
-    /** When the keys were last rotated; ms since the epoch. Absent before the first time. */
+    /** When the network keys were last rotated, in ms since the epoch. Absent before the first rotation. */
     NetworkKeysSince?: number;
-    /** After a restore from a backup: the time (ms since the epoch) until which missing nodes are awaited. */
+    /** The time (ms since the epoch) until which a cluster restored from a backup waits for missing nodes. */
     AwaitNodesUntilMs?: number;
-    /** How long that was at the time of the restore, in ms. */
+    /** How long the cluster waits for missing nodes after a restore, in ms. */
     AwaitNodesMs?: number;
-    /** The present root's certificate signed by the previous one, for nodes that only have that. */
+    /** The current root certificate cross-signed by the previous root, for nodes that trust only the previous root. */
     CaCrossSignedPem?: string;
-    /** While the root is rotated: the next root, its key, and its certificate signed by the present one. */
+    /** The next root, its key, and its certificate cross-signed by the current root. Present during a root rotation. */
     RootRotation?: { CaCertPem: string; CaKeyPem: string; CrossSignedPem: string };
   };
 }
@@ -101,15 +100,15 @@ export const networkIdLabel = 'shoal.network.id';
 /** Label with the name of the stack that a service, network, secret or config belongs to. */
 export const stackLabel = 'com.docker.stack.namespace';
 
-/** A deployment of a stack. Those of version 0.1.0 only have their time and source. */
+/** A deployment of a stack. Deployments stored by version 0.1.0 have only a time and a source. */
 export interface StackDeployment {
   DeployedAt: string;
   Source: string;
-  /** From 1. */
+  /** The deployment's number, from 1. */
   Number?: number;
   By?: string;
   What?: string;
-  /** The revisions of its services after the deployment. */
+  /** The revisions of the stack's services after the deployment. */
   Revisions?: RevisionId[];
 }
 
@@ -119,7 +118,7 @@ export interface Stack extends Meta<StackId> {
   Source: string;
   /** Earlier deployments, newest first, at most 10. */
   History: StackDeployment[];
-  /** The present deployment; absent until a version that stores it deploys the stack. */
+  /** The current deployment. Absent until the stack is deployed by a release that stores this field. */
   Deployment?: Omit<StackDeployment, 'Source'>;
 }
 
@@ -129,8 +128,12 @@ export interface IPAMConfig {
   Gateway?: string;
 }
 
-/** Option of overlay networks that encrypts traffic between hosts; its value has no meaning. */
+/** The overlay network option that turns on encryption between hosts. Its value is ignored. */
 export const encryptedOption = 'encrypted';
+
+export function isEncrypted({ Spec }: Pick<Network, 'Spec'>): boolean {
+  return Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined;
+}
 /** Key in Network.DriverState.Options: the vxlan ids of the network's subnets, comma-separated. */
 export const vxlanIdListOption = 'com.docker.network.driver.overlay.vxlanid_list';
 
@@ -157,7 +160,7 @@ export interface Network extends Meta<NetworkId> {
 export interface SecretSpec {
   Name: string;
   Labels: Labels;
-  /** Base64; removed from all responses of the API. */
+  /** The secret's content in base64. It is removed from all API responses. */
   Data?: string;
   Driver?: Driver;
   Templating?: Driver;
@@ -170,7 +173,7 @@ export interface Secret extends Meta<SecretId> {
 export interface ConfigSpec {
   Name: string;
   Labels: Labels;
-  /** Base64. */
+  /** The config's content in base64. */
   Data: string;
   Templating?: Driver;
 }

@@ -1,6 +1,6 @@
 /**
- * The parts of a service that clients write, in the format of the Docker Engine API; objects.ts has the other
- * objects and exports these too. Durations are nanoseconds, memory bytes, CPU 10⁻⁹ cores, as there.
+ * The parts of a service that clients write, in the format of the Docker Engine API. objects.ts has the other objects and
+ * re-exports these. As in that API, durations are nanoseconds, memory is in bytes, and CPU is in 10⁻⁹ cores.
  */
 import type { ConfigId, SecretId } from './ids.ts';
 
@@ -35,12 +35,12 @@ export interface Mount {
     ReadOnlyForceRecursive?: boolean;
   };
   VolumeOptions?: { NoCopy?: boolean; Labels?: Labels; Subpath?: string; DriverConfig?: Driver };
-  /** Options: mount options, each as ['noexec'] or ['uid', '1000']. */
+  /** `Options` are mount options, each in the form ['noexec'] or ['uid', '1000']. */
   TmpfsOptions?: { SizeBytes?: number; Mode?: number; Options?: string[][] };
 }
 
 export interface HealthConfig {
-  /** ['NONE'], ['CMD', …] or ['CMD-SHELL', command]. */
+  /** The health check, in one of the forms ['NONE'], ['CMD', …] or ['CMD-SHELL', command]. */
   Test?: string[];
   Interval?: number;
   Timeout?: number;
@@ -85,10 +85,10 @@ export interface ContainerSpec {
   ReadOnly?: boolean;
   Mounts?: Mount[];
   StopSignal?: string;
-  /** Nanoseconds. */
+  /** The grace period in nanoseconds. */
   StopGracePeriod?: number;
   Healthcheck?: HealthConfig;
-  /** "IP name" lines, as Docker's CLI sends them. */
+  /** Extra lines for /etc/hosts in the form "IP name", as Docker's CLI sends them. */
   Hosts?: string[];
   DNSConfig?: { Nameservers?: string[]; Search?: string[]; Options?: string[] };
   Secrets?: SecretReference[];
@@ -142,7 +142,7 @@ export interface TaskSpec {
   Resources?: {
     Limits?: ResourceLimits;
     Reservations?: ResourceReservations;
-    /** Swap in addition to the memory limit, -1 for unlimited; needs that limit. */
+    /** The swap allowed in addition to the memory limit, or -1 for unlimited. Requires a memory limit. */
     SwapBytes?: number;
     /** The tendency to swap memory out, 0 to 100; -1 for the engine's default. */
     MemorySwappiness?: number;
@@ -163,7 +163,7 @@ export interface ServiceMode {
 }
 
 export interface UpdateConfig {
-  /** Tasks at a time; 0 is all at once. */
+  /** How many tasks are updated at a time. 0 means all at once. */
   Parallelism: number;
   Delay?: number;
   FailureAction?: 'pause' | 'continue' | 'rollback';

@@ -33,11 +33,11 @@ export interface Service extends Meta<ServiceId> {
     RevisionID: RevisionId;
     /** The previous revision, to which a rollback returns. */
     PreviousRevisionID?: RevisionId;
-    /** Who changed it, when and how, the oldest first, at most 20. */
+    /** Who changed the service, when and how. Holds at most 20 records, oldest first. */
     History?: ServiceChangeRecord[];
-    /** For a job with a schedule. */
+    /** Present for a job with a schedule. */
     Cron?: CronState;
-    /** For an autoscaled service. */
+    /** Present for an autoscaled service. */
     Autoscale?: AutoscaleState;
   };
 }
@@ -48,9 +48,33 @@ export interface ServiceChangeRecord {
   Number: number;
   RevisionID: RevisionId;
   At: string;
-  /** A client's certificate, a node's local socket, or the managers. */
+  /** Who made the change: a client's certificate, a node's local socket, or the managers. */
   By: string;
   What: string;
+  /** `What` in structured form. Releases up to 0.3.0 did not store it. */
+  Update?: DescribedUpdate;
+}
+
+export interface DescribedUpdate {
+  /** A short description without values, such as `created` or `rollback to 2`. Empty when the list of changes is enough. */
+  readonly Summary: string;
+  readonly Changes: readonly FieldChange[];
+}
+
+/** A field that differs between two specs. It has no values when the user may not see them. */
+export interface FieldChange {
+  /** The field's path, with a space before the name of a list item: `ContainerSpec.Mounts /data.Source`. */
+  readonly Field: string;
+  /** The old and new values in the API's units, absent when the field is unset. Very long values become truncated text. */
+  readonly From?: unknown;
+  readonly To?: unknown;
+  /** For a list of independent entries, such as `Env`, `Removed` and `Added` are set instead of `From` and `To`. */
+  readonly Removed?: readonly string[];
+  readonly Added?: readonly string[];
+  /** Set when only the order of a list has changed. */
+  readonly IsReordered?: true;
+  /** Set when the field often contains passwords, so clients show its values only on request. */
+  readonly MayBeSecret?: true;
 }
 
 /** The state of a service's autoscaling; times in ms since the epoch. */
@@ -59,13 +83,13 @@ export interface AutoscaleState {
   Advice: readonly { readonly At: number; readonly Replicas: number }[];
   /** When the number of tasks was last changed. */
   ChangedAt?: number;
-  /** The last change, for users. */
+  /** A description of the last change, for users. */
   Change?: string;
-  /** The number of tasks in the last spec that a user wrote. */
+  /** The replica count that a user last specified. */
   Asked: number;
-  /** The topic of Reason, to distinguish a new reason from the same one with other values. */
+  /** The category of Reason. It distinguishes a new reason from the same reason with different values. */
   Kind: string;
-  /** For users: why the service has this number of tasks. */
+  /** Explains to users why the service has this number of tasks. */
   Reason: string;
 }
 
@@ -73,15 +97,15 @@ export interface AutoscaleState {
 export interface CronState {
   /** The schedule and time zone for which NextAt was calculated. */
   Schedule: string;
-  /** Absent when the schedule has no further time. */
+  /** The time of the next run. Absent when the schedule has no future run. */
   NextAt?: number;
-  /** Oldest first. */
+  /** The job's runs, oldest first. */
   Runs: CronRun[];
 }
 
 export interface CronRun {
   ScheduledAt: number;
-  /** Absent for a skipped run; EndedAt is absent for a running one. */
+  /** StartedAt is absent for a skipped run. EndedAt is absent while the run is in progress. */
   StartedAt?: number;
   EndedAt?: number;
   /** The run's JobIteration. */
@@ -92,7 +116,13 @@ export interface CronRun {
 /** A version of a service's spec. Tasks refer to it instead of copying it. */
 export interface ServiceRevision extends Meta<RevisionId> {
   ServiceID: ServiceId;
-  /** 1 for the first, then increasing by one. */
+  /** The revision's number, counted from 1. */
   Number: number;
   Spec: ServiceSpec;
+}
+
+/** Whether a rolling update or rollback of the service is in progress. */
+export function isRollingOut(service: Service): boolean {
+  const state = service.UpdateStatus?.State;
+  return state === 'updating' || state === 'rollback_started';
 }

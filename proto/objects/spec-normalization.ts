@@ -5,7 +5,7 @@
  */
 import type { Mount, PortConfig, ServiceMode, ServiceSpec } from './objects.ts';
 
-/** Maps with keys chosen by users, in which an empty value is significant. */
+/** The names of maps whose keys are chosen by users. An empty value in these maps is significant. */
 const userMaps = new Set(['Labels', 'Options', 'Sysctls', 'DriverOpts']);
 
 /** Fields in which zero means "not set", as in Docker. */
@@ -51,7 +51,7 @@ export function sameServiceSpec(a: ServiceSpec, b: ServiceSpec): boolean {
   return sameValue(canonicalServiceSpec(a), canonicalServiceSpec(b));
 }
 
-/** A spec with defaults set and empty values removed: for comparison, not for storing. */
+/** Returns the spec with defaults set and empty values removed. The result is only for comparisons, and is never stored. */
 export function canonicalServiceSpec(spec: ServiceSpec): unknown {
   const { Networks: _inTemplate, ...accepted } = storedSpec(spec);
   const task = accepted.TaskTemplate;
@@ -68,7 +68,7 @@ export function canonicalServiceSpec(spec: ServiceSpec): unknown {
       ContainerSpec: {
         ...container,
         Isolation: Isolation === 'default' ? undefined : Isolation,
-        // Clients write these in the order of their flags or files, or sorted.
+        // Sort these lists, because some clients keep the order of their flags or files and others sort.
         Mounts: sortedBy(Mounts?.map(canonicalMount), (mount) => mount.Target),
         Hosts: sortedBy(Hosts, (host) => host.split(' ').slice(1).join(' ')),
         CapabilityAdd: sortedBy(CapabilityAdd, String),
@@ -84,7 +84,7 @@ function sortedBy<T>(list: readonly T[] | undefined, keyOf: (item: T) => string)
   return list?.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : keyOf(a) > keyOf(b) ? 1 : 0));
 }
 
-/** Sorted, because the docker CLI sends ports with the same published number in an arbitrary order when there are more than 12. */
+/** Sorts the ports. With more than 12 ports, the docker CLI sends ports with the same published number in an arbitrary order. */
 function canonicalPorts(ports: readonly PortConfig[] = []): PortConfig[] {
   return ports
     .map((port) => ({
@@ -106,9 +106,7 @@ function canonicalMount({ Consistency: _, ...mount }: Mount): Mount {
   return mount.Source ? { ...mount, Source: mount.Source.replace(/(?<=.)\/+$/, '') } : mount;
 }
 
-/**
- * The mode's name and numbers. In the spec a mode is only identified by its key, which may have an empty object.
- */
+/** Returns the mode's name and numbers. The name is needed because a spec identifies its mode by a key whose value may be `{}`. */
 function canonicalMode(mode: ServiceMode): unknown {
   if (mode.Global) return { Name: 'global' };
   if (mode.GlobalJob) return { Name: 'global-job' };

@@ -48,14 +48,46 @@ export function isTerminal(state: TaskState): boolean {
   return taskStateRank[state] > taskStateRank.running;
 }
 
+interface SlotTask {
+  readonly DesiredState: string;
+  /** The API omits this field. */
+  readonly Private?: { readonly RetiredAt?: number };
+}
+
+/** Whether the task should run, now or later. Completed tasks of a job also count as active. */
+export function isActive({ DesiredState }: SlotTask): boolean {
+  return DesiredState !== 'shutdown' && DesiredState !== 'remove';
+}
+
+/** Whether the task exists, should run, and has not ended. */
+export function isLive(
+  task: (SlotTask & { readonly Status: { readonly State: TaskState } }) | undefined,
+): boolean {
+  return task !== undefined && isActive(task) && !isTerminal(task.Status.State);
+}
+
+/**
+ * The task that decides the state of a slot, from its `tasks` in order of creation: the newest active task, or else the
+ * task that was active last. That is not always the newest task, because an old task outlasts a replacement that fails
+ * to start. Clients don't know when a task was retired, and get the newest. Tasks that are to be removed don't count.
+ */
+export function currentTask<Task extends SlotTask>(tasks: readonly Task[]): Task | undefined {
+  const retiredAtMs = (task: Task) => task.Private?.RetiredAt ?? Number.POSITIVE_INFINITY;
+  let last: Task | undefined;
+  for (const task of tasks) {
+    if (task.DesiredState === 'shutdown' && (!last || retiredAtMs(task) >= retiredAtMs(last))) last = task;
+  }
+  return tasks.findLast(isActive) ?? last;
+}
+
 /** SwarmKit's wire name of a state, e.g. RUNNING. */
 export function wireTaskState(state: TaskState): Uppercase<TaskState> {
   return state.toUpperCase() as Uppercase<TaskState>;
 }
 
-/** The state of a wire name; an absent one is NEW, protobuf's zero value. */
+/** Converts a state's wire name. An absent name means NEW, which is protobuf's zero value. */
 export function taskStateOfWire(name: string | undefined): TaskState {
-  // A state that this version does not have arrives as a number.
+  // A state that this version doesn't know arrives as a number.
   const state = String(name ?? 'NEW').toLowerCase();
   return Object.hasOwn(taskStateRank, state) ? (state as TaskState) : 'new';
 }

@@ -9,47 +9,51 @@ export interface TaskStatus {
   Timestamp: string;
   State: TaskState;
   Message: string;
-  /** Why the task waits, was rejected or failed, in words. */
+  /** A message that says why the task waits, was rejected or failed. */
   Err?: string;
   /**
-   * The Timestamp of the status in which the scheduler found that only the replaced task is in the way. Other writers
-   * copy the field but change Timestamp, so it does not apply to their statuses. The API does not return it.
+   * The Timestamp of the status in which the scheduler found this task blocked only by the task that it replaces. The field is
+   * valid only while it equals Timestamp, because other writers copy it into later statuses. The API does not return it.
    */
   BlockedAt?: string;
   ContainerStatus?: { ContainerID: string; PID: number; ExitCode: number };
   PortStatus?: { Ports?: PortConfig[] };
   /**
-   * The digests that its container's image has in registries. Only Shoal's agents report them, and only for an image
-   * that is named without a digest. The API does not return them.
+   * The registry digests of the container's image. Only Shoal's agents report them, and only for an image that is named without a
+   * digest. The API does not return them.
    */
   ImageDigests?: string[];
   /** Why the task uses its node's copy of the image, which may be outdated. The API returns it as Err while the task runs. */
   PullWarning?: string;
+  /** Set when the task failed before its program was executed, and so wrote nothing. The API does not return this field. */
+  IsStartFailure?: true;
+  /** The volume whose move, restore or other operation keeps this task pending, according to the scheduler. */
+  AwaitedVolume?: string;
 }
 
 export interface NetworkAttachment {
   NetworkID: NetworkId;
-  /** In CIDR form, e.g. 10.50.0.10/24. */
+  /** The addresses in CIDR form, such as 10.50.0.10/24. */
   Addresses: string[];
   Aliases?: string[];
 }
 
 /** An event in a task's history: a new state or a new desired state. */
 export interface TaskMoment {
-  /** ms since the epoch. */
+  /** The event's time in ms since the epoch. */
   At: number;
   State: TaskState;
   Desired: DesiredState;
-  /** The node that it was assigned to. */
+  /** The node that the task was assigned to. */
   NodeID?: NodeId;
-  /** Why, in words. */
+  /** The reason for the event, as a message. */
   Text?: string;
 }
 
-/** Tasks of a slot that ended by themselves, one after the other; times in ms since the epoch. */
+/** A series of consecutive tasks in one slot that exited on their own. Times are in ms since the epoch. */
 export interface Failures {
   Count: number;
-  /** When the first one ended. */
+  /** When the first of these tasks exited. */
   Since: number;
   Last: { ID: TaskId; State: TaskState; RanMs: number; Text: string };
 }
@@ -57,60 +61,62 @@ export interface Failures {
 export interface Task extends Meta<TaskId> {
   ServiceID: ServiceId;
   RevisionID: RevisionId;
-  /** From 1, for replicated services; absent for global ones, whose slot is their node. */
+  /** The slot number of a replicated service's task, from 1. Absent for global services, whose slot is the node. */
   Slot?: number;
-  /** Absent until assigned; global tasks have it from the start. */
+  /** Absent until the task is assigned. A global service's task has its node from the start. */
   NodeID?: NodeId;
   Labels: Labels;
   Status: TaskStatus;
   DesiredState: DesiredState;
   NetworksAttachments?: NetworkAttachment[];
   AssignedGenericResources?: GenericResource[];
-  /** For a job's task: the service's JobStatus.JobIteration it belongs to. */
+  /** The service's JobStatus.JobIteration that a job's task belongs to. */
   JobIteration?: Version;
   Private: {
-    /** The earliest start (restart delay); ms since the epoch. */
+    /** The earliest time at which the task may start after the restart delay, in ms since the epoch. */
     StartAt?: number;
-    /** The node on which the slot last used its volumes. Unless they have a record, the task runs there or waits. */
+    /** The node on which the slot last used its volumes. Unless the volumes have a record, the task runs there or waits. */
     Home?: NodeId;
     /** The node on which the slot last wrote to a bind mount. The task runs there if it can. */
     PreferredNode?: NodeId;
     /** The task of the same slot that this one replaces. */
     Replaces?: TaskId;
     /**
-     * The task of the same slot that keeps running until this one is prepared (stop-first) and is stopped
-     * only then. Until this one is started, it only uses the resources that the other task has on its node.
+     * In a stop-first update, the old task that keeps running until this task is prepared. Until this task starts, it needs no
+     * resources beyond what the old task has reserved on its node.
      */
     TakesOver?: TaskId;
-    /** Why it replaces that task: it ended, its node was lost, it had another revision, or it is moved. */
+    /** Why the earlier task is replaced: it exited, its node was lost, it had another revision, or it is being moved. */
     Cause?: 'failure' | 'node' | 'update' | 'move';
-    /** Since when its slot has had no running task, if that was so when it was created; ms since the epoch. */
+    /** When the slot lost its last running task, in ms since the epoch. Set only if none was running when this task was created. */
     EmptySince?: number;
     /** The failures that led to this task. */
     Failures?: Failures;
     /**
-     * Why it must leave its node although it runs there; `isUnreachable`: nothing can confirm that it has.
-     * `isForVolume`: the user has moved or replaced its volume, and expects the service to run again afterwards.
-     * `isPreemption`: it waits for its dependencies, and a task that can start needs its resources.
+     * Why the running task must leave its node.
+     *
+     * - `isUnreachable`: nothing can confirm that the task has stopped.
+     * - `isForVolume`: the user has moved or replaced its volume, and expects the service to run again afterwards.
+     * - `isPreemption`: the task waits for its dependencies, and a task that can start needs its resources.
      */
     Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true; isPreemption?: true };
-    /** It replaces a preempted task, and gets a node only when its dependencies are met. */
+    /** Set when the task replaces a preempted task. It gets a node only when its dependencies are met. */
     IsDeferred?: true;
-    /** Its slot had no task on a node when the update created it, so the update does not wait until it has a node. */
+    /** Set if the slot had no assigned task when the update created this task. The update doesn't wait for it to get a node. */
     WasSlotWaiting?: true;
-    /** The update has stopped it because it had no suitable node, and tries its slot again later. */
+    /** Set when the update has stopped this task because no node was suitable. The update retries the slot later. */
     IsWithdrawn?: true;
-    /** Why it is moved to another node; its replacement is started first, while it still runs. */
+    /** Why the task is moved to another node. Its replacement starts while this task still runs. */
     Move?: { Reason: string };
-    /** It has ended, and a user has asked for another task in its slot, whatever the restart policy says. */
+    /** Set when the task has exited and a user has requested a new task in its slot, regardless of the restart policy. */
     IsRestartRequested?: true;
-    /** When this task's Status first reached running; ms since the epoch. Kept by the store. */
+    /** When the task's Status first reached running, in ms since the epoch. The store maintains this field. */
     RunningSince?: number;
-    /** When this task's Status first was terminal; ms since the epoch. Kept by the store. */
+    /** When the task's Status first became terminal, in ms since the epoch. The store maintains this field. */
     EndedAt?: number;
-    /** When its DesiredState first went beyond running; ms since the epoch. Kept by the store. */
+    /** When the task's DesiredState first went beyond running, in ms since the epoch. The store maintains this field. */
     RetiredAt?: number;
-    /** Its history, the oldest event first, at most 24. Kept by the store. */
+    /** The task's history of at most 24 events, oldest first. The store maintains this field. */
     History?: TaskMoment[];
   };
 }

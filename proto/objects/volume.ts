@@ -1,36 +1,36 @@
-/** A volume as it is stored: the node that has its data. The record outlives services, stacks and that node. */
+/** A volume record, which says which node has the volume's data. The record outlives services, stacks and even that node. */
 import type { NodeId, RemovedVolumeId, VolumeId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { Labels } from './service-spec.ts';
 
 export interface Volume extends Meta<VolumeId> {
-  /** Name: the engine's name of the volume, or that of a pinned slot (slotPinName). Labels: the stack's label. */
+  /** `Name` is the volume's name in the engine, or the name of a pinned slot (slotPinName). `Labels` has the stack's label. */
   Spec: { Name: string; Labels: Labels };
-  /** The directory of the owner's host that has the data. Absent: the data is in the engine's volume. */
+  /** The directory on the owner's host that holds the data. Absent when the data is in an engine volume. */
   Path?: string;
-  /** The owner. It may have been removed from the cluster. */
+  /** The node that owns the volume. It may have been removed from the cluster. */
   NodeID: NodeId;
-  /** The owner's name when it became the owner, for messages after its removal. */
+  /** The owner's host name at the time it became the owner. Messages use it after that node has been removed. */
   Hostname: string;
-  /** From 1. It rises whenever the owner or the data is replaced, so that other copies are known to be outdated. */
+  /** Starts at 1 and increases whenever the owner or the data is replaced, which marks all other copies as outdated. */
   Generation: number;
-  /** The generation of the last `shoal volume assign`. The data since then may lack what earlier backups have. */
+  /** The generation of the last `shoal volume assign`. From that generation on, the volume may lack data that earlier backups have. */
   AssignedGeneration?: number;
-  /** The last restore. The later snapshots of that series continue data that a user has chosen. At: RFC 3339. */
+  /** The last restore, with `At` in RFC 3339. Later snapshots in `Series` are based on data that a user chose deliberately. */
   Restored?: { Series: string; At: string };
-  /** How the last generations ended, the oldest first. Managers of 0.3.0 leave gaps. */
+  /** How the last generations ended, oldest first. Managers of 0.3.0 leave gaps in this list. */
   Ended?: EndedGeneration[];
-  /** No task has started on the volume yet. The record is removed again if none does. */
+  /** Set while no task has started on the volume. If no task ever starts, the record is removed. */
   IsReserved?: true;
-  /** What the owner has reported of this generation. From then on, a task starts only while that is still there. */
+  /** How the owner has shown that it has this generation. Once this is set, tasks start only while that evidence exists. */
   Seen?: VolumeEvidence;
-  /** At most one at a time. Only whoever runs it removes it. */
+  /** The operation in progress. A volume has at most one, and only the operation's runner removes it. */
   Operation?: VolumeOperation;
   /** How the last operation ended. */
   Outcome?: VolumeOutcome;
   /**
-   * Former owners whose data has yet to become an old copy. It counts only for the generation that it names: after
-   * `shoal volume assign`, such a node may have the only complete data.
+   * Former owners whose data has yet to be turned into an old copy. The list applies only to the generation that it names,
+   * because after `shoal volume assign` such a node may have the only complete data.
    */
   FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
@@ -39,40 +39,41 @@ export interface Volume extends Meta<VolumeId> {
 
 export interface EndedGeneration {
   Generation: number;
-  /** RFC 3339. A copy of this generation has all changes up to this time. */
+  /** A copy of this generation contains all changes up to this time (RFC 3339). */
   Until: string;
-  /** The next generation began with the same data. Otherwise a user has replaced the data. */
+  /** Set when the next generation began with the same data. If absent, a user has replaced the data. */
   IsMoved?: true;
 }
 
-/** A removed volume of which nodes may still have copies, so that a later service does not start on one of them. */
+/** Records a removed volume while nodes may still have copies, so that a later service does not start on such a copy. */
 export interface RemovedVolume extends Meta<RemovedVolumeId> {
   Spec: Volume['Spec'];
-  /** The id of its record. The marker with this id identifies a copy also on a machine that joins the cluster again. */
+  /** The id of the volume's former record. A marker with this id identifies a copy even on a machine that rejoins the cluster. */
   VolumeID?: VolumeId;
-  /** The nodes that had a copy, with or without a marker, and still have it. */
+  /** The nodes that had a copy at the time of the removal and still have it, whether or not the copy has a marker. */
   NodeIDs: NodeId[];
-  /** Their names, which identify a copy without a marker on a machine that joins again as another node. */
+  /** The host names of those nodes. They identify a copy without a marker on a machine that rejoins as a new node. */
   Hostnames?: string[];
 }
 
 /** The backups of a volume, or of the cluster itself. Times are RFC 3339. */
 export interface BackupState {
   /**
-   * At: when the backup started. Snapshot: restic's id. PausedMs: how long the writers were paused. Warning: why old
-   * snapshots could not be removed.
+   * `At` is when the backup started, and `Snapshot` is restic's id. `PausedMs` is how long the writers were paused. `Warning`
+   * says why old snapshots could not be removed.
    */
   LastSuccess?: { At: string; Snapshot: string; Bytes: number; PausedMs?: number; Warning?: string };
   /**
-   * The next success removes it. Attempts: how often the scheduled run that is due has failed. DueSince: the time of the
-   * first scheduled run that failed. LostHost: the node that became unreachable during a backup, and may have left a lock.
+   * The last failure, which the next success clears. `Attempts` counts the failures of the scheduled run that is due. `DueSince`
+   * is the time of the first scheduled run that failed. `LostHost` is a node that became unreachable during a backup, and may
+   * have left a lock.
    */
   LastError?: { At: string; Message: string; Attempts: number; DueSince?: string; LostHost?: string };
-  /** DueAt: the time of the first scheduled run that has neither succeeded nor been given up. */
+  /** `DueAt` is the time of the first scheduled run that has neither succeeded nor been abandoned. */
   Schedule?: { Text: string; Timezone: string; DueAt: string };
   /**
-   * The last check of the repository. At: when it or its backup started. Count: the checks so far. Error: why it could not be
-   * completed. Removed: only after a repair, the snapshots that it has removed.
+   * The last check of the repository. `At` is when the check or its backup started, and `Count` is the number of checks so far.
+   * `Error` says why the check could not be completed. `Removed` lists the snapshots that a repair has removed.
    */
   Check?: {
     At: string;
@@ -89,60 +90,60 @@ export type UploadedBackup = NonNullable<BackupState['LastSuccess']> & Pick<Back
 /** `all` reads all data of a repository after a backup. `repair` also replaces damaged data. */
 export type RequestedCheck = 'all' | 'repair';
 
-/** `volume`: a volume of the name exists. `marker`: it also has the marker with the record's id and generation. */
+/** `volume` means that a volume of this name exists. `marker` means that it also has the marker with the record's id and generation. */
 export type VolumeEvidence = 'volume' | 'marker';
 
-/** Each kind of operation extends this with its own fields. */
+/** The common fields of volume operations. Each kind of operation adds its own fields. */
 export interface VolumeOperation {
-  /** The same for all volumes that are handled together. */
+  /** The operation's id, shared by all volumes that are handled together. */
   ID: string;
   Kind: 'move' | 'import' | 'export' | 'restore' | 'backup' | 'remove';
-  /** RFC 3339. */
+  /** When the operation started, in RFC 3339. */
   StartedAt: string;
-  /** For users; completes "volume NAME is …", such as "being moved to node h2". */
+  /** A phrase for users that follows "volume NAME is", such as "being moved to node h2". */
   Description: string;
-  /** While it is set, the volume's tasks are stopped and their replacements wait. */
+  /** While this field is set, the tasks that use the volume are stopped and their replacements wait. */
   StopsUsers?: true;
-  /** A user has asked to end it. */
+  /** Set when a user has cancelled the operation. */
   IsCancelled?: true;
-  /** It has changed the record, and can no longer be cancelled. */
+  /** Set once the operation has changed the record. It can then no longer be cancelled. */
   IsCommitted?: true;
   Progress?: OperationProgress;
 }
 
 export interface OperationProgress {
-  /** What happens at present, such as "copying db". */
+  /** The current activity, such as "copying db". */
   Text: string;
   Bytes?: number;
-  /** An estimate; `Bytes` may exceed it. */
+  /** The estimated total. `Bytes` may exceed it. */
   TotalBytes?: number;
 }
 
 export interface VolumeOutcome extends Pick<VolumeOperation, 'ID' | 'Kind'> {
-  /** RFC 3339. */
+  /** When the operation ended, in RFC 3339. */
   EndedAt: string;
-  /** Absent after a success. */
+  /** Why the operation failed. Absent if it succeeded. */
   Error?: string;
 }
 
 /** A named volume on a node's engine, as the agent reports it. */
 export interface VolumeCopy {
   Name: string;
-  /** It has another driver than `local`, or options such as an NFS server: its data is not only in this volume. */
+  /** Set when the data is stored elsewhere: the driver is not `local`, or the options name something like an NFS server. */
   IsExternal?: true;
-  /** The directory of the host that the name stands for. */
+  /** The host directory that the volume's name refers to. */
   Path?: string;
-  /** The stack that it was created for, by its label, if its name begins with that stack's. */
+  /** The stack in the volume's label, provided that the volume's name begins with that stack's name. */
   Stack?: string;
-  /** Absent where the cluster has not marked the volume, or the agent can't see the engine's directories. */
+  /** The volume's marker. Absent if the cluster has not marked the volume, or the agent can't see the engine's directories. */
   Marker?: VolumeMarker;
-  /** Only of an old copy: the marker that its data had when it was set aside. */
+  /** The marker that the data had when it became an old copy. Set only for old copies. */
   FormerMarker?: VolumeMarker;
 }
 
-/** Kept beside a volume's data, and removed with it. */
+/** A marker that is stored beside a volume's data, and removed with the data. */
 export interface VolumeMarker {
   ID: VolumeId;
-  /** 0: the volume was created for a task, and no task has started on it. */
+  /** Generation 0 means that the volume was created for a task, but no task has started on it. */
   Generation: number;
 }

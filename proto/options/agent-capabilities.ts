@@ -1,7 +1,7 @@
 /**
- * Capabilities that not every version of our agent has. Each agent lists its own in a label of its node, so
- * that managers of a newer version don't place tasks or publish ports where a service would silently lack
- * what it asks for. Stock engines and agents of 0.1.0 have no such label.
+ * Capabilities that not every version of Shoal's agent has. Each agent lists its capabilities in a node label. Newer managers use
+ * the list to avoid placing tasks or publishing ports where a service would silently lack a feature. Stock engines and agents of
+ * 0.1.0 have no such label.
  */
 import type { Labels } from '../objects/objects.ts';
 

@@ -43,15 +43,15 @@ export interface BackupSettings {
   readonly target: string;
   /** The name of the secret with the credentials. */
   readonly secret: string;
-  /** Of the cluster's own backup. */
+  /** The schedule of the cluster's own backup. */
   readonly schedule: BackupSchedule | undefined;
   readonly retention: Retention;
 }
 
-/** Undefined while the cluster has no valid target. */
+/** Returns the cluster's backup settings, or undefined if the cluster has no valid backup target. */
 export function backupSettingsOf(labels: Labels | undefined): BackupSettings | undefined {
   const { target, secret, schedule, timezone, keep } = valuesOf(labels ?? {});
-  // Managers of earlier releases store any value.
+  // Validate the labels again, because managers of earlier releases store any value.
   if (!target || !secret || firstFault(labels ?? {}) !== undefined) return undefined;
   return {
     target: withoutEndSlash(target),
@@ -61,10 +61,10 @@ export function backupSettingsOf(labels: Labels | undefined): BackupSettings | u
   };
 }
 
-/** When all repositories are checked. */
+/** Returns the schedule on which all repositories are checked. */
 export function checkScheduleOf(labels: Labels = {}): BackupSchedule {
   const { check, timezone } = valuesOf(labels);
-  // Managers of earlier releases store any value, which must not stop the backups.
+  // Fall back to the default, because older managers store any value, and an invalid value must not stop the backups.
   return { text: check && !scheduleFault(check) ? check : defaultCheckSchedule, timezone: timezone || 'UTC' };
 }
 
@@ -93,15 +93,15 @@ function valuesOf(labels: Labels): Record<keyof typeof backupSettingLabels, stri
 function firstFault(labels: Labels): string | undefined {
   const { target, secret, schedule, timezone, keep } = valuesOf(labels);
   const names = backupSettingLabels;
-  // The value is not repeated, because it may contain a password.
+  // The message doesn't quote the value, because it may contain a password.
   if (target && !isBackupTarget(target)) return `${names.target} must be ${targetForm}`;
   if (!target !== !secret)
-    return `${names.target} and ${names.secret} are set and removed together (--backup-target, --backup-secret)`;
+    return `${names.target} and ${names.secret} must be set or removed together (--backup-target, --backup-secret)`;
   if (schedule && !target) return `${names.schedule} needs a target (--backup-target, --backup-secret)`;
   const fault = schedule && scheduleFault(schedule);
   if (fault) return `${names.schedule} ${fault}, not ${JSON.stringify(schedule)}`;
   if (timezone && !isTimezone(timezone))
-    return `${names.timezone} must be a name of the time zone database (Europe/Berlin), not ${JSON.stringify(timezone)}`;
+    return `${names.timezone} must be a time zone name such as Europe/Berlin, not ${JSON.stringify(timezone)}`;
   if (keep && !parseRetention(keep))
     return `${names.keep} must be ${retentionForm}, not ${JSON.stringify(keep)}`;
   return undefined;

@@ -9,13 +9,13 @@ import { checkRouteSettings } from '../routes/settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 
-/** How many replicas a service may have. */
+/** The label for the maximum number of replicas of a service. */
 export const maxReplicasLabel = 'shoal.max-replicas';
-/** How long tasks stay on a node whose daemon restarts, e.g. 90s; 0s: not at all. */
+/** The label for how long tasks stay assigned to a node whose daemon restarts, such as 90s. 0s disables the grace period. */
 export const restartGraceLabel = 'shoal.restart-grace';
-/** How long unused images and stopped containers stay on nodes, e.g. 168h; 0s: for ever. */
+/** The label for how long unused images and stopped containers stay on nodes, e.g. 168h. With 0s, they stay forever. */
 export const cleanupAfterLabel = 'shoal.cleanup.after';
-/** With less free space on an engine's disk they are removed earlier, e.g. 20%; 0%: never. */
+/** The label for the free disk space below which unused images and containers are removed early, e.g. 20%. 0% turns this off. */
 export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
 
 export const defaultMaxReplicas = 100_000;
@@ -37,7 +37,7 @@ export function restartGraceMsOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): n
   return parseRestartGraceMs(spec?.Labels[restartGraceLabel]) ?? defaultRestartGraceMs;
 }
 
-/** The cleanup policy as agents get it. A rule whose label is missing or invalid is off. */
+/** Returns the cleanup policy that is sent to agents. A rule is disabled if its label is missing or invalid. */
 export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): CleanupPolicy {
   return {
     after_ms: parseDurationMs(spec?.Labels[cleanupAfterLabel] ?? '') ?? 0,
@@ -54,7 +54,7 @@ export function checkClusterSettings(labels: Labels): void {
   }
   const grace = labels[restartGraceLabel];
   if (grace !== undefined && parseRestartGraceMs(grace) === undefined) {
-    throw invalid(restartGraceLabel, 'a duration of at most 24h, such as 90s (0s: no grace)', grace);
+    throw invalid(restartGraceLabel, 'a duration of at most 24h, such as 90s (0s: no grace period)', grace);
   }
   const after = labels[cleanupAfterLabel];
   if (after !== undefined && parseDurationMs(after) === undefined) {
@@ -88,8 +88,5 @@ function invalid(label: string, wanted: string, value: string): ShoalError {
   );
 }
 
-/**
- * The label of the cluster's spec with the time after a certificate's expiry within which a node may re-enrol, e.g.
- * 720h; 0s: never.
- */
+/** The cluster label for how long after its certificate's expiry a node may re-enrol, e.g. 720h. 0s forbids re-enrolment. */
 export const returnWithinLabel = 'shoal.return-within';

@@ -1,9 +1,9 @@
 /**
- * The run times of scheduled jobs: cron's five fields, or six with seconds first, in a time zone. Pure, as the time
- * is an argument.
+ * Computes the run times of scheduled jobs from cron's five fields, or six with seconds first, in a time zone. Pure: the time is
+ * an argument.
  *
- * Daylight saving time as in cron: runs within the skipped hour follow right after it; runs within the repeated
- * hour happen once.
+ * Daylight saving time works as in cron. Runs within the skipped hour follow right after it, and runs within the repeated hour
+ * happen once.
  */
 import { Cron } from 'croner';
 
@@ -15,18 +15,20 @@ export function nextRunAt(schedule: string, timezone: string, afterMs: number): 
   return cronOf(schedule, timezone).nextRun(new Date(afterMs))?.getTime();
 }
 
-/** What is wrong with a schedule, as the end of a sentence; undefined when it is valid. */
+/** Returns what is wrong with a schedule, as a phrase that ends an error message, or undefined if the schedule is valid. */
 export function scheduleFault(schedule: string): string | undefined {
   try {
     const next = cronOf(schedule, 'UTC').nextRun(someTime);
     return next ? undefined : 'must be a schedule with a future run';
   } catch {
-    return 'must be the five fields of cron (0 3 * * *), six with seconds first, or @hourly, @daily, @weekly, @monthly, @yearly';
+    return 'must be five cron fields (0 3 * * *), six fields with seconds first, or one of @hourly, @daily, @weekly, @monthly, @yearly';
   }
 }
 
 /** Whether `name` is in the time zone database. */
 export function isTimezone(name: string): boolean {
+  // Shortcut for the default zone, which is parsed at every startup and should not load the time zone database.
+  if (name === 'UTC') return true;
   try {
     new Intl.DateTimeFormat('en', { timeZone: name });
     return true;

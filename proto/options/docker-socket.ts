@@ -1,9 +1,9 @@
 /**
- * What answers on the Docker socket that a service mounts. Managers check the option, agents act on it when they
- * create a container.
+ * The option that chooses which program answers on the Docker socket that a service mounts. Managers validate the option, and
+ * agents apply it when they create a container.
  */
 
-/** The service option: one of dockerSocketTargets. */
+/** The label of the service option. Its value is one of dockerSocketTargets. */
 export const dockerSocketLabel = 'shoal.docker-socket';
 
 /**
@@ -11,4 +11,3 @@ export const dockerSocketLabel = 'shoal.docker-socket';
  * - `engine`: the engine alone.
  */
 export const dockerSocketTargets = ['cluster', 'engine'] as const;
-export type DockerSocketTarget = (typeof dockerSocketTargets)[number];

@@ -1,33 +1,32 @@
 /**
- * The rules for stopping isolated tasks, which a node's agent and the managers must share, so that a slot of
- * such a service never has two running tasks. An agent that has had no contact with its managers for
- * `limitMs` stops the task itself, within its grace; the managers start another one only after that time and
- * a margin for clocks and scheduling.
+ * The rules for stopping isolated tasks. Agents and managers must share them, so that a slot never has two running tasks. An
+ * agent that has had no contact with its managers for `limitMs` stops the task itself, within the task's grace period. The
+ * managers start a replacement only after that time plus a margin for clocks and scheduling.
  *
- * Both use the labels that the task was created with, because its agent has received those.
+ * Both sides use the labels that the task was created with, because those are the labels that its agent has received.
  */
 import { parseDurationMs } from '../syntax/duration.ts';
 
 /** The service option: `true`, `after:<duration>` or `false`. */
 export const isolationLabel = 'shoal.partition.stop-on-isolation';
 
-/** The time for `true`: several times longer than a change of leader takes. */
+/** The isolation limit when the option is `true`. It is several times as long as a leader election. */
 const defaultIsolationMs = 10_000;
-/** A shorter wait would stop tasks whenever a leader is lost. */
+/** The minimum isolation limit. A shorter limit would stop tasks whenever the leader is lost. */
 const shortestIsolationMs = 5_000;
-/** How long the managers wait in addition to the agent's time and the task's grace. */
+/** How long the managers wait in addition to the isolation limit and the task's grace period. */
 const isolationMarginMs = 5_000;
 /** The least number of heartbeat periods without contact before an agent is isolated. */
 export const silentPeriods = 3;
-/** How long a restarted agent may take to reach its managers, if its time is not over before. */
+/** How long a restarted agent may take to reach its managers, unless its isolation limit expires first. */
 export const restartedIsolationMs = isolationMarginMs;
 /** How much of the managers' margin a restarted agent may use; the rest is for clocks and scheduling. */
 export const restartedMarginMs = isolationMarginMs - 1_000;
-/** The engine's grace when a service sets none. */
+/** The engine's stop grace period when a service sets none. */
 export const defaultGraceMs = 10_000;
 
 /** The allowed values, as the end of an error message. */
-export const isolationForm = `must be true, false or after:<duration>, such as after:30s, of ${shortestIsolationMs / 1000} s at least`;
+export const isolationForm = `must be true, false or after:<duration>, such as after:30s, with a duration of at least ${shortestIsolationMs / 1000} s`;
 
 /** How long a task tolerates isolation, in ms; 'never-stops' for `false`, undefined for an invalid value. */
 export function parseIsolation(value: string): number | 'never-stops' | undefined {
@@ -44,8 +43,8 @@ export function isolationLimitMs(labels: Readonly<Record<string, string>>): numb
 }
 
 /**
- * How long a task with these labels may still run after its node was found down, in ms; undefined when
- * nothing stops it there. `graceMs`: the task's own time to stop.
+ * Returns how many ms a task with these labels may still run after its node was found down, or undefined when the task doesn't
+ * stop on isolation. `graceMs` is the task's stop grace period.
  */
 export function isolationHoldMs(
   labels: Readonly<Record<string, string>>,

@@ -116,7 +116,7 @@ function fold(text: string): string {
   return text.toLowerCase();
 }
 
-/** A subnet, or a single address as a subnet. */
+/** Parses a subnet, or a single address as a subnet that contains only that address. */
 function parseRange(text: string): Subnet | undefined {
   if (text.includes('/')) return parseSubnet(text, parseUnmapped);
   const address = parseUnmapped(text);

@@ -1,4 +1,4 @@
-/** Compares the platforms of images and nodes, which have different names for one architecture. Pure. */
+/** Compares the platforms of images and nodes, which use different names for the same architecture. Pure. */
 import type { Platform } from '../objects/objects.ts';
 
 const architectureNames: Record<string, string> = { x86_64: 'amd64', aarch64: 'arm64', armv7l: 'arm' };
@@ -17,7 +17,7 @@ export function architecture(name: string | undefined): string {
   return architectureNames[lower] ?? lower;
 }
 
-/** Such as `linux/amd64`, for a node or an image. */
+/** Returns the name of a node's or image's platform, such as `linux/amd64`. */
 export function platformName({ OS, Architecture }: Platform): string {
   return `${OS.toLowerCase()}/${architecture(Architecture)}`;
 }
@@ -28,7 +28,7 @@ export function parsePlatform(text: string): Platform {
   return { Architecture: architecture(Architecture), OS };
 }
 
-/** A platform as a user writes it, in the form of platformName. */
+/** Converts a platform as a user wrote it to the form of platformName. */
 export function normalizedPlatform(text: string): string {
   return platformName(parsePlatform(text));
 }

@@ -1,9 +1,9 @@
 /** Ports that hosts need for themselves. */
 
-/** Of Docker's gossip between stock engines. */
+/** The port of Docker's gossip between stock engines. */
 export const gossipPort = 7946;
 
-/** Of WireGuard, by the slot of the key. */
+/** The WireGuard ports, indexed by key slot. */
 export const wireguardPorts = [51840, 51841] as const;
 
 /**
@@ -12,7 +12,7 @@ export const wireguardPorts = [51840, 51841] as const;
  */
 export const dnsServerPort = 61053;
 
-/** The usual ports of ssh, the API, the cluster, vxlan, metrics and the dashboard, and the ports above. */
+/** The default ports of ssh, the API, the cluster, vxlan, metrics and the dashboard, plus the ports defined above. */
 export const usualHostPorts: readonly number[] = [
   22,
   2375,

@@ -1,6 +1,6 @@
 /**
- * The host privileges that a service asks for, and those that the cluster allows, which are none by default. The
- * cluster's setting is a label of its spec, as Docker's API has no field for it.
+ * Compares the host privileges that a service requests with those that the cluster allows. By default it allows none. The setting
+ * is a label in the cluster's spec, because Docker's API has no field for it.
  */
 import type { Labels, SwarmSpec } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
@@ -81,7 +81,7 @@ export function requireGrants(cluster: SwarmSpec | undefined, labels: Labels): v
   const all = grants.filter((grant) => allowed.includes(grant) || missing.includes(grant));
   throw new ShoalError(
     'permission-denied',
-    `this cluster does not let services have ${missing.join(', ')}: these privileges give access to the host. To allow it: shoal swarm update --allow-privileges ${all.join(',')}`,
+    `this cluster does not let services have ${missing.join(', ')}: these privileges give access to the host. To allow them: shoal swarm update --allow-privileges ${all.join(',')}`,
   );
 }
 

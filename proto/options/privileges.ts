@@ -1,7 +1,7 @@
 /**
- * Host privileges of a service's containers for which Docker's API has no field in services. Managers read
- * them from the service's labels, check them against what the cluster allows, and send them to the agent in a
- * label of the task, which no client can write: a label of the service alone grants nothing.
+ * Host privileges of a service's containers, for which Docker's service API has no fields. Managers read them from the service's
+ * labels and check them against what the cluster allows. They then send them to the agent in a task label, which no client can
+ * write. A service label alone grants nothing.
  */
 
 /** Label of a task with its Privileges as JSON. */
@@ -20,12 +20,12 @@ export type IpcMode = (typeof ipcModes)[number];
 export interface Privileges {
   readonly privileged?: true;
   readonly devices?: readonly Device[];
-  /** In the engine's form: `seccomp=unconfined`. */
+  /** Security options in the engine's form, such as `seccomp=unconfined`. */
   readonly securityOpt?: readonly string[];
   readonly ipc?: IpcMode;
   readonly pid?: 'host';
   readonly shmBytes?: number;
-  /** The generic resource whose values assigned to the task are the ids of its GPUs. */
+  /** The name of the generic resource that represents GPUs. The values assigned to the task are the ids of its GPUs. */
   readonly gpu?: string;
 }
 
@@ -46,7 +46,7 @@ export function parseDevice(text: string): Device | undefined {
 const securityForm =
   /^(?:no-new-privileges|(?:seccomp|systempaths)=unconfined|apparmor=[\w./-]+|label=(?:disable|(?:user|role|type|level):[\w.,:-]+))$/;
 
-/** An option of docker's `--security-opt` in the engine's form; undefined when services can't have it. */
+/** Converts a `--security-opt` value to the engine's form. Returns undefined if services may not use that option. */
 export function parseSecurityOption(text: string): string | undefined {
   const option = text.replace(/^(seccomp|systempaths|apparmor|label):/, '$1=').replace(/[=:]true$/, '');
   return securityForm.test(option) ? option : undefined;

@@ -1,6 +1,6 @@
 /**
- * What a service wants when a config or secret that it uses gets a new version. Managers read the option when
- * they roll the version out, agents when they update the files.
+ * The option for what happens to a service when one of its configs or secrets gets a new version. Managers read the option when
+ * they roll the version out, and agents read it when they update the files.
  */
 
 /** The service option: `restart` (the default), `none`, or `signal:` and a signal's name. */
@@ -16,12 +16,12 @@ export type Rotation =
   | { readonly kind: 'none' }
   | { readonly kind: 'signal'; readonly signal: string };
 
-/** Signals on which a program can read its files again; SIGKILL and SIGSTOP can't be handled. */
+/** The signals that can tell a program to reload its files. SIGKILL and SIGSTOP are excluded, because programs can't handle them. */
 const signals: ReadonlySet<string> = new Set(
   'SIGHUP SIGINT SIGQUIT SIGUSR1 SIGUSR2 SIGALRM SIGTERM SIGCONT SIGWINCH SIGURG SIGIO SIGPWR'.split(' '),
 );
 
-/** The rotation for a label's value; undefined for an invalid one. */
+/** Parses the value of the rotation label. Returns undefined if the value is invalid. */
 export function parseRotation(value: string): Rotation | undefined {
   if (value === 'restart' || value === 'none') return { kind: value };
   const [word, signal = '', ...more] = value.split(':');

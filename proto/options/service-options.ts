@@ -1,23 +1,19 @@
 /**
  * Service options: settings that Docker's API has no field for. They are labels `shoal.*` of the service (in a
  * compose file `deploy.labels`), which every client preserves when it updates a service. This file has the only
- * table of them; a spec with an unknown label or an invalid value is refused.
+ * table of them, from which their types, labels, flags and help follow. A spec with an unknown label or an invalid
+ * value is refused.
  *
  * Changing such a label restarts no task, as a service's labels are not a property of its containers
  * (dirty-task.ts).
  */
 
 import { type Labels, stackLabel } from '../objects/objects.ts';
-import { parseRoute, type Route, routeName, routeTexts } from '../routes/route.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { parseDurationMs } from '../syntax/duration.ts';
-import { parseSelector } from '../syntax/metric-selector.ts';
-import { defaultRetention, parseRetention, type Retention, retentionForm } from './backup-options.ts';
-import { isTimezone, scheduleFault } from './cron-schedule.ts';
-import { type DockerSocketTarget, dockerSocketTargets } from './docker-socket.ts';
-import { isolationForm, parseIsolation } from './isolation.ts';
-import { type Device, type IpcMode, ipcModes, parseDevice, parseSecurityOption } from './privileges.ts';
-import { parseRotation, type Rotation } from './rotation.ts';
+import { defaultRetentionText } from './backup-options.ts';
+import { dockerSocketTargets } from './docker-socket.ts';
+import * as values from './option-values.ts';
+import { ipcModes } from './privileges.ts';
 
 /** The prefix of Shoal's own labels. */
 export const optionPrefix = 'shoal.';
@@ -29,170 +25,266 @@ export const dependencyConditions = [
 ] as const;
 export type DependencyCondition = (typeof dependencyConditions)[number];
 
-/** A service that must meet a condition before tasks of another one may start. */
+/** A dependency: a service that must meet a condition before the dependent service's tasks may start. */
 export interface Dependency {
-  /** The name as written: one within the service's own stack, or a full service name. */
+  /** The service's name as the user wrote it: either a name within the same stack, or a full service name. */
   readonly service: string;
   readonly condition: DependencyCondition;
 }
 
-/** When tasks of a node that is down are replaced; `afterMs` 0: at once, infinite: never. */
-export interface PartitionPolicy {
-  readonly afterMs: number;
+interface Option<T> {
+  /** The placeholder for the value in the help, such as `<duration>`. */
+  readonly argument: string;
+  readonly parse: values.Parser<T>;
+  readonly help: string;
+  /** The flag, if it is not named after the label; null if there is no flag. */
+  readonly flag: string | null | undefined;
+  /** The default as a user would write it. */
+  readonly defaultText?: string;
+  /** The option's value for a service without the label. */
+  readonly absent: T;
 }
 
-/** How a service's tasks leave a drained node. */
-const drainOrders = ['start-first', 'stop-first', 'at-once'] as const;
-export type DrainOrder = (typeof drainOrders)[number];
+type HelpAndFlag = [help: string, flag?: string | null];
 
-const ingressModes = ['all', 'local', 'proxy-protocol'] as const;
+function optional<T>(
+  argument: string,
+  parse: values.Parser<T>,
+  ...[help, flag]: HelpAndFlag
+): Option<T | undefined> {
+  return { argument, parse, help, flag, absent: undefined };
+}
+
+function list<T>(
+  argument: string,
+  parse: values.Parser<T[]>,
+  ...[help, flag]: HelpAndFlag
+): Option<readonly T[]> {
+  return { argument, parse, help, flag, absent: [] };
+}
+
+function withDefault<T>(
+  argument: string,
+  parse: values.Parser<T>,
+  defaultText: string,
+  ...[help, flag]: HelpAndFlag
+): Option<T> {
+  return { argument, parse, help, flag, defaultText, absent: parse(defaultText) };
+}
+
+/**
+ * Labels and flags are derived from the keys: `backup.maxPause` has the label `shoal.backup.max-pause` and the flag
+ * `--backup-max-pause`.
+ */
+const table = {
+  ingress: withDefault(
+    '<mode>',
+    values.oneOf('all', 'local', 'proxy-protocol'),
+    'all',
+    'where a node sends connections to published ports: to all tasks (all), to its own tasks (local), or to all tasks with the client’s address in a header (proxy-protocol)',
+    null,
+  ),
+  publishAddresses: optional(
+    '<list>',
+    String,
+    'published ports that answer only on certain addresses, such as 127.0.0.1:5432:5432/tcp; --publish sets this label',
+    null,
+  ),
+  route: list(
+    '<host[/path]=port>',
+    values.parseRoutes,
+    'routes, which send HTTP and HTTPS requests for a host name to a port of the tasks',
+  ),
+  'route.certificate': list(
+    '<secret>',
+    values.parseSecretNames,
+    'secrets with your own certificates and their keys for the routes, in PEM format',
+  ),
+  dependsOn: list(
+    '<list>',
+    parseDependencies,
+    'services that must meet a condition before tasks start: SERVICE[:CONDITION], separated by commas',
+    null,
+  ),
+  rotate: withDefault(
+    '<how>',
+    values.parseRotate,
+    'restart',
+    'action when a config or secret is updated: restart, signal:SIGHUP or none',
+  ),
+  partition: withDefault(
+    '<policy>',
+    values.parsePartition,
+    'replace',
+    'when tasks of a lost node are replaced: replace (at once), wait:10m or never',
+  ),
+  'partition.stopOnIsolation': withDefault(
+    '<how>',
+    values.parseStopOnIsolation,
+    'false',
+    'stop tasks on an isolated node before their replacements start: true, after:30s or false',
+    '--stop-on-isolation',
+  ),
+  drain: optional(
+    '<order>',
+    values.oneOf('start-first', 'stop-first', 'at-once'),
+    'how tasks leave a drained node: start-first, stop-first or at-once (default: the update order)',
+  ),
+  rebalance: withDefault(
+    '<how>',
+    values.parseRebalance,
+    'off',
+    'move tasks to less loaded nodes automatically: on, off, or a number of tasks at a time',
+  ),
+  'rollout.share': optional(
+    '<percent>',
+    values.parseShare,
+    'percentage of new connections sent to updated tasks during an update, such as 10%',
+  ),
+  cron: optional(
+    '<schedule>',
+    values.parseSchedule,
+    'job schedule: five cron fields, or six with seconds first',
+  ),
+  'cron.timezone': withDefault('<name>', values.parseTimezone, 'UTC', 'time zone of the schedule'),
+  'cron.overlap': withDefault(
+    '<policy>',
+    values.oneOf('allow', 'forbid', 'replace'),
+    'forbid',
+    'action if the previous run is still active: forbid (skip the run), replace or allow',
+  ),
+  'cron.history': withDefault(
+    '<count>',
+    values.numberFrom(0, 100),
+    '10',
+    'number of runs to keep in the history',
+  ),
+  privileged: withDefault(
+    '<true|false>',
+    values.parseBoolean,
+    'false',
+    'give extended privileges to the containers, if the cluster allows it',
+  ),
+  devices: list(
+    '<list>',
+    values.parseDevices,
+    'host devices to add, separated by commas: /dev/NAME[:/dev/NAME[:rwm]]',
+    '--device',
+  ),
+  securityOpt: list(
+    '<list>',
+    values.parseSecurityOptions,
+    'security options, separated by commas, such as seccomp=unconfined',
+  ),
+  ipc: optional('<mode>', values.oneOf(...ipcModes), 'IPC namespace: none, private, shareable or host'),
+  pid: optional('<mode>', values.oneOf('host'), 'process namespace: host'),
+  shmSize: optional('<size>', values.parseSize, 'size of /dev/shm, such as 64m'),
+  gpu: optional(
+    '<resource>',
+    values.parseResourceKind,
+    'generic resource that represents GPUs; containers get the GPUs that their task reserves',
+  ),
+  'autoscale.min': withDefault('<count>', values.numberFrom(0, 10_000), '1', 'minimum number of tasks'),
+  'autoscale.max': optional(
+    '<count>',
+    values.numberFrom(1, 10_000),
+    'enable autoscaling, with this maximum number of tasks',
+  ),
+  'autoscale.metric': withDefault(
+    '<metric>',
+    values.parseMetric,
+    'cpu',
+    'metric to scale by: cpu, memory or prometheus:NAME',
+  ),
+  'autoscale.target': optional(
+    '<amount>',
+    values.parseTarget,
+    'target value per task: 70% of its reservation (cpu, memory), 200m (memory), 25 (prometheus)',
+  ),
+  'autoscale.upWindow': withDefault(
+    '<duration>',
+    values.parseWindow,
+    '0s',
+    'how long the metric must stay high before scaling up',
+  ),
+  'autoscale.downWindow': withDefault(
+    '<duration>',
+    values.parseWindow,
+    '5m',
+    'how long the metric must stay low before scaling down',
+  ),
+  'autoscale.cooldown': withDefault(
+    '<duration>',
+    values.parseWindow,
+    '30s',
+    'minimum time between scaling steps',
+  ),
+  'autoscale.source': optional(
+    '<service>',
+    values.parseServiceName,
+    'service whose tasks serve the metric, such as a queue; their values are added up',
+  ),
+  'autoscale.port': optional('<port>', values.numberFrom(1, 65_535), 'port on which tasks serve metrics'),
+  'autoscale.path': withDefault('<path>', values.parsePath, '/metrics', 'path on which tasks serve metrics'),
+  'volume.sticky': optional(
+    '<true|false>',
+    values.parseBoolean,
+    'true keeps every replica on its node, false lets tasks leave their volumes behind (default: tasks stay with their volumes)',
+  ),
+  'volume.overlap': withDefault(
+    '<true|false>',
+    values.parseBoolean,
+    'false',
+    'let the old and the new container of a replica write to a volume at the same time, as start-first needs',
+  ),
+  backup: optional('<schedule>', values.parseSchedule, 'cron schedule for backups of the service’s volumes'),
+  'backup.timezone': withDefault('<name>', values.parseTimezone, 'UTC', 'time zone of the backup schedule'),
+  'backup.keep': withDefault(
+    '<rules>',
+    values.parseKeep,
+    defaultRetentionText,
+    'which snapshots are kept: all, a number, or rules',
+  ),
+  'backup.mode': withDefault(
+    '<mode>',
+    values.oneOf('pause', 'live'),
+    'pause',
+    'pause the tasks for a consistent backup (pause), or keep them running, for plain files (live)',
+  ),
+  'backup.maxPause': withDefault(
+    '<duration>',
+    values.parseMaxPause,
+    '30s',
+    'how long a backup may pause the tasks',
+  ),
+  'backup.exclude': list(
+    '<paths>',
+    values.listOf(values.parsePath),
+    'mount targets to exclude from backups, separated by commas',
+  ),
+  'backup.dump': optional(
+    '<command>',
+    values.shellCommand('writes the dump to its standard output'),
+    'shell command that runs in the task; its output is backed up instead of the files',
+  ),
+  'backup.load': optional(
+    '<command>',
+    values.shellCommand('reads the dump from its standard input'),
+    'shell command with which "volume restore" loads a dump from standard input',
+  ),
+  dockerSocket: withDefault(
+    '<cluster|engine>',
+    values.oneOf(...dockerSocketTargets),
+    'cluster',
+    'API served on a mounted Docker socket: cluster (includes the engine API) or engine',
+  ),
+};
 
 /** The options of one service, with defaults for missing labels. */
-export interface ServiceOptions {
-  /**
-   * The targets of a node's published ingress ports: tasks on all nodes, or only its own; 'proxy-protocol': tasks
-   * on all nodes, with the client's address in a header.
-   */
-  readonly ingress: (typeof ingressModes)[number];
-  /** The published ports that answer only on certain addresses; port-addresses.ts reads and checks them. */
-  readonly publishAddresses: string | undefined;
-  /** The host names and paths under which it answers HTTP requests. */
-  readonly route: readonly Route[];
-  /** The names of secrets that together have its own certificates and their keys, in the form of dependencies. */
-  readonly 'route.certificate': readonly string[];
-  /** What its tasks wait for before they start. */
-  readonly dependsOn: readonly Dependency[];
-  /** How tasks get a new version of a config or secret. */
-  readonly rotate: Rotation;
-  /** When tasks on a node that is down are replaced. */
-  readonly partition: PartitionPolicy;
-  /**
-   * How long an agent without a connection to the managers waits before it stops a task, in ms; undefined: it does
-   * not stop it.
-   */
-  readonly 'partition.stopOnIsolation': number | undefined;
-  /** How tasks leave a drained node; undefined: as in updates. */
-  readonly drain: DrainOrder | undefined;
-  /** How many tasks at a time are moved automatically to less loaded nodes; 0: none. */
-  readonly rebalance: number;
-  /**
-   * The percentage of new connections to tasks of the new revision during an update; undefined: as many as to any
-   * task.
-   */
-  readonly 'rollout.share': number | undefined;
-  /** A job's schedule, in the form of nextRunAt; undefined: it runs at once and when forced. */
-  readonly cron: string | undefined;
-  /** The time zone of the schedule. */
-  readonly 'cron.timezone': string;
-  /** How a run that is not finished affects the next one; see orchestrator/cron.ts. */
-  readonly 'cron.overlap': 'allow' | 'forbid' | 'replace';
-  /** How many finished runs are kept in the history. */
-  readonly 'cron.history': number;
-  /** The containers' host privileges, combined in privilege-grants.ts. */
-  readonly privileged: boolean;
-  readonly devices: readonly Device[];
-  readonly securityOpt: readonly string[];
-  readonly ipc: IpcMode | undefined;
-  readonly pid: 'host' | undefined;
-  /** Bytes of /dev/shm. */
-  readonly shmSize: number | undefined;
-  readonly gpu: string | undefined;
-  /** Autoscaling, combined in autoscaling.ts. Without `max` the service is not autoscaled. */
-  readonly 'autoscale.min': number;
-  readonly 'autoscale.max': number | undefined;
-  readonly 'autoscale.metric':
-    | { readonly kind: 'cpu' | 'memory' }
-    | { readonly kind: 'prometheus'; readonly name: string };
-  /** The target for one task: a percentage of its reservation, a size in bytes, or an amount of the metric. */
-  readonly 'autoscale.target':
-    | { readonly kind: 'percent' | 'size' | 'amount'; readonly value: number }
-    | undefined;
-  readonly 'autoscale.upWindow': number;
-  readonly 'autoscale.downWindow': number;
-  readonly 'autoscale.cooldown': number;
-  readonly 'autoscale.source': string | undefined;
-  readonly 'autoscale.port': number | undefined;
-  readonly 'autoscale.path': string;
-  /** True: every slot stays on its node. False: none does. Undefined: tasks stay with their volumes. */
-  readonly 'volume.sticky': boolean | undefined;
-  /** Whether the old and the new container of a slot may write one volume at the same time. */
-  readonly 'volume.overlap': boolean;
-  /** The schedule for backups of its volumes, in the form of nextRunAt. */
-  readonly backup: string | undefined;
-  readonly 'backup.timezone': string;
-  readonly 'backup.keep': Retention;
-  /** `pause`: its tasks are paused for the end of the copy. `live`: they are not. */
-  readonly 'backup.mode': 'pause' | 'live';
-  /** In ms. */
-  readonly 'backup.maxPause': number;
-  /** A shell command for its task, whose output is saved in place of the files. */
-  readonly 'backup.dump': string | undefined;
-  /** The targets of the mounts that its backups leave out. */
-  readonly 'backup.exclude': readonly string[];
-  /** A shell command that loads such a dump from its standard input into an empty server. */
-  readonly 'backup.load': string | undefined;
-  /** What answers on the Docker socket that its containers mount. */
-  readonly dockerSocket: DockerSocketTarget;
-}
+export type ServiceOptions = { readonly [K in keyof typeof table]: (typeof table)[K]['absent'] };
+export type DrainOrder = NonNullable<ServiceOptions['drain']>;
 
-interface Option<T> {
-  /** The value without the label. */
-  readonly absent: T;
-  /** Parses the label's value; throws BadOption with a description of valid values. */
-  parse(value: string): T;
-}
-
-/** Describes the valid values, as the end of a sentence. */
-class BadOption extends Error {}
-/** Describes what is wrong without repeating the whole value. */
-class BadEntry extends Error {}
-
-/** The parser and default of each option. The label of `dependsOn` is `shoal.depends-on`, and so on. */
-const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]> } = {
-  ingress: { absent: 'all', parse: (value) => oneOf(ingressModes, value) },
-  publishAddresses: { absent: undefined, parse: (value) => value },
-  route: { absent: [], parse: parseRoutes },
-  'route.certificate': { absent: [], parse: parseSecretNames },
-  dependsOn: { absent: [], parse: parseDependencies },
-  rotate: { absent: { kind: 'restart' }, parse: parseRotate },
-  partition: { absent: { afterMs: 0 }, parse: parsePartition },
-  'partition.stopOnIsolation': { absent: undefined, parse: parseStopOnIsolation },
-  drain: { absent: undefined, parse: (value) => oneOf(drainOrders, value) },
-  rebalance: { absent: 0, parse: parseRebalance },
-  'rollout.share': { absent: undefined, parse: parseShare },
-  cron: { absent: undefined, parse: parseSchedule },
-  'cron.timezone': { absent: 'UTC', parse: parseTimezone },
-  'cron.overlap': { absent: 'forbid', parse: (value) => oneOf(['allow', 'forbid', 'replace'], value) },
-  'cron.history': { absent: 10, parse: (value) => parseNumber(value, 0, 100) },
-  privileged: { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
-  devices: { absent: [], parse: (value) => parseList(value, parseDevice, deviceForm) },
-  securityOpt: { absent: [], parse: (value) => parseList(value, parseSecurityOption, securityForm) },
-  ipc: { absent: undefined, parse: (value) => oneOf(ipcModes, value) },
-  pid: { absent: undefined, parse: (value) => oneOf(['host'] as const, value) },
-  shmSize: { absent: undefined, parse: parseSize },
-  gpu: { absent: undefined, parse: parseResourceKind },
-  'autoscale.min': { absent: 1, parse: (value) => parseNumber(value, 0, 10_000) },
-  'autoscale.max': { absent: undefined, parse: (value) => parseNumber(value, 1, 10_000) },
-  'autoscale.metric': { absent: { kind: 'cpu' }, parse: parseMetric },
-  'autoscale.target': { absent: undefined, parse: parseTarget },
-  'autoscale.upWindow': { absent: 0, parse: parseWindow },
-  'autoscale.downWindow': { absent: 300_000, parse: parseWindow },
-  'autoscale.cooldown': { absent: 30_000, parse: parseWindow },
-  'autoscale.source': { absent: undefined, parse: parseServiceName },
-  'autoscale.port': { absent: undefined, parse: (value) => parseNumber(value, 1, 65_535) },
-  'autoscale.path': { absent: '/metrics', parse: parsePath },
-  'volume.sticky': { absent: undefined, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
-  'volume.overlap': { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
-  backup: { absent: undefined, parse: parseSchedule },
-  'backup.timezone': { absent: 'UTC', parse: parseTimezone },
-  'backup.keep': { absent: defaultRetention, parse: parseKeep },
-  'backup.mode': { absent: 'pause', parse: (value) => oneOf(['pause', 'live'], value) },
-  'backup.maxPause': { absent: 30_000, parse: parseMaxPause },
-  'backup.exclude': { absent: [], parse: (value) => value.split(',').map((one) => parsePath(one.trim())) },
-  'backup.dump': { absent: undefined, parse: shellCommand('writes the dump to its standard output') },
-  'backup.load': { absent: undefined, parse: shellCommand('reads the dump from its standard input') },
-  dockerSocket: { absent: 'cluster', parse: (value) => oneOf(dockerSocketTargets, value) },
-};
+const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]> } = table;
 
 /** The label of an option. */
 export function optionLabel(option: keyof ServiceOptions): string {
@@ -207,6 +299,25 @@ const labelOf = Object.fromEntries(
   ]),
 ) as Readonly<Record<keyof ServiceOptions, string>>;
 const byLabel = new Map(names.map((option) => [labelOf[option], option]));
+
+/** An option as the help and the reference show it. */
+export interface OptionDescription {
+  readonly label: string;
+  /** The flag of `service create`; null if only `--label` can set the option. */
+  readonly flag: string | null;
+  readonly argument: string;
+  readonly help: string;
+  readonly defaultText: string | undefined;
+}
+
+export function describeOption(option: keyof ServiceOptions): OptionDescription {
+  const label = labelOf[option];
+  const namedAfterLabel = `--${label.slice(optionPrefix.length).replaceAll('.', '-')}`;
+  const { flag = namedAfterLabel, argument, help, defaultText } = options[option];
+  return { label, flag, argument, help, defaultText };
+}
+
+export const optionDescriptions: readonly OptionDescription[] = names.map(describeOption);
 
 /**
  * Reads all options. Throws ShoalError 'invalid-argument' for the first unknown label with Shoal's prefix, and for
@@ -224,10 +335,7 @@ export function readServiceOptions(labels: Labels): ServiceOptions {
   return read as unknown as ServiceOptions;
 }
 
-/**
- * Reads one option of a stored service. A value stored by an older version that is no longer valid counts as
- * missing.
- */
+/** Reads one option of a stored service. An invalid value, which an older release may have stored, counts as missing. */
 export function serviceOption<K extends keyof ServiceOptions>(labels: Labels, option: K): ServiceOptions[K] {
   const value = labels[optionLabel(option)];
   if (value === undefined) return options[option].absent;
@@ -289,12 +397,12 @@ function readOption(option: keyof ServiceOptions, value: string): unknown {
   try {
     return options[option].parse(value);
   } catch (error) {
-    if (error instanceof BadEntry)
+    if (error instanceof values.BadEntry)
       throw new ShoalError(
         'invalid-argument',
         `ServiceSpec.Labels: ${optionLabel(option)}: ${error.message}`,
       );
-    if (!(error instanceof BadOption)) throw error;
+    if (!(error instanceof values.BadOption)) throw error;
     throw new ShoalError(
       'invalid-argument',
       `ServiceSpec.Labels: ${optionLabel(option)} ${error.message}, not ${JSON.stringify(value)}`,
@@ -310,187 +418,25 @@ function unknownOption(label: string): ShoalError {
   );
 }
 
-// ---------------------------------------------------------------- values
-
-function oneOf<T extends string>(allowed: readonly T[], value: string): T {
-  const found = allowed.find((one) => one === value);
-  if (found === undefined) throw new BadOption(`must be one of ${allowed.join(', ')}`);
-  return found;
-}
-
-function parseRoutes(value: string): Route[] {
-  const routes = new Map<string, Route>();
-  for (const text of routeTexts(value)) {
-    const route = parseRoute(text);
-    if ('fault' in route) throw new BadEntry(`${JSON.stringify(text)} ${route.fault}`);
-    if (routes.has(routeName(route))) throw new BadEntry(`${routeName(route)} is there twice`);
-    routes.set(routeName(route), route);
-  }
-  if (routes.size === 0) throw new BadOption('must be HOST[/PATH]=PORT, or several separated by commas');
-  return [...routes.values()];
-}
-
-function parseSecretNames(value: string): string[] {
-  const names = value.split(',').map((name) => name.trim());
-  if (names.every((name) => /^[\w.-]{1,64}$/.test(name))) return names;
-  // The value may be a key that was pasted here.
-  throw new BadEntry('must be names of secrets, separated by commas');
-}
-
-function parseShare(value: string): number {
-  const percent = /^(\d{1,2})%?$/.exec(value)?.[1];
-  if (percent !== undefined && Number(percent) >= 1) return Number(percent);
-  throw new BadOption('must be a share of new connections from 1% to 99%');
-}
-
-function parseNumber(value: string, lowest: number, highest: number): number {
-  const number = /^\d{1,9}$/.test(value) ? Number(value) : Number.NaN;
-  if (number >= lowest && number <= highest) return number;
-  throw new BadOption(`must be a whole number from ${lowest} to ${highest}`);
-}
-
-const deviceForm = 'must be a comma-separated list of devices: /dev/NAME[:/dev/NAME_IN_CONTAINER[:rwm]]';
-const securityForm =
-  'must be no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE or label=…, separated by commas (seccomp profile files are not supported)';
-
-function parseList<T>(value: string, read: (part: string) => T | undefined, form: string): T[] {
-  return value.split(',').map((part) => {
-    const one = read(part.trim());
-    if (one === undefined) throw new BadOption(form);
-    return one;
-  });
-}
-
-function parseSize(value: string): number {
-  const [, amount, unit] = /^([1-9]\d{0,11})(k|m|g)?b?$/i.exec(value) ?? [];
-  if (amount === undefined) throw new BadOption('must be a size, such as 64m or 1g');
-  const bytes = Number(amount) * 1024 ** ' kmg'.indexOf((unit ?? ' ').toLowerCase());
-  if (bytes > Number.MAX_SAFE_INTEGER) throw new BadOption('must be a size that a host can have');
-  return bytes;
-}
-
-function parseResourceKind(value: string): string {
-  if (/^[\w.-]{1,64}$/.test(value)) return value;
-  throw new BadOption('must be the kind of a generic resource that the service reserves, such as gpu');
-}
-
-function parseMetric(value: string): ServiceOptions['autoscale.metric'] {
-  if (value === 'cpu' || value === 'memory') return { kind: value };
-  const name = value.startsWith('prometheus:') ? value.slice('prometheus:'.length).trim() : '';
-  if (parseSelector(name)) return { kind: 'prometheus', name };
-  throw new BadOption(
-    'must be cpu, memory or prometheus:NAME, the name of a metric, optionally with labels: prometheus:jobs{queue="mail"}',
-  );
-}
-
-function parseTarget(value: string): ServiceOptions['autoscale.target'] {
-  const percent = /^(\d{1,6}(?:\.\d+)?)%$/.exec(value)?.[1];
-  if (Number(percent) > 0) return { kind: 'percent', value: Number(percent) };
-  if (/^[1-9]\d*[kmg]b?$/i.test(value)) return { kind: 'size', value: parseSize(value) };
-  if (/^\d{1,12}(?:\.\d{1,9})?$/.test(value) && Number(value) > 0)
-    return { kind: 'amount', value: Number(value) };
-  throw new BadOption('must be a percentage (70%), a size (200m), or an amount of a metric (25), above 0');
-}
-
-function parseWindow(value: string): number {
-  const durationMs = value === '0' ? 0 : parseDurationMs(value);
-  if (durationMs !== undefined && durationMs <= 24 * 3_600_000) return durationMs;
-  throw new BadOption('must be a duration, such as 90s or 5m, of a day at most');
-}
-
-function parseServiceName(value: string): string {
-  if (serviceName.test(value)) return value;
-  throw new BadOption('must be the name of a service');
-}
-
-function parsePath(value: string): string {
-  if (/^\/[\w./~%?&=+-]{0,200}$/.test(value)) return value;
-  throw new BadOption('must be a path, such as /metrics');
-}
-
-function parseSchedule(value: string): string {
-  const fault = scheduleFault(value);
-  if (fault !== undefined) throw new BadOption(fault);
-  return value;
-}
-
-function parseTimezone(value: string): string {
-  if (isTimezone(value)) return value;
-  throw new BadOption('must be a name of the time zone database (Europe/Berlin)');
-}
-
-function parseKeep(value: string): Retention {
-  const retention = parseRetention(value);
-  if (retention === undefined) throw new BadOption(`must be ${retentionForm}`);
-  return retention;
-}
-
-function parseMaxPause(value: string): number {
-  const durationMs = parseDurationMs(value) ?? 0;
-  if (durationMs >= 1 && durationMs <= 3_600_000) return Math.round(durationMs);
-  throw new BadOption('must be a duration, such as 10s or 2m, of an hour at most');
-}
-
-function shellCommand(purpose: string): (value: string) => string {
-  return (value) => {
-    if (value.trim() !== '') return value;
-    throw new BadOption(`must be a shell command that ${purpose}`);
-  };
-}
-
-function parseRotate(value: string): Rotation {
-  const rotation = parseRotation(value);
-  if (rotation === undefined) {
-    throw new BadOption('must be restart, none, or signal: and a signal that can be handled (signal:SIGHUP)');
-  }
-  return rotation;
-}
-
 const dependencyForm =
   'must be a comma-separated list of SERVICE[:CONDITION], where the default condition is service_started (db:service_healthy,migrate:service_completed_successfully)';
-const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
 
 function parseDependencies(value: string): Dependency[] {
   const dependencies = value.split(',').map((part): Dependency => {
     const [service = '', condition = 'service_started', ...more] = part.trim().split(':');
     const known = dependencyConditions.find((one) => one === condition);
-    if (!serviceName.test(service) || known === undefined || more.length > 0) {
-      throw new BadOption(dependencyForm);
+    if (!values.serviceName.test(service) || known === undefined || more.length > 0) {
+      throw new values.BadOption(dependencyForm);
     }
     return { service, condition: known };
   });
   const seen = new Set<string>();
   for (const { service } of dependencies) {
-    if (seen.has(service)) throw new BadOption(`must name each service once (${service} is there twice)`);
+    if (seen.has(service))
+      throw new values.BadOption(`must name each service once (${service} is there twice)`);
     seen.add(service);
   }
   return dependencies;
-}
-
-/** 100 years; much later dates can't be represented. */
-const longestWaitMs = 100 * 365 * 24 * 3_600_000;
-
-function parsePartition(value: string): PartitionPolicy {
-  if (value === 'replace') return { afterMs: 0 };
-  if (value === 'never') return { afterMs: Number.POSITIVE_INFINITY };
-  const afterMs = value.startsWith('wait:') ? parseDurationMs(value.slice('wait:'.length)) : undefined;
-  if (afterMs === undefined) {
-    throw new BadOption('must be replace, never or wait:<duration>, such as wait:10m');
-  }
-  return { afterMs: afterMs > longestWaitMs ? Number.POSITIVE_INFINITY : afterMs };
-}
-
-function parseStopOnIsolation(value: string): number | undefined {
-  const limit = parseIsolation(value);
-  if (limit === undefined) throw new BadOption(isolationForm);
-  return limit === 'never-stops' ? undefined : limit;
-}
-
-function parseRebalance(value: string): number {
-  if (value === 'off') return 0;
-  if (value === 'on') return 1;
-  if (/^[1-9]\d{0,3}$/.test(value)) return Number(value);
-  throw new BadOption('must be on, off or how many tasks to move at a time, such as 2');
 }
 
 /** Formats `dependencies` as the label's value. */
@@ -500,7 +446,7 @@ export function formatDependencies(dependencies: readonly Dependency[]): string 
     .join(',');
 }
 
-/** The service names that a dependency may refer to: first one in the service's own stack, then any. */
+/** Returns the service names that a dependency may refer to: first the name within the service's own stack, then the name as written. */
 export function namesOfDependency(labels: Labels, dependency: Pick<Dependency, 'service'>): string[] {
   const stack = labels[stackLabel];
   return stack ? [`${stack}_${dependency.service}`, dependency.service] : [dependency.service];
@@ -511,7 +457,7 @@ export function dependencyNames(labels: Labels): string[] {
   return serviceOption(labels, 'dependsOn').flatMap((one) => namesOfDependency(labels, one));
 }
 
-/** All names of secrets that a service with `labels` may take certificates from. */
+/** Returns the names of all secrets from which a service with `labels` may take certificates. */
 export function certificateSecretNames(labels: Labels): string[] {
   return serviceOption(labels, 'route.certificate').flatMap((service) =>
     namesOfDependency(labels, { service }),

@@ -1,4 +1,4 @@
-/** The options of a tmpfs mount, which the workers' protocol carries as one text. */
+/** The options of a tmpfs mount, which the worker protocol carries as a single string. */
 
 /** Docker Swarm's managers write `[["exec"],["uid","5"]]`, or `null` for no options. Ours write `exec,uid=5`. */
 export function parseTmpfsOptions(text: string | undefined): string[][] {

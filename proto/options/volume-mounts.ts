@@ -17,19 +17,19 @@ import { serviceOption } from './service-options.ts';
 /** A named volume in the tasks of a service, or a path of the host that a Compose project uses in place. */
 export interface VolumeMount {
   /**
-   * What its name depends on. `service`: all tasks have the same name. With `node` and `task`, the name is not known
+   * What the volume's name depends on. With `service`, all tasks use the same name. With `node` and `task`, the name is not known
    * before the task is placed.
    */
   readonly scope: 'service' | 'slot' | 'node' | 'task';
-  /** Whether the spec leaves its data to the node's disk. */
+  /** Whether the spec stores the volume's data on the node's disk. */
   readonly isLocal: boolean;
   readonly isWritable: boolean;
   readonly target: string;
-  /** The path of the host. It gets a record once its node has found a directory there. */
+  /** The host path. It gets a volume record once its node has found a directory there. */
   readonly path?: string | undefined;
-  /** It is a bind mount, so the engine knows no volume of its name. */
+  /** Set for a bind mount, for which the engine has no volume of this name. */
   readonly isBind?: true;
-  /** The slot of a global service's task is the id of its node. */
+  /** Returns the volume's name in a slot. For a global service, the slot is the node's id. */
   nameIn(slot: number | string): string;
 }
 
@@ -60,7 +60,7 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
         Task: { ID: task, Name: task, Slot: String(slot) },
       });
     } catch {
-      // The agent rejects the task with the reason.
+      // The error is ignored here, because the agent will reject the task and report the reason.
       return task;
     }
   };
@@ -76,7 +76,7 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
   };
 }
 
-/** Other services than those of Compose projects may run on any node, as in Docker Swarm. */
+/** Only services of Compose projects are tied to their directories. Other services may run on any node, as in Docker Swarm. */
 function directoryMount(mount: Mount, { Labels }: ServiceSpec): VolumeMount[] {
   const [path, stack] = [hostPathOf(mount), Labels[stackLabel]];
   if (!path || !stack || !(projectServiceLabel in Labels) || path.includes('{{')) return [];
@@ -85,18 +85,18 @@ function directoryMount(mount: Mount, { Labels }: ServiceSpec): VolumeMount[] {
   return [{ scope: 'service', isLocal: false, isBind: true, path, ...use, nameIn: () => name }];
 }
 
-/** The file or directory of the host that a mount shows, unless it belongs to the system. */
+/** Returns the host file or directory behind a mount, unless it is a system path. */
 export function hostPathOf({ Type, Source, VolumeOptions }: Mount): string | undefined {
   if (Type === 'bind') return Source && !isOfSystem(Source) && !systemPath.test(Source) ? Source : undefined;
   return VolumeOptions?.DriverConfig?.Options?.device && VolumeOptions.Labels?.[hostPathLabel];
 }
 
-/** Whether a volume keeps its data in the engine's directory. Apart from a quota, the options of `local` mount something. */
+/** Whether a volume's data is in the engine's directory. Any `local` driver option except a quota mounts other storage. */
 export function isLocalVolume(driver: string | undefined, options: Labels): boolean {
   return (!driver || driver === 'local') && Object.keys(options).every((option) => option === 'size');
 }
 
-/** Paths of the host that hold no data of an application. */
+/** Matches the host paths that hold no application data. */
 const systemPath = /^\/(dev|proc|sys|run|var\/run|etc\/(localtime|timezone))(\/|$)|\.sock$/;
 
 /** The directories and files of the host that the tasks may write to. */
@@ -117,7 +117,7 @@ export function allowsOverlap(labels: Labels): boolean {
   return serviceOption(labels, 'volume.overlap') || serviceOption(labels, 'volume.sticky') === false;
 }
 
-/** The volume because of which a slot's old task has to stop before the new one starts; undefined: there is none. */
+/** Returns the volume that forces a slot's old task to stop before the new task starts, or undefined when there is none. */
 export function exclusiveVolume(spec: ServiceSpec, serviceId = ''): string | undefined {
   const mount = volumeMountsOf(spec, serviceId).find(
     ({ isWritable, isBind, scope }) => isWritable && !isBind && scope !== 'task',
@@ -125,7 +125,7 @@ export function exclusiveVolume(spec: ServiceSpec, serviceId = ''): string | und
   return mount && !allowsOverlap(spec.Labels) ? mount.nameIn(1) : undefined;
 }
 
-/** The name of the record that pins a slot without a volume of its own. No volume can have such a name. */
+/** Returns the name of the record that pins a slot without a volume to its node. No real volume can have such a name. */
 export function slotPinName(service: string, slot: number): string {
   return `slot:${service}.${slot}`;
 }

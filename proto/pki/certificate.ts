@@ -85,10 +85,7 @@ export function verifyIdentity(identity: IdentityPem): NodeCertificate {
   return facts;
 }
 
-/**
- * Whether one of the roots issued the first certificate of `certificatePem`, directly or through the others
- * in it.
- */
+/** Whether one of the roots issued the first certificate of `certificatePem`, directly or through the intermediates that follow it. */
 export function leadsToRoots(certificatePem: string, rootsPem: string): boolean {
   const roots = readCertificates(rootsPem);
   const [leaf, ...intermediates] = readCertificates(certificatePem);
@@ -124,22 +121,22 @@ export function isInTime(certificate: NodeCertificate, now: number): boolean {
   return now >= certificate.notBeforeMs && !isExpired(certificate, now);
 }
 
-/** Throws `unauthenticated`, with what to do, when the certificate has expired at `now`. */
+/** Throws `unauthenticated` with a remedy if the certificate has expired at `now`. */
 export function refuseExpired(certificate: NodeCertificate, now: number): void {
   if (!isExpired(certificate, now)) return;
   const expiry = new Date(certificate.notAfterMs).toISOString();
   throw new ShoalError(
     'unauthenticated',
-    `the certificate of node ${certificate.nodeId} expired at ${expiry}: managers no longer know it. Check this machine's clock (it says ${new Date(now).toISOString()}); if it is right, run \`shoal swarm leave --force\` and join again with a current token`,
+    `the certificate of node ${certificate.nodeId} expired at ${expiry}: managers no longer accept it. Check this machine's clock (it says ${new Date(now).toISOString()}); if it is right, run \`shoal swarm leave --force\` and join again with a current token`,
   );
 }
 
-/** The digest of root certificates as in a join token: over the exact bytes of the PEM text. */
+/** Returns the digest of the root certificates for a join token. It is computed over the exact bytes of the PEM text. */
 export function rootDigestOf(rootsPem: string | Uint8Array): string {
   return formatRootDigest(createHash('sha256').update(rootsPem).digest());
 }
 
-/** The certificate (PEM) that issued an identity's: the next one of its chain, or the trusted root. */
+/** Returns the PEM of the certificate that issued an identity's certificate: the next certificate in its chain, or the trusted root. */
 export function issuerOf(identity: Pick<IdentityPem, 'certificatePem' | 'rootsPem'>): string {
   const [leaf, ...intermediates] = readCertificates(identity.certificatePem);
   const issuer = [...intermediates, ...readCertificates(identity.rootsPem)].find((candidate) =>

@@ -1,7 +1,6 @@
 /**
- * The forms of a node's credentials: roles in certificates, join tokens, unlock keys. They are SwarmKit's, so
- * that a stock Docker Engine reads them too. Error messages about invalid ones never contain them, because
- * they are secrets.
+ * The formats of a node's credentials: roles in certificates, join tokens and unlock keys. The formats are SwarmKit's, so a stock
+ * Docker Engine reads them too. Error messages never quote invalid credentials, because they are secrets.
  */
 import type { NodeRole } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
@@ -29,7 +28,7 @@ export function unitOfRole(role: NodeRole): string {
   return `swarm-${role}`;
 }
 
-/** The role for an organizational unit; undefined for others. */
+/** Returns the node role for a certificate's organizational unit, or undefined if the unit names no role. */
 export function roleOfUnit(unit: string | undefined): NodeRole | undefined {
   if (unit === 'swarm-manager') return 'manager';
   if (unit === 'swarm-worker') return 'worker';
@@ -40,7 +39,7 @@ export function roleOfUnit(unit: string | undefined): NodeRole | undefined {
 export interface JoinToken {
   /** SHA-256 of the root certificates' PEM, 50 digits of base 36. */
   readonly rootDigest: string;
-  /** 25 digits of base 36; each role has its own. */
+  /** The token's secret, 25 digits of base 36. Each role has its own secret. */
   readonly secret: string;
 }
 
@@ -51,14 +50,14 @@ const secretDigits = 25;
 const secretBytes = 16;
 const currentTokenHint = 'run `shoal swarm join-token worker` (or manager) on a manager for the current one';
 
-/** Bytes as a big-endian number in base 36, padded with zeros on the left to `digits`. */
+/** Formats bytes as a big-endian number in base 36, padded with leading zeros to `digits` digits. */
 export function base36(bytes: Uint8Array, digits: number): string {
   let value = 0n;
   for (const byte of bytes) value = (value << 8n) | BigInt(byte);
   return value.toString(36).padStart(digits, '0');
 }
 
-/** The SHA-256 (32 bytes) of the root certificates in the form of a token. */
+/** Formats the SHA-256 (32 bytes) of the root certificates for a join token. */
 export function formatRootDigest(sha256: Uint8Array): string {
   return base36(sha256, digestDigits);
 }
@@ -68,7 +67,6 @@ export function newTokenSecret(random: Random): string {
   return base36(random.bytes(secretBytes), secretDigits);
 }
 
-/** The token as text. */
 export function formatJoinToken(token: JoinToken): string {
   return [tokenPrefix, tokenVersion, token.rootDigest, token.secret].join('-');
 }
@@ -107,7 +105,7 @@ export function newUnlockKey(random: Random): string {
   return formatUnlockKey(random.bytes(unlockKeyBytes));
 }
 
-/** SWMKEY-1- and the key (32 bytes) in unpadded base 64. */
+/** Formats an unlock key as SWMKEY-1- followed by its 32 bytes in unpadded base64. */
 export function formatUnlockKey(key: Uint8Array): string {
   return unlockKeyPrefix + Buffer.from(key).toString('base64').replace(/=+$/, '');
 }

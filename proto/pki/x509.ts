@@ -1,7 +1,7 @@
 /**
- * Creates keys, requests and certificates; the only user of the X.509 library, on node:crypto's WebCrypto.
- * Managers sign with it, agents create their requests with it. The caller decides on subject, names and
- * lifetime; it reads no clock and stores no key.
+ * Creates keys, certificate requests and certificates. This is the only file that uses the X.509 library, which runs on
+ * node:crypto's WebCrypto. Managers sign with this module, and agents create their requests with it. The caller chooses subject,
+ * names and lifetime. The module reads no clock and stores no key.
  */
 import 'reflect-metadata';
 import { createHash, createPrivateKey, createPublicKey, type KeyObject, sign, webcrypto } from 'node:crypto';
@@ -34,7 +34,7 @@ export interface CertificateContent {
   readonly subject: { readonly organization: string; readonly unit: string; readonly commonName: string };
   readonly dnsNames: readonly string[];
   readonly ipAddresses?: readonly string[];
-  /** Absent: for both sides of a connection. */
+  /** Restricts the certificate to clients or servers. If absent, it is valid for both. */
   readonly only?: 'clientAuth' | 'serverAuth';
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
@@ -65,7 +65,7 @@ export async function makeAuthority(content: {
   return { certificatePem: pemOf(certificate), keyPem: await exportKey(keys.privateKey) };
 }
 
-/** A new key (PKCS#8) and a request for a certificate on it, both in PEM. The subject is left empty. */
+/** Creates a key (PKCS#8) and a certificate request for that key, both in PEM. The subject is left empty. */
 export async function makeRequest(): Promise<{ requestPem: string; keyPem: string }> {
   const keys = await newKeyPair();
   const request = await x509.Pkcs10CertificateRequestGenerator.create({ keys, signingAlgorithm });
@@ -94,7 +94,7 @@ export async function signRequest(
   ];
   const { name, authorityKeyId, key } = issuerFields(issuer);
   const signatureAlgorithm = new asn.AlgorithmIdentifier({ algorithm: ecdsaWithSha256 });
-  // Not by X509CertificateGenerator, which encodes and parses each part several times: a cost for every node that joins.
+  // X509CertificateGenerator is avoided, because it encodes and parses each part several times, which would slow down every join.
   const tbsCertificate = new asn.TBSCertificate({
     version: asn.Version.v3,
     serialNumber: Uint8Array.from(Buffer.from(serialHex(content.serial), 'hex')).buffer,
@@ -135,7 +135,10 @@ export async function signRequest(
 
 let lastIssuer: (Authority & { name: asn.Name; authorityKeyId: asn.Extension; key: KeyObject }) | undefined;
 
-/** What certificates say about their issuer, and its key. Cached, because they change only when the root is rotated. */
+/**
+ * Returns the issuer's fields for new certificates, and its signing key. They are cached, because they change only when the root
+ * is rotated.
+ */
 function issuerFields({ certificatePem, keyPem }: Authority): NonNullable<typeof lastIssuer> {
   if (lastIssuer?.certificatePem === certificatePem && lastIssuer.keyPem === keyPem) return lastIssuer;
   const { tbsCertificate } = AsnConvert.parse(x509.PemConverter.decodeFirst(certificatePem), asn.Certificate);
@@ -158,14 +161,14 @@ function extension(extnID: string, value: object, critical = false): asn.Extensi
   return new asn.Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(value)) });
 }
 
-/** RFC 5280, 4.2.1.2, the first method. */
+/** Computes the key identifier by the first method of RFC 5280, 4.2.1.2. */
 function keyIdOf({ subjectPublicKey }: asn.SubjectPublicKeyInfo): asn.KeyIdentifier {
   return new asn.KeyIdentifier(createHash('sha1').update(Buffer.from(subjectPublicKey)).digest());
 }
 
 /**
- * A copy of the certificate of authority `subject` with the same key, name and times, but signed by `issuer`:
- * nodes that trust only `issuer` then accept certificates that `subject` signs. PEM.
+ * Returns, in PEM, a copy of an authority's certificate with the same key, name and validity, but signed by `issuer`. Nodes that
+ * trust only `issuer` then accept the certificates that the authority signs.
  */
 export async function crossSign(subjectPem: string, issuer: Authority, serial: Uint8Array): Promise<string> {
   const subject = new x509.X509Certificate(subjectPem);
@@ -194,7 +197,7 @@ export function tlsInfoOf(identity: { readonly certificatePem: string; readonly 
   return tlsInfoOfIssuer(issuerOf(identity), identity.rootsPem);
 }
 
-/** TLSInfo of certificates that authority `issuerPem` issues to nodes that trust `rootsPem`. */
+/** Returns the TLSInfo for nodes that trust `rootsPem` and get their certificates from the authority `issuerPem`. */
 export function tlsInfoOfIssuer(issuerPem: string, rootsPem: string): TLSInfo {
   const issuer = new x509.X509Certificate(issuerPem);
   return {
@@ -214,7 +217,7 @@ async function checkedPublicKey(requestPem: string): Promise<x509.PublicKey> {
   if (weakness) throw requestError(weakness);
   const hash = (request.signatureAlgorithm as { hash?: { name?: string } }).hash?.name ?? 'an unknown hash';
   if (!acceptedHashes.includes(hash))
-    throw requestError(`it is signed with ${hash}, SHA-256 or longer is needed`);
+    throw requestError(`it is signed with ${hash}, but SHA-256 or stronger is needed`);
   const isSigned = await request.verify().catch(() => false);
   if (!isSigned) throw requestError('it is not signed with its own key');
   return request.publicKey;
@@ -240,13 +243,17 @@ function weaknessOf(key: KeyObject): string | undefined {
   const details = key.asymmetricKeyDetails ?? {};
   if (key.asymmetricKeyType === 'ec') {
     const curve = details.namedCurve ?? 'unknown';
-    return acceptedCurves.includes(curve) ? undefined : `its key is on the curve ${curve}, P-256 is needed`;
+    return acceptedCurves.includes(curve)
+      ? undefined
+      : `its key is on the curve ${curve}, but P-256 is needed`;
   }
   if (key.asymmetricKeyType === 'rsa') {
     const bits = details.modulusLength ?? 0;
-    return bits >= rsaMinBits ? undefined : `its RSA key has ${bits} bits, at least ${rsaMinBits} are needed`;
+    return bits >= rsaMinBits
+      ? undefined
+      : `its RSA key has ${bits} bits, but at least ${rsaMinBits} are needed`;
   }
-  return `its key is of type ${key.asymmetricKeyType ?? 'unknown'}, ECDSA or RSA is needed`;
+  return `its key is of type ${key.asymmetricKeyType ?? 'unknown'}, but ECDSA or RSA is needed`;
 }
 
 async function newKeyPair(): Promise<webcrypto.CryptoKeyPair> {
@@ -267,7 +274,7 @@ function pemOf(object: { toString(format: 'pem'): string }): string {
   return `${object.toString('pem').trimEnd()}\n`;
 }
 
-/** A positive number without leading zeros, as DER requires. */
+/** Formats a serial as a positive hexadecimal number without leading zeros, as DER requires. */
 function serialHex(serial: Uint8Array): string {
   const bytes = Uint8Array.from(serial);
   bytes[0] = (bytes[0]! & 0x3f) | 0x40;

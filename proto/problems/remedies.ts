@@ -6,7 +6,7 @@ export function advised(Advice: readonly Remedy[]): Advised {
   return { Advice, Remedies: Advice.map((remedy) => remedyLine(remedy)) };
 }
 
-/** The lines of a manager of 0.3.0 become remedies without commands. */
+/** A manager of 0.3.0 sends only lines of text, which become remedies without commands. */
 export function adviceOf({ Advice, Remedies }: Partial<Advised>): readonly Remedy[] {
   return Advice ?? Remedies?.map((Text) => ({ Text })) ?? [];
 }
@@ -15,7 +15,12 @@ export function readOnly(Text: string, Command: string, Host?: string): Remedy {
   return { Text, Command, ...(Host && { Host }), IsReadOnly: true };
 }
 
-/** All but the command. With `nowMs`, it has the age of the data. */
+export const pruneRemedy: Remedy = {
+  Text: 'to remove unused untagged images',
+  Command: 'shoal doctor --fix',
+};
+
+/** The text of a remedy without its command. With `nowMs`, it includes the age of the data. */
 export function remedySentence({ Text, Host, DataFrom }: Remedy, nowMs?: number): string {
   const age =
     DataFrom && nowMs !== undefined

@@ -1,14 +1,14 @@
-/** What a node counts for each route that it serves. */
+/** The request statistics that a node keeps for each route that it serves. */
 
 export const responseClasses = ['1xx', '2xx', '3xx', '4xx', '5xx'] as const;
 
 export interface RouteFigures {
-  /** HOST[/PATH] */
+  /** The route's name as HOST[/PATH]. */
   readonly route: string;
   readonly service: string;
-  /** In the order of `responseClasses`, with those that HAProxy made itself. */
+  /** Response counts in the order of `responseClasses`, including the responses that HAProxy generated itself. */
   readonly responses: readonly number[];
-  /** How many responses of tasks began within each time. The last time is infinite. */
+  /** A histogram of the time until a task's response began. The last bucket's limit is infinite. */
   readonly buckets: readonly { readonly seconds: number; readonly count: number }[];
   readonly totalSeconds: number;
 }

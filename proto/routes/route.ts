@@ -1,21 +1,21 @@
 /**
- * Routes: the host names and paths under which a service answers HTTP requests. Pure. In: the value of the label
- * `shoal.route`. Out: routes in their normal form, which has no character that means something to HAProxy.
+ * Routes: the host names and paths under which a service answers HTTP requests. Pure. In: the value of the label `shoal.route`.
+ * Out: normalized routes, which contain no character that is special to HAProxy.
  */
 import type { Labels } from '../objects/objects.ts';
 
 export const routeLabel = 'shoal.route';
 
 export interface Route {
-  /** In lower case and ASCII, without a final dot. */
+  /** The host name in lower-case ASCII, without a trailing dot. */
   readonly host: string;
-  /** `/api`, or empty for the whole host. It matches `/api` and `/api/…`, and is passed on unchanged. */
+  /** A path prefix such as `/api`, which matches `/api` and `/api/…` and is not stripped. Empty for the whole host. */
   readonly path: string;
-  /** On which the tasks answer HTTP. */
+  /** The port on which the tasks serve HTTP. */
   readonly port: number;
 }
 
-/** Why a text is no route, as a sentence about it without its subject. */
+/** Why a text is not a valid route, as a phrase that follows that text in a message. */
 export interface RouteFault {
   readonly fault: string;
 }
@@ -25,7 +25,7 @@ const longestPath = 200;
 const hostPart = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 const pathSegment = /^(?!\.{1,2}$)[\w.~@+-]+$/;
 
-/** `shop.example.com/api`: what only one service may have. */
+/** Returns a route's name, such as `shop.example.com/api`. Only one service may have a route with this name. */
 export function routeName({ host, path }: Pick<Route, 'host' | 'path'>): string {
   return host + path;
 }
@@ -34,7 +34,7 @@ export function formatRoutes(routes: readonly Route[]): string {
   return routes.map((route) => `${routeName(route)}=${route.port}`).join(',');
 }
 
-/** The entries of a label's value. Line breaks separate them too, for long lists in YAML. */
+/** Splits a label's value into its route entries. Line breaks also separate entries, which helps with long lists in YAML. */
 export function routeTexts(value: string): string[] {
   return value
     .split(/[,\n]/)
@@ -42,7 +42,7 @@ export function routeTexts(value: string): string[] {
     .filter((text) => text !== '');
 }
 
-/** A service's routes are read once for each of its hosts, and parsing 1,000 routes takes 4 ms. */
+/** Parsed routes are cached, because a service's routes are read once for each of its hosts, and parsing 1,000 routes takes 4 ms. */
 const parsedLabels = new WeakMap<Labels, { readonly value: string; readonly routes: readonly Route[] }>();
 
 /** The valid routes of a service. An invalid entry doesn't affect the others. */
@@ -68,7 +68,7 @@ export function parseRoute(text: string): Route | RouteFault {
   const parsed = parseRouteName(name);
   if ('fault' in parsed) return parsed;
   if (portText === undefined)
-    return { fault: `lacks the port on which the tasks answer, as in ${name}=3000` };
+    return { fault: `lacks the port on which the tasks listen: add it, as in ${name}=3000` };
   const port = /^\d{1,5}$/.test(portText) && more.length === 0 ? Number(portText) : 0;
   return port >= 1 && port <= 65_535
     ? { ...parsed, port }
@@ -84,7 +84,7 @@ export function parseRouteName(text: string): Pick<Route, 'host' | 'path'> | Rou
   const path = segments.map((segment) => `/${segment}`).join('');
   if (!segments.every((segment) => pathSegment.test(segment)) || path.length > longestPath) {
     return {
-      fault: `has an invalid path: it is a prefix of at most ${longestPath} letters, digits and the characters / . _ ~ @ + -`,
+      fault: `has an invalid path: use a prefix of at most ${longestPath} letters, digits and the characters / . _ ~ @ + -`,
     };
   }
   return { host, path };
@@ -98,7 +98,7 @@ export function parseHostName(text: string): string | RouteFault {
       fault:
         'has a port in its host name: routes answer on 80 and 443, and the port of the tasks follows "="',
     };
-  // URL would also accept and remove user names, escapes and white space.
+  // Check the characters first, because `URL` would accept and strip user names, escapes and white space.
   const isName = /^[\p{L}\p{M}\p{N}.-]+$/u.test(text) && URL.canParse(`http://${text}`);
   const host = isName ? new URL(`http://${text}`).hostname.replace(/\.$/, '') : '';
   if (/^[\d.]+$/.test(host) || text.startsWith('['))

@@ -5,20 +5,23 @@ import { formatSubnet, parseAddress, parseSubnet } from '../syntax/ip-address.ts
 
 export const httpPort = 80;
 export const httpsPort = 443;
-/** Answered with 200 for any host name, over HTTP too, so that a load balancer can check a node. */
+/** This path returns 200 for any host name, even over plain HTTP, so that a load balancer can check a node. */
 export const healthPath = '/.well-known/shoal/health';
 
-/** A label of nodes. While any node has the value `true`, only those serve routes. With `false`, a node never does. */
+/**
+ * The node label that selects route servers. If any node has the value `true`, only such nodes serve routes. A node with `false`
+ * never does.
+ */
 export const servesRoutesLabel = 'shoal.routes';
 
 export const acmeEmailLabel = 'shoal.acme.email';
 /** The URL of the authority's ACME directory. */
 export const acmeDirectoryLabel = 'shoal.acme.directory';
-/** The directory of the authority whose terms the user has accepted, so that another one needs a new agreement. */
+/** The label with the ACME directory whose terms the user has accepted. Switching to another authority needs a new agreement. */
 export const acmeAgreedLabel = 'shoal.acme.agreed';
-/** The certificates (PEM) with which the directory's HTTPS is verified, in place of the usual ones. */
+/** The label with the CA certificates (PEM) that verify the ACME directory's HTTPS instead of the default roots. */
 export const acmeCaLabel = 'shoal.acme.ca';
-/** The addresses and subnets whose forwarding headers are kept, separated by commas. */
+/** The label with the comma-separated addresses and subnets of proxies whose forwarding headers are trusted. */
 export const trustedProxiesLabel = 'shoal.routes.trusted-proxies';
 
 export const defaultAcmeDirectory = 'https://acme-v02.api.letsencrypt.org/directory';
@@ -33,7 +36,7 @@ export function acmeDirectoryOf(labels: Labels): string {
   return labels[acmeDirectoryLabel] ?? defaultAcmeDirectory;
 }
 
-/** Undefined until the user has accepted the terms of the present authority. It must not be contacted before. */
+/** Returns undefined until the user has accepted the current authority's terms. The authority must not be contacted before that. */
 export function agreedAcmeSettings(labels: Labels): AcmeSettings | undefined {
   const directory = acmeDirectoryOf(labels);
   if (labels[acmeAgreedLabel] !== directory) return undefined;
@@ -43,12 +46,12 @@ export function agreedAcmeSettings(labels: Labels): AcmeSettings | undefined {
 const privateName =
   /^[^.]+$|\.(corp|example|home|home\.arpa|internal|invalid|lan|local|localdomain|localhost|test)$/;
 
-/** Whether the authority can't issue a certificate for the name. An authority of the user's own may issue any. */
+/** Whether the name is private, so that the authority can't certify it. A user's own authority may certify any name. */
 export function isPrivateName({ directory }: AcmeSettings, host: string): boolean {
   return privateName.test(host) && /^https:\/\/[^/]*\.letsencrypt\.org\//.test(directory);
 }
 
-/** In CIDR form. */
+/** Returns the trusted proxies in CIDR form. */
 export function trustedProxiesOf(labels: Labels): string[] {
   return proxyTexts(labels).flatMap((text) => parseProxy(text) ?? []);
 }
@@ -65,7 +68,7 @@ function parseProxy(text: string): string | undefined {
 
 const settingLabels = [acmeEmailLabel, acmeDirectoryLabel, acmeAgreedLabel, acmeCaLabel, trustedProxiesLabel];
 
-/** An empty value removes a setting. Leaving it out can't remove the last label: an update without labels keeps them all. */
+/** An empty value removes a setting. Omitting the label is not enough, because an update without any labels keeps all existing labels. */
 export function withoutEmptyRouteSettings(labels: Labels): Labels {
   return Object.fromEntries(
     Object.entries(labels).filter(([label, value]) => value !== '' || !settingLabels.includes(label)),
@@ -81,7 +84,7 @@ export function checkRouteSettings(
   const check = (label: string, isValid: (value: string) => boolean, wanted: string): void => {
     const value = labels[label];
     if (value === undefined || isValid(value)) return;
-    // A wrong file may be a private key.
+    // Don't quote the CA value, because the user may have passed a private key by mistake.
     const found = label === acmeCaLabel ? '' : `, not ${JSON.stringify(value)}`;
     throw errorOf(`must be ${wanted}${found}`, label);
   };

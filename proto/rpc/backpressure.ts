@@ -1,6 +1,4 @@
-/**
- * Waits for streams of any transport. Separate from gRPC, because clients of the API need it without gRPC.
- */
+/** Waits for a stream of any transport to drain. This is separate from the gRPC code, because API clients need it without gRPC. */
 import type { EventEmitter } from 'node:events';
 
 const drainEvents = ['drain', 'close', 'error', 'cancelled'] as const;

@@ -1,4 +1,4 @@
-/** Reads who calls from the client certificate that TLS verified, and checks the role that the certificate states. */
+/** Reads the caller's identity from the client certificate that TLS verified, and checks the role in that certificate. */
 import { createHash } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import { ShoalError } from '../runtime/errors.ts';
@@ -36,7 +36,7 @@ export function peerCertificateDigest(call: Pick<AuthenticatedCall, 'getAuthCont
   return certificate && createHash('sha256').update(certificate).digest('hex');
 }
 
-/** details.reason when TLS verified no certificate: there is none, or it has expired or another root. */
+/** The value of details.reason when TLS verified no certificate, because it is missing, expired or from another root. */
 export const noCertificate = 'no-certificate';
 
 /**
@@ -55,16 +55,16 @@ export function requireRole(call: AuthenticatedCall, ...roles: Role[]): PeerIden
   if (!roles.includes(identity.role)) {
     throw new ShoalError(
       'permission-denied',
-      `${call.getPath()}: a ${identity.role} may not call this, it is for ${roles.join(' and ')} nodes`,
+      `${call.getPath()}: a ${identity.role} may not call this method, which is for ${roles.join(' and ')} nodes`,
     );
   }
   return identity;
 }
 
-/** As requireRole, with further checks of the caller. */
+/** A function like requireRole that may also run further checks on the caller. */
 export type RequireCaller = (call: AuthenticatedCall, ...roles: Role[]) => PeerIdentity;
 
-/** The start of the caller's certificate in ms since the epoch; undefined without one. */
+/** Returns when the caller's certificate became valid, in ms since the epoch, or undefined without a certificate. */
 export function callerValidFromMs(call: Pick<AuthenticatedCall, 'getAuthContext'>): number | undefined {
   const from = Date.parse(call.getAuthContext().sslPeerCertificate?.valid_from ?? '');
   return Number.isNaN(from) ? undefined : from;

@@ -1,24 +1,23 @@
 /**
- * Limits how many new connections are accepted in each turn of the event loop, so that data on existing ones,
- * such as heartbeats, is read in between: a TLS handshake costs many times as much as a heartbeat. While the
- * loop is busy only a few handshakes run at a time, because many at once would all take longer than their
- * clients wait.
+ * Limits how many new connections are accepted in each turn of the event loop, so that data on existing connections, such as
+ * heartbeats, is read in between. A TLS handshake costs many times as much as a heartbeat. While the loop is busy, only a few
+ * handshakes run at a time, because many at once would all exceed their clients' timeouts.
  *
- * In: accepted sockets. Out: the same sockets, for their TLS handshakes. The newest comes first, because the
- * clients of older ones are about to time out; sockets that were closed are dropped.
+ * In: accepted sockets. Out: the same sockets, for their TLS handshakes. The newest socket goes first, because older clients are
+ * about to time out. Closed sockets are dropped.
  */
 import type { Server, Socket } from 'node:net';
 import type { Clock } from '../runtime/runtime.ts';
 
 const maxPerTurn = 4;
-/** After a turn of this length the loop counts as busy for some time. */
+/** After an event loop turn of this length, the loop counts as busy for a while. */
 const busyTurnMs = 50;
 const busyForMs = 1_000;
 const maxWhenBusy = 2;
 const retryMs = 10;
-/** A client that does not finish its handshake blocks others no longer than this. */
+/** A client that does not finish its handshake blocks other clients for at most this long. */
 const longestHandshakeMs = 2_000;
-/** A connection that waits longer shows that this process is overloaded. */
+/** If a connection waits longer than this, the process counts as overloaded. */
 const behindMs = 250;
 
 interface Waiting {
@@ -29,7 +28,7 @@ interface Waiting {
 
 export class Admission {
   readonly #clock: Clock;
-  /** In the order of their arrival. */
+  /** The waiting connections, in order of arrival. */
   readonly #waiting: Waiting[] = [];
   /** The start times of handshakes that are not complete. */
   #handshakes: number[] = [];
@@ -42,7 +41,7 @@ export class Admission {
     this.#clock = clock;
   }
 
-  /** Controls the connections of `server` from now on. */
+  /** Applies the admission limits to all future connections of `server`. */
   guard(server: Server): void {
     const listeners = server.listeners('connection');
     server.removeAllListeners('connection');
@@ -51,7 +50,7 @@ export class Admission {
         for (const listener of listeners) listener.call(server, socket);
       });
     });
-    // A handshake has succeeded or failed.
+    // These events mark the end of a handshake, whether it succeeded or failed.
     for (const event of ['secureConnection', 'tlsClientError']) {
       server.on(event, () => this.#handshakes.shift());
     }

@@ -1,9 +1,9 @@
-/** The error for a host that has the identity of a node that runs elsewhere, as a cloned virtual machine does. */
+/** The error for a host that has the same identity as another running node, such as a cloned virtual machine. */
 import { isShoalError, ShoalError } from '../runtime/errors.ts';
 
 const reason = 'duplicate-node';
 
-/** `address`: the host that already runs as the node. */
+/** `address` is the host that already runs as this node. */
 export function duplicateNode(nodeId: string, address: string, role: 'manager' | 'worker'): ShoalError {
   const leave = `shoal swarm leave${role === 'manager' ? ' --force' : ''}`;
   return new ShoalError(

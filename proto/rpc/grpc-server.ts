@@ -4,8 +4,7 @@
  */
 
 import type { Http2SecureServer, ServerHttp2Session } from 'node:http2';
-import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
-import { createSecureContext } from 'node:tls';
+import { createSecureContext, type DetailedPeerCertificate, type TLSSocket } from 'node:tls';
 import * as grpc from '@grpc/grpc-js';
 import { ShoalError } from '../runtime/errors.ts';
 import type { Clock } from '../runtime/runtime.ts';
@@ -18,29 +17,29 @@ import {
   type BulkProtocol,
   bulkProtocols,
   chosenProtocol,
-  linkVersionOf,
   linkVersions,
+  parseLinkVersion,
 } from './link-version.ts';
-import { contextOf, type NodeIdentity } from './tls-context.ts';
+import { type NodeIdentity, secureContextOptions } from './tls-context.ts';
 
 /**
- * Credentials that request a client certificate without requiring it (a node that joins has none yet), and
- * whose certificate, key and roots can be replaced while the port stays open: existing connections continue,
- * new ones get the new identity.
+ * Server credentials that request a client certificate without requiring it, because a joining node has none yet. The
+ * certificate, key and roots can be replaced while the port stays open. Existing connections continue, and new connections get
+ * the new identity.
  */
 class ReplaceableServerCredentials extends grpc.ServerCredentials {
   constructor(identity: NodeIdentity, versions: () => readonly number[]) {
-    // Not called for clients that offer no protocol.
+    // Node doesn't call ALPNCallback for clients that offer no protocol.
     const ALPNCallback = ({ protocols }: { readonly protocols: readonly string[] }) =>
       chosenProtocol(protocols, versions());
     super(
       { requestCert: true, rejectUnauthorized: false, ...({ ALPNCallback } as object) },
-      contextOf(identity),
+      secureContextOptions(identity),
     );
   }
 
   replace(identity: NodeIdentity): void {
-    this.updateSecureContextOptions(contextOf(identity));
+    this.updateSecureContextOptions(secureContextOptions(identity));
   }
 
   override _equals(other: grpc.ServerCredentials): boolean {
@@ -52,9 +51,9 @@ class ReplaceableServerCredentials extends grpc.ServerCredentials {
 export interface RpcServer {
   /** Registers a service's handlers, before or after listen. Throws when it is already registered. */
   addService<Name extends ServiceName>(name: Name, handlers: HandlersOf<Name>): void;
-  /** Sets the handler of links that are opened to this port; without one they are closed. */
+  /** Sets the handler for links that are opened to this port. Without a handler, links are closed. */
   acceptLinks(accept: (link: Link, call: AuthenticatedCall) => void, clock: Clock): void;
-  /** Sets the handler of connections for one kind of bulk data; without one they are closed. */
+  /** Sets the handler for connections of one kind of bulk data. Without a handler, such connections are closed. */
   acceptBulk(protocol: BulkProtocol, accept: (socket: TLSSocket, call: AuthenticatedCall) => void): void;
   /** Listens on `host:port` (port 0: any); returns the port. */
   listen(address: string): Promise<number>;
@@ -83,13 +82,13 @@ type HandlerOf<Definition> = Definition extends {
 export interface RpcServerOptions {
   /** The node's own identity. */
   readonly credentials: NodeIdentity;
-  /** Versions of the link protocol; absent: those of this release. */
+  /** Returns the supported versions of the link protocol. Defaults to this release's versions. */
   readonly versions?: () => readonly number[];
-  /** Limits new connections; absent: all are accepted at once. */
+  /** Limits the rate of new connections. If absent, all connections are accepted at once. */
   readonly admission?: Admission;
-  /** For pings, which find clients that are gone; absent: none are sent. */
+  /** The clock for the pings that detect vanished clients. If absent, no pings are sent. */
   readonly clock?: Clock;
-  /** How many times longer than usual a client may be silent at present; absent: 1. */
+  /** Returns the current multiplier for how long a client may be silent. Defaults to 1. */
   readonly timeoutFactor?: () => number;
 }
 
@@ -150,8 +149,8 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
       });
     },
     setIdentity(identity) {
-      // Created here first, so that an invalid certificate or key throws to the caller.
-      createSecureContext(contextOf(identity));
+      // Create the context once here, so that the caller gets the error for an invalid certificate or key.
+      createSecureContext(secureContextOptions(identity));
       credentials.replace(identity);
     },
     close() {
@@ -173,12 +172,12 @@ function routeProtocols(http2Server: Http2SecureServer, acceptOther: (socket: TL
   http2Server.removeAllListeners('secureConnection');
   http2Server.on('secureConnection', (socket: TLSSocket) => {
     const isBulk = bulkProtocols.some((protocol) => protocol === socket.alpnProtocol);
-    if (isBulk || linkVersionOf(socket.alpnProtocol) !== undefined) {
+    if (isBulk || parseLinkVersion(socket.alpnProtocol) !== undefined) {
       acceptOther(socket);
       return;
     }
     if (socket.alpnProtocol === false) socket.alpnProtocol = 'h2';
-    // Cached, because it is read at every call, and parsing it costs more than answering a heartbeat.
+    // The certificate is cached, because every call reads it, and parsing it costs more than answering a heartbeat.
     const certificate = socket.getPeerCertificate();
     socket.getPeerCertificate = () => certificate as DetailedPeerCertificate;
     for (const listener of http2Listeners) listener.call(http2Server, socket);
@@ -195,11 +194,11 @@ function widenWindow(http2Server: Http2SecureServer): void {
 function http2ServersOf(server: grpc.Server): Http2SecureServer[] {
   const { http2Servers } = server as unknown as { http2Servers?: Map<Http2SecureServer, unknown> };
   if (!http2Servers?.size)
-    throw new ShoalError('internal', 'this version of grpc-js keeps its servers elsewhere');
+    throw new ShoalError('internal', "can't find the HTTP/2 servers in this version of grpc-js");
   return [...http2Servers.keys()];
 }
 
-/** A link's caller, with the interface of a gRPC call. */
+/** Wraps a link's socket so that the peer's identity can be read in the same way as for a gRPC call. */
 function callOf(socket: TLSSocket): AuthenticatedCall {
   const certificate = socket.authorized ? socket.getPeerCertificate() : undefined;
   return {

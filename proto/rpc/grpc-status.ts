@@ -6,16 +6,16 @@
 import * as grpc from '@grpc/grpc-js';
 import { type ErrorCode, errorTable, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 
-/** Header with the version of our managers at the start of a session; a Docker Engine does not send it. */
+/** The header in which Shoal's managers send their version at the start of a session. A Docker Engine does not send it. */
 export const managerHeader = 'shoal-manager';
 /** Header at the start of a session by which a manager offers shoal.v1.Heartbeats. */
 export const heartbeatStreamHeader = 'shoal-heartbeat-stream';
-/** Header at the start of a session: the address of the manager to try first when this one is gone. */
+/** The header at the start of a session that names the manager to try first when the current manager is gone. */
 export const successorHeader = 'shoal-successor-bin';
 const metadataPrefix = 'shoal-';
 const codeKey = 'shoal-code';
 
-/** gRPC status → the code for it when the other side sent no `shoal-code`. */
+/** Maps a gRPC status to an error code, for peers that send no `shoal-code`. */
 const codeOfStatus: Readonly<Record<number, ErrorCode>> = {
   [grpc.status.CANCELLED]: 'unavailable',
   [grpc.status.INVALID_ARGUMENT]: 'invalid-argument',
@@ -32,7 +32,7 @@ const codeOfStatus: Readonly<Record<number, ErrorCode>> = {
   [grpc.status.UNAUTHENTICATED]: 'unauthenticated',
 };
 
-/** The status that ends a gRPC call because of `error`. An error that is not ours becomes INTERNAL. */
+/** Converts `error` to the status that ends a gRPC call. An error other than a ShoalError becomes INTERNAL. */
 export function toGrpcStatus(error: unknown): grpc.ServerErrorResponse {
   const shoalError =
     error instanceof ShoalError ? error : new ShoalError('internal', messageOf(error), { cause: error });
@@ -49,7 +49,7 @@ export function toGrpcStatus(error: unknown): grpc.ServerErrorResponse {
   });
 }
 
-/** The ShoalError for the error of a gRPC client call; a value that is no gRPC error becomes `internal`. */
+/** Converts a gRPC client error to a ShoalError. Any other value gets the code `internal`. */
 export function fromGrpcError(error: unknown): ShoalError {
   if (isShoalError(error)) return error;
   if (!isServiceError(error)) return new ShoalError('internal', messageOf(error), { cause: error });
@@ -91,7 +91,7 @@ function isServiceError(error: unknown): error is grpc.ServiceError {
   return error instanceof Error && typeof (error as { code?: unknown }).code === 'number';
 }
 
-/** A unary handler from a function that returns the response or throws. */
+/** Wraps a function that returns a response or throws as a unary gRPC handler. */
 export function unaryHandler<Request, Response>(
   answer: (request: Request, call: grpc.ServerUnaryCall<Request, Response>) => Promise<Response> | Response,
 ): grpc.handleUnaryCall<Request, Response> {
@@ -105,7 +105,7 @@ export function unaryHandler<Request, Response>(
   };
 }
 
-/** A server-streaming handler whose throw or rejection ends the stream with the error's status. */
+/** Wraps a server-streaming handler, so that a thrown error or a rejection ends the stream with that error's status. */
 export function streamHandler<Request, Response>(
   serve: (call: grpc.ServerWritableStream<Request, Response>) => Promise<void> | void,
 ): grpc.handleServerStreamingCall<Request, Response> {

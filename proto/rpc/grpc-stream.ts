@@ -15,7 +15,7 @@ type Writable<Message> = EventEmitter & {
 
 /** The sending side of a stream. */
 export interface Sink<Message> {
-  /** Resolves when the transport accepts another message, or is gone. */
+  /** Sends a message. Resolves when the transport can accept another message or has closed. */
   send(message: Message): Promise<void>;
   /** Ends the stream, with the status of `error` when one is given. */
   end(error?: ShoalError): void;
@@ -31,7 +31,7 @@ export interface DuplexHandle<Message> extends StreamHandle {
   report(message: Message): void;
 }
 
-/** A handler for a stream in both directions. An error of `open` ends the stream with that error's status. */
+/** Creates a handler for a bidirectional stream. If `open` throws, the stream ends with that error's status. */
 export function duplexHandler<Request, Response>(
   open: (call: ServerDuplexStream<Request, Response>) => DuplexHandle<Request>,
 ): handleBidiStreamingCall<Request, Response> {
@@ -50,7 +50,7 @@ export function duplexHandler<Request, Response>(
 /**
  * A gRPC server stream as a Sink. It waits while the buffer is full, so that a slow reader costs no memory.
  */
-export function sinkOf<Message>(call: Writable<Message>): Sink<Message> {
+export function streamSink<Message>(call: Writable<Message>): Sink<Message> {
   let hasEnded = false;
   call.once('close', () => {
     hasEnded = true;

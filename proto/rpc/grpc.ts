@@ -2,6 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { connect, createSecureContext } from 'node:tls';
 import { fileURLToPath } from 'node:url';
+import type { ChannelCredentials } from '@grpc/grpc-js';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import type { ProtoGrpcType as DataPlanePackage } from '../generated/data-plane.ts';
@@ -18,14 +19,13 @@ import { fromGrpcError } from './grpc-status.ts';
 import { defaultKeepalive, type Keepalive } from './keepalive.ts';
 import { type Link, type LinkTiming, SocketLink } from './link.ts';
 import { linkVersions, protocolsOf } from './link-version.ts';
-import { watchReachability } from './tcp-reachability.ts';
 import { clientContext, clientSettings, type NodeIdentity } from './tls-context.ts';
 
 export const maxMessageBytes = 64 * 1024 * 1024;
 /**
- * The HTTP/2 window: how many bytes can be in transit before they are read. The default of 64 KiB is one
- * message of a bulk transfer: each side would wait for the other after every message, which on a busy machine
- * takes longer than the transfer.
+ * The HTTP/2 window: how many bytes can be in transit before they are read. The default of 64 KiB holds only one message of a
+ * bulk transfer. Each side would then wait for the other after every message, which on a busy machine takes longer than the
+ * transfer itself.
  */
 export const windowBytes = 1024 * 1024;
 
@@ -75,7 +75,7 @@ export function loadPackage(): Services {
   return loaded;
 }
 
-/** The directory of package.json above this file, whose depth differs in dist/. */
+/** Finds the directory of package.json by searching upwards, because this file's depth differs in dist/. */
 function packageRoot(): string {
   let folder = dirname(fileURLToPath(import.meta.url));
   while (!existsSync(join(folder, 'package.json'))) {
@@ -106,7 +106,7 @@ export type AnswerOf<Definition> = Definition extends {
   : never;
 
 export interface ChannelOptions {
-  /** The certificate for the server; absent while the node has none yet. */
+  /** The client certificate to present to the server. Absent while the node has no certificate yet. */
   readonly identity?: NodeIdentity | undefined;
   /** The roots (PEM) that must have issued the server's certificate. */
   readonly roots: string;
@@ -127,7 +127,7 @@ export interface RpcChannel {
   isReached(): boolean;
   /** The typed client, for streaming calls. */
   client<Name extends ServiceName>(name: Name): ServiceClient<Name>;
-  /** A unary call as a promise; rejects with a ShoalError. */
+  /** Makes a unary call. Rejects with a ShoalError. */
   call<Name extends ServiceName, Method extends keyof MethodsOf<Name> & string>(
     name: Name,
     method: Method,
@@ -149,11 +149,11 @@ export function createChannel(address: string, options: ChannelOptions): RpcChan
 }
 
 export interface LinkOptions extends ChannelOptions, Pick<LinkTiming, 'clock' | 'timeoutFactor'> {
-  /** Versions of the link protocol; absent: those of this release. */
+  /** The supported versions of the link protocol. Defaults to this release's versions. */
   readonly versions?: readonly number[] | undefined;
 }
 
-/** Opens a link to a manager's port at `address` (host:port), verified as a channel. An error closes it. */
+/** Opens a link to a manager's port at `address` (host:port), and verifies the manager as createChannel does. An error closes the link. */
 export function openLink(address: string, options: LinkOptions): Link {
   const {
     identity,
@@ -246,4 +246,24 @@ function openChannel(
       channel.close();
     },
   };
+}
+
+/**
+ * Returns a function that tells whether a channel with `credentials` has had a TCP connection. grpc-js only reports a completed
+ * TLS handshake, which takes long on a busy server. It does call the credentials for each new TCP connection, so this function
+ * hooks into them.
+ */
+function watchReachability(credentials: ChannelCredentials): () => boolean {
+  let isReached = false;
+  const create = credentials._createSecureConnector.bind(credentials);
+  credentials._createSecureConnector = (...parameters) => {
+    const connector = create(...parameters);
+    const secure = connector.connect.bind(connector);
+    connector.connect = (socket) => {
+      isReached = true;
+      return secure(socket);
+    };
+    return connector;
+  };
+  return () => isReached;
 }

@@ -1,7 +1,7 @@
 import type { Http2Session } from 'node:http2';
 import type { Clock, Timer } from '../runtime/runtime.ts';
 
-/** When a connection detects that the other side is gone. */
+/** The timing with which a connection detects that its peer is gone. */
 export interface Keepalive {
   /** After this time without data a ping is sent. */
   readonly timeMs: number;
@@ -13,25 +13,25 @@ export interface Keepalive {
 export const defaultKeepalive: Keepalive = { timeMs: 1_000, timeoutMs: 1_000 };
 
 /**
- * Long, so that an agent keeps its connection to a manager whose event loop is busy: a new one costs that
- * manager a TLS handshake and a registration. Heartbeats detect soon enough that it does not answer, and a
- * thousand agents that ping every second would use a tenth of a processor.
+ * These times are long, so that an agent keeps its connection to a manager whose event loop is busy. A new connection costs that
+ * manager a TLS handshake and a registration. Heartbeats detect a dead manager soon enough, and a thousand agents that ping every
+ * second would use a tenth of a processor.
  */
 export const agentKeepalive: Keepalive = { timeMs: 120_000, timeoutMs: 20_000 };
 
 /**
- * For the accepting side of a connection. On a link the opening side sends the pings, so this side only
- * must not wait for ever.
+ * The keepalive of the side that accepts a connection. On a link, the other side sends the pings, so these times only prevent an
+ * endless wait.
  */
 export const acceptedKeepalive: Keepalive = { timeMs: 10_000, timeoutMs: 5_000 };
 
-/** A pause of the event loop, however long, counts as one step. */
+/** The length of one timing step. A pause of the event loop counts as a single step, however long it lasts. */
 const stepMs = 1_000;
 
 /**
- * Returns a listener for accepted HTTP/2 connections, which closes those whose client sends nothing, not even the answer
- * to a ping. grpc-js's own pings would also close them when this process was too busy to read the answer, and the new
- * connections would add to its load.
+ * Returns a listener for accepted HTTP/2 connections, which closes a connection when its client doesn't even answer a ping.
+ * grpc-js's own pings would also close connections when this process is too busy to read the answers, and the reconnections would
+ * add to its load.
  */
 export function pingSilentClients(
   clock: Pick<Clock, 'after'>,

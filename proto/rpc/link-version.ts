@@ -10,12 +10,12 @@
 export const linkVersions: readonly number[] = [1, 2, 3];
 
 /**
- * Offered in addition, and chosen where there is no common version: the accepting side then sends its
+ * A pseudo-version that is always offered, and is chosen when there is no common version. The accepting side then sends its
  * versions and closes the link.
  */
 export const versionsOnly = 0;
 
-/** The application protocols of connections for bulk data (proto/bulk/connection.ts): that of volumes, and that of images. */
+/** The application protocols for bulk data (proto/bulk/connection.ts): one for volumes and one for images. */
 export const transferProtocol = 'shoal-transfer/1';
 export const imageProtocol = 'shoal-images/1';
 export const bulkProtocols = [transferProtocol, imageProtocol] as const;
@@ -26,16 +26,13 @@ export function protocolsOf(versions: readonly number[]): string[] {
   return [...versions, versionsOnly].map((version) => `shoal-link/${version}`);
 }
 
-/** The version for a connection's application protocol; undefined: it is no link. */
-export function linkVersionOf(protocol: string | false | null): number | undefined {
+/** Returns the link version that an ALPN protocol names, or undefined if the protocol is not a link protocol. */
+export function parseLinkVersion(protocol: string | false | null): number | undefined {
   const version = /^shoal-link\/(\d+)$/.exec(protocol || '')?.[1];
   return version === undefined ? undefined : Number(version);
 }
 
-/**
- * The offered protocol that an accepting side with link `versions` chooses; undefined: TLS rejects the
- * connection.
- */
+/** Chooses an offered ALPN protocol, given the supported link `versions`. Returning undefined makes TLS reject the client. */
 export function chosenProtocol(offered: readonly string[], versions: readonly number[]): string | undefined {
   const highestFirst = protocolsOf([...versions].sort((a, b) => b - a));
   return [...highestFirst, ...bulkProtocols, 'h2'].find((supported) => offered.includes(supported));

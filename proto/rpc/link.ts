@@ -11,36 +11,29 @@
 import type { TLSSocket } from 'node:tls';
 import { messageOf } from '../runtime/errors.ts';
 import type { Clock, Timer } from '../runtime/runtime.ts';
-import { linkVersionOf } from './link-version.ts';
+import { parseLinkVersion } from './link-version.ts';
 
 const headBytes = 4;
-/** The largest frame that is accepted; callers reject messages above 64 MiB before that. */
+/** The largest accepted frame. Callers already reject messages above 64 MiB. */
 const maxFrameBytes = 80 * 2 ** 20;
 /** Frames up to this size are copied behind their header, so that both are sent in one TLS record. */
 const maxCopiedBytes = 64 * 1024;
-/**
- * After a timeout a busy event loop gets this time to read data that has arrived, before the link is closed.
- */
+/** After a timeout, a busy event loop gets this much time to read pending data before the link is closed. */
 const readMs = 100;
 const keepaliveFrame = Buffer.alloc(headBytes);
 
-/**
- * Why a link closed: nothing listens at the address, the versions have none in common, or any other reason.
- */
+/** Why a link closed: nothing listens at the address, the two sides have no common version, or any other reason. */
 export type LinkEnd = 'not-listening' | 'no-common-version' | 'lost';
 
 export interface LinkHandlers {
-  /** The first data from the other side has arrived. */
+  /** Called when the first data from the other side has arrived. */
   opened?(): void;
   frame(bytes: Buffer): void;
-  /**
-   * Frames can be sent: first when both sides have agreed on a version, then again after write() returned
-   * false.
-   */
+  /** Called when frames can be sent: once both sides have agreed on a version, and again after each write() that returned false. */
   drained?(): void;
-  /** The other side sends no more, but may still receive; without this handler, that ends the link. */
+  /** Called when the other side has stopped sending but may still receive. Without this handler, the link then closes. */
   ended?(): void;
-  /** Called once, last; `problem` in words. */
+  /** Called once, after all other handlers. `problem` is a message for users. */
   closed(problem: string, end: LinkEnd): void;
 }
 
@@ -49,18 +42,18 @@ export interface LinkTiming {
   /** After this time without data a keepalive is sent; the link is closed after `timeoutMs` more. */
   readonly timeMs: number;
   readonly timeoutMs: number;
-  /** How many times longer than that the other side may be silent at present; absent: 1. */
+  /** Returns the current multiplier for how long the other side may be silent. Defaults to 1. */
   readonly timeoutFactor?: (() => number) | undefined;
 }
 
 export interface Link {
   /** The protocol's version (link-version.ts); undefined until both sides have agreed. */
   readonly version: number | undefined;
-  /** To be called once, before anything can arrive. */
+  /** Call this once, before any data can arrive. */
   start(handlers: LinkHandlers): void;
   /**
-   * Sends a frame. False: it will be sent, but the caller should wait for drained() before the next one. Does
-   * nothing on a closed link.
+   * Sends a frame. If this returns false, the frame is still sent, but the caller should wait for drained() before the next
+   * write. Does nothing on a closed link.
    */
   write(frame: Uint8Array): boolean;
   /** Sends what was written, then closes. */
@@ -69,7 +62,7 @@ export interface Link {
   destroy(): void;
 }
 
-/** A link over `socket`; `side` says who opened it. */
+/** A link over a socket. `side` says whether this process opened or accepted the connection. */
 export class SocketLink implements Link {
   readonly #socket: TLSSocket;
   readonly #side: 'opening' | 'accepting';
@@ -92,7 +85,7 @@ export class SocketLink implements Link {
     this.#side = side;
     this.#timing = timing;
     this.#receivedAtMs = timing.clock.monotonicMs();
-    this.#version = linkVersionOf(socket.alpnProtocol);
+    this.#version = parseLinkVersion(socket.alpnProtocol);
     socket.setNoDelay(true);
   }
 
@@ -104,7 +97,7 @@ export class SocketLink implements Link {
     this.#handlers = handlers;
     const socket = this.#socket;
     socket.on('secureConnect', () => {
-      this.#version = linkVersionOf(socket.alpnProtocol);
+      this.#version = parseLinkVersion(socket.alpnProtocol);
       handlers.drained?.();
     });
     socket.on('data', (bytes) => this.#received(bytes));
@@ -114,7 +107,7 @@ export class SocketLink implements Link {
       if (error.code === 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL') this.#end = 'no-common-version';
       this.#problem ??= messageOf(error);
     });
-    // Node reads this property when the other side ends.
+    // Node reads this property when the other side stops sending, so it can still be set here.
     if (handlers.ended !== undefined) (socket as { allowHalfOpen: boolean }).allowHalfOpen = true;
     socket.on('end', () => {
       if (handlers.ended === undefined) socket.end();
@@ -122,7 +115,7 @@ export class SocketLink implements Link {
     });
     socket.on('close', () => this.#closed());
     this.#timer = this.#timing.clock.after(this.#timing.timeMs, () => this.#checkSilence());
-    // Shows the other side that the link is open before there is data.
+    // An early keepalive shows the other side that the link is open before any data is sent.
     if (this.#side === 'accepting') this.#sendKeepalive();
   }
 
@@ -192,7 +185,7 @@ export class SocketLink implements Link {
     if (this.#isClosed) return;
     const { clock, timeMs, timeoutMs, timeoutFactor } = this.#timing;
     const silentMs = clock.monotonicMs() - this.#receivedAtMs;
-    // After this side has ended the link it sends no keepalives, only the remaining answers arrive; the owner
+    // After this side has ended the link, it sends no keepalives and only receives the remaining answers. The link's owner
     // decides how long to wait for them.
     const hasEnded = this.#side === 'opening' && this.#socket.writableEnded;
     if (silentMs > (timeMs + timeoutMs) * (timeoutFactor?.() ?? 1) && !hasEnded) {

@@ -12,7 +12,7 @@ export function managerChannel(address: string, identity: NodeIdentity, keepaliv
   });
 }
 
-/** Runs `call` on a connection of its own, which is closed afterwards. */
+/** Runs `call` on a new connection, which is closed afterwards. */
 export async function withManagerChannel<T>(
   address: string,
   identity: NodeIdentity,

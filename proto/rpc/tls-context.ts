@@ -4,8 +4,8 @@ import { createSecureContext, type SecureContext, type SecureContextOptions } fr
 const minTlsVersion = 'TLSv1.3';
 
 /**
- * The groups for the key exchange; `*` marks those for which a client sends a key at once. With the default list of
- * OpenSSL 3.5 a handshake takes a third longer. Earlier versions don't know this notation.
+ * Chooses the key exchange groups. `*` marks the groups for which a client sends a key share at once. With the default list of
+ * OpenSSL 3.5, a handshake takes a third longer. Earlier OpenSSL versions don't know this notation.
  */
 const [major = 0, minor = 0] = process.versions.openssl.split('.').map(Number);
 const groups = major * 100 + minor >= 305 ? '?*X25519MLKEM768:?*X25519:P-256:P-384:P-521' : 'auto';
@@ -19,16 +19,20 @@ export interface NodeIdentity {
   readonly rootsPem: string;
 }
 
-export function contextOf({ rootsPem, certificatePem, keyPem }: NodeIdentity): SecureContextOptions {
+export function secureContextOptions({
+  rootsPem,
+  certificatePem,
+  keyPem,
+}: NodeIdentity): SecureContextOptions {
   return { ca: rootsPem, cert: certificatePem, key: keyPem, minVersion: minTlsVersion };
 }
 
 const contexts = new WeakMap<NodeIdentity, SecureContext>();
 
-/** Cached for each identity, because creating one takes as long as a handshake. */
+/** Contexts are cached for each identity, because creating a context takes as long as a handshake. */
 export function clientContext(roots: string, identity: NodeIdentity | undefined): SecureContext {
   const create = () =>
-    createSecureContext({ ...(identity && contextOf(identity)), ...clientSettings, ca: roots });
+    createSecureContext({ ...(identity && secureContextOptions(identity)), ...clientSettings, ca: roots });
   if (identity?.rootsPem !== roots) return create();
   const context = contexts.get(identity) ?? create();
   contexts.set(identity, context);

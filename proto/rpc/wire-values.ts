@@ -76,7 +76,7 @@ export function millisecondsOf(time: WireTimestamp | null | undefined): number {
   return Number(time?.seconds ?? 0) * 1000 + (time?.nanos ?? 0) / 1_000_000;
 }
 
-/** JSON for messages, whose bytes it has in base64. */
+/** Encodes a message as JSON, with its byte fields in base64. */
 export function jsonWithBytes(value: unknown): string {
   return JSON.stringify(value, bytesToText);
 }

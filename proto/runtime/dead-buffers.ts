@@ -13,7 +13,7 @@ type Collect = (options: { type: 'minor' }) => void;
 let collect: Collect | undefined;
 let uncollectedBytes = 0;
 
-/** Counts bytes that were read and are only passed on. */
+/** Counts bytes that were read only to be forwarded, and are therefore garbage. */
 export function countDeadBytes(bytes: number): void {
   uncollectedBytes += bytes;
   if (uncollectedBytes < collectEveryBytes) return;
@@ -22,7 +22,7 @@ export function countDeadBytes(bytes: number): void {
   collect({ type: 'minor' });
 }
 
-/** Only contexts that are created while the flag is set have `gc`. Without it, V8 frees the buffers later. */
+/** Only contexts that are created while V8's flag is set have `gc`. If `gc` is unavailable, V8 just frees the buffers later. */
 function collectorOfV8(): Collect {
   setFlagsFromString('--expose-gc');
   const gc = runInNewContext('globalThis.gc') as Collect | undefined;

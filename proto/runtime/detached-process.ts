@@ -10,8 +10,8 @@ const startTimeoutMs = 15_000;
 const retryMs = 20;
 
 /**
- * Starts `command` and calls `connect` until it returns a connection. When the program exits or takes too long, throws
- * the error that `failure` makes of a reason such as "exited with code 1".
+ * Starts `command` and calls `connect` until it returns a connection. When the program exits or takes too long, calls `failure`
+ * with a reason such as "exited with code 1" and throws the result.
  */
 export async function startDetached<Connection>(
   [file = '', ...parameters]: readonly string[],
@@ -19,7 +19,7 @@ export async function startDetached<Connection>(
   connect: () => Promise<Connection | undefined>,
   failure: (reason: string) => Error,
 ): Promise<{ readonly connection: Connection; readonly pid: number | undefined }> {
-  // Detached and without a pipe to this process, so that it keeps running when this one ends.
+  // The child is detached and has no pipe to this process, so it keeps running when this process exits.
   const child = spawn(file, parameters, { detached: true, stdio: 'ignore', cwd: '/' });
   child.unref();
   let reason: string | undefined;
@@ -46,7 +46,7 @@ export async function startDetached<Connection>(
 export function connected(path: string): Promise<Socket | undefined> {
   return new Promise((resolve) => {
     const socket = createConnection({ path });
-    // It must not keep this process running.
+    // The socket must not keep this process running.
     socket.unref();
     socket.on('error', () => resolve(undefined));
     socket.once('connect', () => resolve(socket));
@@ -61,7 +61,7 @@ export async function moveToOwnScope(name: string, description: string, pids = [
   const properties = [
     ['PIDs', 'au', String(pids.length), ...pids.map(String)],
     ['Description', 's', description],
-    // At a shutdown of the host, tasks need these processes until they have stopped.
+    // When the host shuts down, these processes must keep running until the tasks have stopped.
     ['DefaultDependencies', 'b', 'false'],
     ['CollectMode', 's', 'inactive-or-failed'],
   ];
@@ -82,6 +82,6 @@ export async function moveToOwnScope(name: string, description: string, pids = [
       '0',
     ]);
   } catch {
-    // The processes work in either unit.
+    // The failure is ignored, because the processes work in either systemd unit.
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The one way to write a file: a temporary file is written, flushed and renamed, and then the directory is flushed.
- * After a power failure the file has its old content or its new content, never a part of it.
+ * Writes files atomically, and must be used for all of them. A temporary file is written, flushed and renamed, and then the
+ * directory is flushed. After a power failure, the file has either its complete old or its complete new content.
  */
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -13,11 +13,11 @@ const unflushableCodes = new Set(['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP', 'EACCE
 export interface ReplaceOptions {
   /** By default only the owner can read the file. */
   readonly mode?: number;
-  /** False saves both flushes. The file then survives a killed process, but a power failure may leave it empty. */
+  /** False skips both flushes. The file then survives a killed process, but a power failure may leave it empty. */
   readonly flush?: boolean;
-  /** Also flushes while an AsyncIterable is written, so that no flush keeps the disk busy for long. */
+  /** If set, an AsyncIterable is also flushed after this many bytes, so that no single flush keeps the disk busy for long. */
   readonly flushEveryBytes?: number;
-  /** Calls for the same path may overlap if they have different numbers. */
+  /** A number that identifies the writer. Calls for the same path may overlap if their writers differ. */
   readonly writer?: number;
   /** Called as soon as the old content is gone, even if the directory can't be flushed afterwards. */
   readonly onReplaced?: () => void;
@@ -38,7 +38,7 @@ export async function replaceFile(
   { mode = 0o600, flush = true, flushEveryBytes = Infinity, writer, onReplaced }: ReplaceOptions = {},
 ): Promise<void> {
   const temporary = `${path}.shoal${writer ?? ''}${temporarySuffix}`;
-  // A file that is there already may have another mode, or be another user's link in a shared directory.
+  // Remove any existing temporary file. It may have the wrong mode, or be another user's symlink in a shared directory.
   await rm(temporary, { force: true });
   const file = await open(temporary, 'wx', mode);
   try {

@@ -22,11 +22,11 @@ export const errorTable = {
   conflict: { http: 409, grpc: 10, retriable: false },
   'too-large': { http: 413, grpc: 3, retriable: false },
   'failed-precondition': { http: 400, grpc: 9, retriable: false },
-  /** Something else uses the object (Docker answers 400 with InvalidArgument for secrets in use). */
+  /** Another object uses this object. For a secret in use, Docker responds with 400 and InvalidArgument. */
   'in-use': { http: 400, grpc: 9, retriable: false },
-  /** The version that an update names is not the current one; Docker answers 500 "update out of sequence". */
+  /** An update names an outdated object version. Docker responds with 500 "update out of sequence". */
   'out-of-sequence': { http: 500, grpc: 9, retriable: false },
-  /** A claim (an address, a vxlan id) was given to another object meanwhile: deciding again helps. */
+  /** An address or vxlan id was given to another object in the meantime. Planning the change again can succeed. */
   taken: { http: 409, grpc: 10, retriable: true },
   'not-a-manager': { http: 503, grpc: 9, retriable: false },
   'already-in-swarm': { http: 503, grpc: 9, retriable: false },
@@ -77,12 +77,19 @@ export class ShoalError extends Error {
   }
 }
 
-/** Whether `error` is a ShoalError, of `code` when one is given. */
+/** Whether `error` is a ShoalError. If `code` is given, the error must also have that code. */
 export function isShoalError(error: unknown, code?: ErrorCode): error is ShoalError {
   return error instanceof ShoalError && (code === undefined || error.code === code);
 }
 
-/** `error` itself when it is a ShoalError, else one with the code `internal` and the same message. */
+/** A handler for a promise's `catch`: an error with `code` becomes the result undefined, and others are thrown again. */
+export function ignoring(code: ErrorCode): (error: unknown) => undefined {
+  return (error) => {
+    if (!isShoalError(error, code)) throw error;
+  };
+}
+
+/** Returns a ShoalError unchanged, and converts any other error to a ShoalError with the code `internal`. */
 export function asShoalError(error: unknown): ShoalError {
   return isShoalError(error) ? error : new ShoalError('internal', messageOf(error), { cause: error });
 }
@@ -92,14 +99,15 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** For the default case of a switch over a tagged union: the compiler rejects a missing case. */
+/** Call this in the default case of a switch over a tagged union, so that the compiler rejects a missing case. */
 export function assertNever(value: never): never {
   throw new ShoalError('internal', `unexpected variant: ${JSON.stringify(value)}`);
 }
 
-/** The error of calls that only the leader handles. `subject` begins the sentence, e.g. "logs are read". */
+/** Builds the error for a call that only the leader handles. `subject` begins the message, such as "logs are read". */
 export function leaderOnly(subject: string, leader: string | undefined): ShoalError {
-  const advice = leader === undefined ? ', and there is none at the moment: try again' : `: ask ${leader}`;
+  const advice =
+    leader === undefined ? ', but the cluster has no leader at the moment: try again' : `: ask ${leader}`;
   const details = leader === undefined ? {} : { leader };
   return new ShoalError('not-leader', `${subject} through the leader${advice}`, { details });
 }

@@ -1,6 +1,6 @@
 /** Puts items into groups, by key or by size. Node 20 has no Map.groupBy. */
 
-/** Groups in order of first appearance. */
+/** Groups items by key. The groups are ordered by the first appearance of their key. */
 export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) => Key): Map<Key, Item[]> {
   const groups = new Map<Key, Item[]>();
   for (const item of items) addTo(groups, keyOf(item), item);
@@ -13,7 +13,10 @@ export function addTo<Key, Item>(groups: Map<Key, Item[]>, key: Key, item: Item)
   else groups.set(key, [item]);
 }
 
-/** Splits `items` into groups, in order, each within `limit` or of a single item. The first group begins with `first`. */
+/**
+ * Splits `items` into consecutive groups that each stay within `limit`, unless a single item exceeds it. The first group begins
+ * with `first`.
+ */
 export function groupBySize<Item>(
   items: readonly Item[],
   sizeOf: (item: Item) => number,

@@ -1,4 +1,4 @@
-/** The one way to read and write a stored JSON file. Each reader states what happens when its file is damaged. */
+/** Reads and writes all stored JSON files. Each caller must state what happens when its file is damaged. */
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { type ReplaceOptions, replaceFile } from './durable-file.ts';
@@ -40,7 +40,7 @@ export async function readRebuildableJsonFile<T>(
     return await readJsonFile(path, consequence, parse);
   } catch (error) {
     log.warn({}, messageOf(error));
-    // A disk that is read-only must not prevent the start.
+    // Errors are ignored, because a read-only disk must not prevent the start.
     if ((error as Error).cause instanceof SyntaxError) await rm(path).catch(() => {});
     return undefined;
   }

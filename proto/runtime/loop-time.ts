@@ -1,10 +1,10 @@
 /**
- * Measures the time in which this process could receive data from others, for deciding that another process
- * does not answer. While the event loop is busy, data stays unread, so each such pause counts as half a
- * second at most. This ensures that the loop has read several times before a timeout.
+ * Measures only the time in which this process could receive data, for deciding that another process does not answer. While the
+ * event loop is busy, data stays unread, so each such pause counts as half a second at most. The loop has therefore read its
+ * sockets several times before a timeout.
  *
- * In: the clock, and whether connections wait to be accepted. Out: increasing milliseconds, as fast as the
- * clock's while the loop is on time; and how late the loop is.
+ * In: the clock, and whether connections wait to be accepted. Out: a time in milliseconds, which runs at normal speed while the
+ * loop is on time, and the loop's lateness.
  */
 import type { Clock, Timer } from './runtime.ts';
 
@@ -14,13 +14,11 @@ const newestWeight = 0.2;
 const longestPauseMs = 500;
 /** The limit of one measurement, so that a single long turn does not dominate the average. */
 const maxLateMs = 1_000;
-/**
- * With a higher average lateness the process is overloaded: others may have timed out and be reconnecting.
- */
+/** Above this average lateness the process counts as overloaded. Its peers may then have timed out and be reconnecting. */
 const behindMs = 100;
 /**
- * While the process is overloaded time counts this many times slower: others are probably not lost, but one
- * that is must still be found.
+ * While the process is overloaded, time runs slower by this factor. Silent peers are then probably alive, but a dead peer must
+ * still be detected eventually.
  */
 const slowdown = 10;
 
@@ -32,7 +30,7 @@ export class LoopTime {
   #timer: Timer | undefined;
   #latenessMs = 0;
 
-  /** `isBehind`: whether connections wait to be accepted. */
+  /** `isBehind` returns whether connections are waiting to be accepted. */
   constructor(clock: Clock, isBehind: () => boolean = () => false) {
     this.#clock = clock;
     this.#isBehind = isBehind;

@@ -1,6 +1,6 @@
-/** What requests to servers outside of the cluster share: the use of a proxy, and the words for their failures. */
+/** Helpers for requests to servers outside of the cluster: proxy settings, and messages for failures. */
 
-/** Also closes a connection to a proxy that never answers, which aborting the request leaves open. */
+/** This timeout also closes a connection to a proxy that never answers. Aborting the request would leave that connection open. */
 const idleSocketMs = 30_000;
 
 const reasons: Readonly<Record<string, string>> = {
@@ -15,13 +15,13 @@ const reasons: Readonly<Record<string, string>> = {
   ERR_PROXY_INVALID_CONFIG: "the proxy in shoald's environment is not a valid URL",
 };
 
-/** `environment` may name a proxy, which is not used for loopback addresses, as in Docker. */
+/** Returns the HTTP agent options, with any proxy from `environment`. As in Docker, loopback addresses bypass the proxy. */
 export function agentOptionsFor(url: URL, environment: NodeJS.ProcessEnv) {
   const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
   return { timeout: idleSocketMs, proxyEnv: isLoopback ? undefined : environment };
 }
 
-/** Only the code is used, because Node's messages can contain the URL or the proxy's password. */
+/** Describes a failed request by its error code only, because Node's messages can contain the URL or the proxy's password. */
 export function requestFailureOf(error: unknown): { readonly reason: string; readonly isUntrusted: boolean } {
   const { code = 'unknown error' } = error as NodeJS.ErrnoException;
   return /SELF_SIGNED|UNABLE_TO_(VERIFY|GET_ISSUER)/.test(code)

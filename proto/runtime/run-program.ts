@@ -1,11 +1,11 @@
-/** Runs a program to its end. The program and its children never outlive this process, even when that is killed. */
+/** Runs a program until it exits. The program and its children never outlive this process, even when this process is killed. */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
 import { messageOf, ShoalError } from './errors.ts';
 import type { Clock, Timer } from './runtime.ts';
 
-/** The subshell kills the process group when this process closes its end of the pipe, or the kernel does. */
+/** The subshell kills the process group when the pipe closes, whether this process closes it or dies. */
 const supervised = '(read -r _ <&3; kill -s KILL 0) >/dev/null 2>&1 & exec "$@" 3<&-';
 const notFoundStatus = 127;
 const stderrLength = 4_000;
@@ -19,29 +19,30 @@ export interface ProgramOptions {
   /** The program's whole environment, besides PATH. */
   readonly environment?: Readonly<Record<string, string>>;
   readonly directory?: string | undefined;
-  /** Gets the standard output, which is then not part of the result. */
+  /** Receives the standard output, which is then omitted from the result. */
   readonly onOutput?: ((text: string) => void) | undefined;
-  /** Gets each line of the standard error. */
+  /** Receives each line of the standard error. */
   readonly onErrorLine?: (line: string) => void;
   readonly onStart?: (pid: number) => void;
 }
 
 export interface ProgramResult {
-  /** As in a shell: 128 and more after a signal. */
+  /** The exit status. As in a shell, it is 128 or more if a signal ended the program. */
   readonly status: number;
   readonly stdout: string;
-  /** Its end. */
+  /** The last part of the standard error. */
   readonly stderr: string;
 }
 
-/** Throws 'failed-precondition' when the program is not installed, and names `debianPackage`. */
+/** Runs a program. If it is not installed, throws 'failed-precondition' with advice to install `debianPackage`. */
 export async function runProgram(
   command: readonly string[],
   { clock, signal, environment, directory, onOutput, onErrorLine, onStart }: ProgramOptions,
   debianPackage = command[0],
 ): Promise<ProgramResult> {
   signal?.throwIfAborted();
-  // `spawn` blocks this process until the child is in its directory, which may be on a share that hangs.
+  // `env -C` changes the directory, because `spawn` would block this process while the child enters a directory on a hanging
+  // share.
   const enter = directory === undefined ? [] : ['env', '-C', directory];
   const child = spawn('/bin/sh', ['-c', supervised, 'sh', ...enter, ...command], {
     cwd: '/',

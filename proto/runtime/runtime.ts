@@ -12,19 +12,19 @@ export interface Timer {
 /** `now` is in milliseconds since the Unix epoch. It may jump, so deadlines use timers. */
 export interface Clock {
   now(): number;
-  /** Milliseconds that never decrease, from an arbitrary origin: for durations. */
+  /** Returns monotonic milliseconds from an arbitrary origin, for measuring durations. */
   monotonicMs(): number;
   /** Calls `action` once after `delayMs`. */
   after(delayMs: number, action: () => void): Timer;
   /**
-   * Calls `action` once, as soon as all data that has arrived by now is processed, so that it can handle
-   * everything together. Absent where no data arrives; then `action` may run after the present callback.
+   * Calls `action` once all data that has arrived so far is processed, so that `action` can handle everything together. Clocks
+   * without I/O omit this method, and `action` may then run right after the current callback.
    */
   soon?(action: () => void): void;
 }
 
 export interface Random {
-  /** `count` bytes that are suitable for identifiers, tokens and keys. */
+  /** Returns `count` random bytes that are suitable for identifiers, tokens and keys. */
   bytes(count: number): Uint8Array;
   /** A number in [0, 1). */
   float(): number;
@@ -38,6 +38,16 @@ export interface Log {
   error(fields: Record<string, unknown>, message: string): void;
   /** A log that adds `fields` to all lines. */
   child(fields: Record<string, unknown>): Log;
+}
+
+/** The clock and log that most components of a node receive from their owner. */
+export interface ClockAndLog {
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export interface Runtime extends ClockAndLog {
+  readonly random: Random;
 }
 
 /** A log that drops every line. */
@@ -59,7 +69,7 @@ export function within<T>(clock: Clock, timeoutMs: number, work: Promise<T>): Pr
   });
 }
 
-/** The result of `work`, or a rejection as soon as `signal` fires: with `error()`, else with the signal's reason. */
+/** Resolves with the result of `work`. If `signal` aborts first, rejects with `error()`, or by default with the signal's reason. */
 export function untilAborted<T>(
   work: Promise<T>,
   signal: AbortSignal | undefined,

@@ -12,8 +12,8 @@ export function refuseNewerFormat(file: string, format: unknown, known = 1): voi
 }
 
 /**
- * The format from the first bytes of a file, which equal `magic` except for the last one, a digit; undefined
- * for other files.
+ * Reads the format number from a file's first bytes, which must equal `magic` except for a final digit. Returns undefined for
+ * other files.
  */
 export function formatOfMagic(file: Uint8Array, magic: Uint8Array): number | undefined {
   const digitAt = magic.length - 1;

@@ -8,19 +8,19 @@ export function packageVersion(): string {
   return version;
 }
 
-/** From package.json, whose path differs between the source tree and dist/. */
+/** Reads the version from package.json, whose relative path differs between the source tree and dist/. */
 function readVersion(): string {
   const require = createRequire(import.meta.url);
   for (const path of ['../../package.json', '../../../package.json']) {
     try {
       return (require(path) as { version: string }).version;
     } catch {
-      // This file is one directory deeper when it is compiled.
+      // Try the next path: the compiled file is one directory deeper than the source.
     }
   }
   return 'unknown';
 }
 
-/** Minor versions of API 1.x that are served. */
+/** The range of minor versions of API 1.x that Shoal serves. */
 export const minimumMinor = 24;
 export const maximumMinor = 52;

@@ -11,13 +11,13 @@ const nanosecondsPer: Readonly<Record<string, number>> = {
   h: 3600e9,
 };
 
-/** In characters: a search for units behind each of a million digits takes hours. */
+/** The maximum length of a duration's text. Without a limit, parsing a million digits would take hours. */
 const longestText = 100;
 
-/** In nanoseconds: the API takes a signed number of 64 bits. */
+/** The upper bound in nanoseconds, because the API stores durations as signed 64-bit numbers. */
 const durationEnd = 2 ** 63;
 
-/** Nanoseconds of a duration such as `1m30s` or `1.5h`. Throws 'invalid-argument'. */
+/** Parses a duration such as `1m30s` or `1.5h` to nanoseconds. Throws 'invalid-argument'. */
 export function parseDuration(text: string): number {
   const duration = text === '0' ? 0 : nanosecondsOf(text);
   if (duration === undefined) {
@@ -40,8 +40,8 @@ function nanosecondsOf(text: string): number | undefined {
 }
 
 /**
- * Milliseconds of the duration of a service option, such as `500ms` or `1h30m`; undefined when it is malformed. Agents of
- * earlier versions read these too, so no other forms are accepted than they support.
+ * Parses a service option's duration, such as `500ms` or `1h30m`, to milliseconds. Returns undefined when it is malformed. Older
+ * agents read these options too, so only the forms that they support are accepted.
  */
 export function parseDurationMs(text: string): number | undefined {
   const duration = nanosecondsOf(text);
@@ -49,7 +49,7 @@ export function parseDurationMs(text: string): number | undefined {
   return Math.round(duration / 1e6);
 }
 
-/** A duration in whole units, such as `1m30s`. */
+/** Formats a duration in whole units, such as `1m30s`. */
 export function formatDurationMs(durationMs: number): string {
   if (durationMs < 1_000) return `${Math.round(durationMs)}ms`;
   const seconds = Math.round(durationMs / 1_000);
@@ -57,12 +57,12 @@ export function formatDurationMs(durationMs: number): string {
   return `${hours ? `${hours}h` : ''}${minutes ? `${minutes}m` : ''}${rest || seconds === 0 ? `${rest}s` : ''}`;
 }
 
-/** `3 minutes ago` for a time, as Docker writes it. */
+/** Formats a timestamp relative to now as Docker does, such as `3 minutes ago`. */
 export function ago(timestamp: string, nowMs: number): string {
   return `${duration(nowMs - Date.parse(timestamp))} ago`;
 }
 
-/** `About a minute` for a duration, as Docker writes it. */
+/** Formats a duration approximately as Docker does, such as `About a minute`. */
 export function duration(durationMs: number): string {
   const seconds = Math.floor(durationMs / 1000);
   if (seconds < 1) return 'Less than a second';
@@ -78,4 +78,15 @@ export function duration(durationMs: number): string {
   if (hours < 24 * 60) return `${Math.floor(hours / 24 / 7)} weeks`;
   if (hours < 24 * 365 * 2) return `${Math.floor(hours / 24 / 30)} months`;
   return `${Math.floor(hours / 24 / 365)} years`;
+}
+
+/** Formats a time span in hours, such as `36h`. Spans of two days or more are given in days, such as `5 days`. */
+export function spanOf(differenceMs: number): string {
+  const spanMs = Math.abs(differenceMs);
+  const days = spanMs / 86_400_000;
+  return days < 2 ? formatDurationMs(spanMs) : `${Math.round(days)} days`;
+}
+
+export function expiryOf(leftMs: number): string {
+  return leftMs > 0 ? `expires in ${spanOf(leftMs)}` : `expired ${spanOf(leftMs)} ago`;
 }

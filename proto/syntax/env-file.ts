@@ -2,12 +2,12 @@
 import { ShoalError } from '../runtime/errors.ts';
 import { decodeTextFile } from './text-file.ts';
 
-/** A variable and its value; undefined: whoever reads the file gives it one. */
+/** A variable's name and value. An undefined value means that the file's reader supplies the value. */
 export type Variable = readonly [name: string, value: string | undefined];
 
 /**
- * `NAME=value` or `NAME` a line. Empty lines and those that begin with # don't count, and spaces at the end belong to the value.
- * Throws 'invalid-argument' with `name` and the line for what is no text or no variable.
+ * Parses one `NAME=value` or `NAME` from each line. Empty lines and lines that begin with # are skipped. Trailing spaces belong
+ * to the value. Throws 'invalid-argument' with `name` and the line number for binary data or an invalid variable.
  */
 export function parseEnvFile(name: string, content: Uint8Array): Variable[] {
   const text = decodeTextFile(name, content);

@@ -1,22 +1,22 @@
 /**
- * Names the directories of hosts that Compose projects use in place. Such a directory is recorded like a volume, and
- * its name says that it is one, also when only its snapshots are left. Pure.
+ * Names the host directories that Compose projects use in place. Such a directory is recorded like a volume. Its name marks it as
+ * a directory, even when only its snapshots are left. Pure.
  */
 
-/** The label of a service with its name in the project. */
+/** The service label that holds the service's name in its project. */
 export const projectServiceLabel = 'com.docker.compose.service';
 
-/** The label of a volume that stands for a path of its host. Its value is that path. */
+/** The label of a volume that represents a host path. Its value is that path. */
 export const hostPathLabel = 'shoal.host-path';
 
-/** FNV-1a. Stored names contain it, so it must not change. */
+/** Computes an FNV-1a hash. Stored names contain the hash, so the algorithm must not change. */
 export function hashOf(text: string): string {
   let hash = 0x811c9dc5;
   for (const byte of new TextEncoder().encode(text)) hash = Math.imul(hash ^ byte, 0x01000193);
   return (hash >>> 0).toString(16).padStart(8, '0');
 }
 
-/** The name for an absolute bind mount, such as `shop_srv-data.at-5f0e12ab`. A relative one has its volume's name. */
+/** Returns the name for an absolute bind mount, such as `shop_srv-data.at-5f0e12ab`. A relative bind mount uses its volume's name. */
 export function directoryName(stack: string, path: string): string {
   return `${stack}_${path
     .slice(1)
@@ -33,7 +33,7 @@ export function isWithin(directory: string, path: string): boolean {
   return `${path}/`.startsWith(directory.endsWith('/') ? directory : `${directory}/`);
 }
 
-/** Each host has its own, and a task means that of its node. */
+/** System paths, of which every host has its own version. A task that mounts such a path can use it on any node. */
 const systemPaths = [
   /^\/(etc|home|mnt|media|tmp|usr|var|var\/log|(var\/)?run)?$/,
   /^\/(dev|proc|sys|boot|bin|sbin|lib|lib64|usr\/(bin|sbin|lib|lib64|include|share\/(zoneinfo|ca-certificates)))(\/|$)/,

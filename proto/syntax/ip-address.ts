@@ -11,7 +11,7 @@ export interface Address {
   readonly value: bigint;
 }
 
-/** All addresses whose first `prefixBits` bits are those of `base`, the lowest one. */
+/** All addresses that share their first `prefixBits` bits with `base`, which is the subnet's lowest address. */
 export interface Subnet {
   readonly family: Family;
   readonly base: bigint;
@@ -25,7 +25,7 @@ const ipv6Shifts = Array.from({ length: 16 }, (_, index) => BigInt(120 - 8 * ind
 const dottedForm = /^(?:(?:0|[1-9]\d{0,2})\.){3}(?:0|[1-9]\d{0,2})$/;
 const colonForm = /^(?:::)?(?:[\da-f]{1,4}(?:::?(?=[\da-f])|::$|$))*$/i;
 
-/** Parses an address; undefined when `text` is none. */
+/** Parses an IP address. Returns undefined when `text` is not an address. */
 export function parseAddress(text: string): Address | undefined {
   try {
     if (dottedForm.test(text)) {
@@ -44,7 +44,7 @@ export function parseAddress(text: string): Address | undefined {
   }
 }
 
-/** As parseAddress, but an IPv6 address may end with four dotted bytes, and one that maps an IPv4 address is that address. */
+/** Like parseAddress, but an IPv6 address may end in dotted notation, and an IPv4-mapped address is returned as IPv4. */
 export function parseUnmapped(text: string): Address | undefined {
   const address = parseAddress(
     text.replace(/(?<=:)[^:]*\.[^:]*$/, (dotted) => {
@@ -63,12 +63,12 @@ export function bytesOf({ family, value }: Address): number[] {
   return shifts.map((shift) => Number((value >> shift) & 255n));
 }
 
-/** The 8 or 32 hexadecimal digits of an address; zeros when `text` is none. */
+/** Returns the 8 or 32 hexadecimal digits of an address, or zeros when `text` is not an address. */
 export function digitsOf(text: string): string {
   return (parseAddress(text)?.value ?? 0n).toString(16).padStart(isIpv6(text) ? 32 : 8, '0');
 }
 
-/** The usual form of an address: dotted, or RFC 5952's. */
+/** Formats an address in its canonical form: dotted for IPv4, and RFC 5952 for IPv6. */
 export function formatAddress(address: Address): string {
   return ipaddr.fromByteArray(bytesOf(address)).toString();
 }
@@ -106,7 +106,7 @@ export function contains(subnet: Subnet, { family, value }: Address): boolean {
   return family === subnet.family && value >= subnet.base && value <= lastOf(subnet);
 }
 
-/** An address in CIDR form without its prefix. */
+/** Removes the prefix length from an address in CIDR form. */
 export function hostOf(cidr: string): string {
   const slash = cidr.indexOf('/');
   return slash < 0 ? cidr : cidr.slice(0, slash);
@@ -127,7 +127,7 @@ export function subnetsOf(configs: readonly { Subnet?: string }[] | undefined): 
   return (configs ?? []).map((config) => parseSubnet(config.Subnet ?? '')).filter((one) => one !== undefined);
 }
 
-/** The MAC address that belongs to an IPv4 address, with or without prefix: the one that engines before 28 choose. */
+/** Derives a MAC address from an IPv4 address, as engines before version 28 do. The address may have a prefix length. */
 export function macAddressOf(ipv4: string): string {
   return `0242${digitsOf(hostOf(ipv4))}`.match(/../g)!.join(':');
 }

@@ -1,4 +1,4 @@
-/** Splits `key=value` at its first "=". Without one, the value is `absent`. */
+/** Splits `key=value` at its first "=". If there is no "=", the value is `absent`. */
 export function splitKeyValue<Absent>(text: string, absent: Absent): [key: string, value: string | Absent] {
   const at = text.indexOf('=');
   return at < 0 ? [text, absent] : [text.slice(0, at), text.slice(at + 1)];

@@ -11,7 +11,7 @@ interface PortParts {
   readonly protocol: string | undefined;
 }
 
-/** A port on one address of the nodes; without `HostIP`, on all of them. */
+/** A port that is published on one address of the nodes, or on all addresses when `HostIP` is absent. */
 export type AddressedPort = PortConfig & { HostIP?: string };
 
 /** An IPv6 address may lack its brackets when both ports follow it. */
@@ -27,9 +27,7 @@ export function splitPort(text: string): PortParts | undefined {
   return { hostIp: undefined, published: first || undefined, target, protocol };
 }
 
-/**
- * The ports of one entry, at most `mostPorts`, published in ingress mode as Docker does. Throws 'invalid-argument'.
- */
+/** Parses one entry into at most `mostPorts` ports, which use ingress mode as in Docker. Throws 'invalid-argument'. */
 export function parsePorts(text: string, mostPorts: number): AddressedPort[] {
   const parts = splitPort(text);
   if (!parts) throw invalid(text, 'write [published:]target[/protocol]');
@@ -37,10 +35,10 @@ export function parsePorts(text: string, mostPorts: number): AddressedPort[] {
   if (protocol !== 'tcp' && protocol !== 'udp' && protocol !== 'sctp')
     throw invalid(text, 'the protocol must be tcp, udp or sctp');
   const range = readRange(parts.target, text, mostPorts);
-  // 0 is any free port, as without one.
+  // A published port of 0 means any free port, the same as omitting it.
   const isAnyPort = parts.published === undefined || Number(parts.published) === 0;
   const published = isAnyPort ? [] : readRange(parts.published!, text, mostPorts);
-  // One port of the container can be published as several.
+  // One container port can be published as a range of ports.
   const targets: number[] = range.length === 1 ? Array(Math.max(published.length, 1)).fill(range[0]!) : range;
   if (published.length > 0 && published.length !== targets.length)
     throw invalid(text, 'the two ranges differ in length');
@@ -60,7 +58,7 @@ export function parsePorts(text: string, mostPorts: number): AddressedPort[] {
 /** Multicast and broadcast addresses, and link-local IPv6 addresses, which need the name of an interface. */
 const unusableAddress = /^(?:2(?:2[4-9]|3\d)\.|255\.255\.255\.255$|(?:ff[\da-f]|fe[89ab])[\da-f]:)/;
 
-/** The address for a published port, in its usual form. Throws 'invalid-argument'. */
+/** Parses and normalizes the host address of a published port. Throws 'invalid-argument'. */
 export function parseHostIp(text: string): string {
   const parsed = parseUnmapped(text.replace(/^\[(.*)\]$/, '$1'));
   const address = parsed && formatAddress(parsed);
@@ -80,7 +78,7 @@ function readRange(range: string, text: string, mostPorts: number): number[] {
     throw invalid(text, 'ports must be from 1 to 65535, and a range must start with the lower port');
   const count = high - low + 1;
   if (count > mostPorts)
-    throw invalid(text, `a range of ${count} ports; a service can have at most ${mostPorts}`);
+    throw invalid(text, `the range has ${count} ports; a service can have at most ${mostPorts}`);
   return Array.from({ length: count }, (_, index) => low + index);
 }
 

@@ -12,11 +12,11 @@ export interface Dialect<Value> {
   show(value: Value, pipe: Pipe): string;
   /** The keys and items that `range` visits, in order. */
   entries(value: Value, pipe: Pipe): readonly (readonly [Value, Value])[];
-  /** The field at `path`. `isTrial`: the branch is only being tried, and its text is dropped. */
+  /** Returns the field at `path`. `isTrial` means that the branch is only being checked, and its output is dropped. */
   follow(from: Value, path: readonly string[], pipe: Pipe, isTrial: boolean): Value;
   call(name: string, args: readonly Value[], pipe: Pipe): Value;
   unknownVariable(name: string, pipe: Pipe): Error;
-  /** Called with the steps taken and the length of the text; throws when they are too many. */
+  /** Called with the number of steps taken and the length of the output. Throws when either exceeds its limit. */
   checkLimits?(node: Node, steps: number, characters: number): void;
   /** Whether to try both branches of each condition, and the body of a range even without elements. */
   readonly triesAll?: boolean;
@@ -30,7 +30,7 @@ interface Scope<Value> {
   readonly isTrial: boolean;
 }
 
-/** `Value` must include texts, numbers and booleans, which templates have as literals. */
+/** Fills a template. The type `Value` must include strings, numbers and booleans, because templates have such literals. */
 export function fillTemplate<Value>(nodes: readonly Node[], root: Value, dialect: Dialect<Value>): string {
   return new Filling(dialect).fill(nodes, { dot: root, variables: new Map([['$', root]]), isTrial: false });
 }

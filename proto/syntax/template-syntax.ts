@@ -6,7 +6,7 @@
  */
 import { ShoalError } from '../runtime/errors.ts';
 
-/** A value in an action. `path`: the names after it, separated by dots. */
+/** A value in an action. `path` lists the dot-separated field names that follow the value. */
 export type Operand =
   | { readonly kind: 'nil' }
   | { readonly kind: 'literal'; readonly value: string | number | boolean }
@@ -23,7 +23,7 @@ export type Command =
   | { readonly kind: 'call'; readonly name: string; readonly args: readonly Operand[] };
 
 export interface Pipe {
-  /** As written, for messages. */
+  /** The source text, for error messages. */
   readonly text: string;
   readonly commands: readonly Command[];
 }
@@ -34,7 +34,7 @@ export type Node =
   | { readonly kind: 'set'; readonly name: string; readonly pipe: Pipe }
   | {
       readonly kind: 'if' | 'with' | 'range';
-      /** Variables that it sets for its body. */
+      /** The variables that the action declares for its body. */
       readonly names: readonly string[];
       readonly pipe: Pipe;
       readonly body: readonly Node[];
@@ -56,7 +56,7 @@ export function parseTemplate(source: string): readonly Node[] {
   return nodes;
 }
 
-/** The error of one action. */
+/** Creates the error for an invalid template action. */
 export function actionError(action: string, reason: string): ShoalError {
   return new ShoalError('invalid-argument', `expanding template {{${action}}} failed: ${reason}`);
 }
@@ -127,7 +127,7 @@ class Reader {
   }
 
   #block(kind: 'if' | 'with' | 'range', text: string, head: string, depth: number): Node {
-    if (depth > maxDepth) throw actionError(text, `it is nested more than ${maxDepth} deep`);
+    if (depth > maxDepth) throw actionError(text, `it is nested more than ${maxDepth} levels deep`);
     const { names, pipe } = readAssignment(head, text);
     if (names.length > 1 && kind !== 'range')
       throw actionError(text, 'two variables can only be set by range');
@@ -138,7 +138,7 @@ class Reader {
     if (closing.text === 'end') return { kind, names, pipe, body, otherwise: [] };
     const [, chained, rest = ''] = /^else\s+(if|with)\b\s*([\s\S]*)$/.exec(closing.text) ?? [];
     if (chained !== undefined) {
-      // An `else if` shares the `end`.
+      // An `else if` uses the same `end` as its `if`.
       const next = this.#block(chained as 'if' | 'with', closing.text, rest, depth + 1);
       return { kind, names, pipe, body, otherwise: [next] };
     }

@@ -1,24 +1,23 @@
 /**
- * Expands the templates of Swarm's users (template-syntax.ts): {{.Service.Name}}, {{index .Service.Labels
- * "x"}}, {{if eq .Task.Slot "1"}}…{{end}}, {{range $key, $value := .Service.Labels}}…{{end}}, {{env "X"}},
- * {{secret "x"}}. Pure. Unknown actions are rejected and never left in the text, because a container would
- * then start with `{{…}}` in its environment. Where Go prints a whole group, such as all labels at once, this
- * is an error: no program could parse it.
+ * Expands the templates in Swarm specs (template-syntax.ts): {{.Service.Name}}, {{index .Service.Labels "x"}}, {{if eq .Task.Slot
+ * "1"}}…{{end}}, {{range $key, $value := .Service.Labels}}…{{end}}, {{env "X"}}, {{secret "x"}}. Pure. Unknown actions are
+ * rejected and never left in the text, because a container would then start with `{{…}}` in its environment. Unlike in Go,
+ * printing a whole map, such as all labels, is an error, because no program could parse the output.
  */
 import { type Dialect, fillTemplate } from './template-filling.ts';
 import { actionError, type Pipe, parseTemplate } from './template-syntax.ts';
 
-/** The values for templates; nested ones are separated by dots. */
+/** The values for templates. A template reaches nested values with dots. */
 export interface TemplateValues {
   readonly [name: string]: string | TemplateValues;
 }
 
-/** Replaces labels that are not known yet: it contains every name. */
+/** A placeholder for labels that are not known yet. It behaves as if it contained every name. */
 export const anyLabels: TemplateValues = {};
 
 /**
- * The values that templates of a service's tasks can use (SwarmKit's), with examples for those of a task, to
- * check a template before there is one. The agent uses the real values.
+ * Returns the values that SwarmKit offers to a service's templates, with examples in place of the task's values. This allows
+ * checking a template before a task exists. The agent uses the real values.
  */
 export function exampleValues(service: { Name: string; Labels: TemplateValues }): TemplateValues {
   return {
@@ -28,7 +27,7 @@ export function exampleValues(service: { Name: string; Labels: TemplateValues })
   };
 }
 
-/** Functions of one text argument, e.g. env. */
+/** Template functions that take one string argument, such as env. */
 export type TemplateFunctions = Readonly<Record<string, (argument: string) => string>>;
 
 type Value = string | number | boolean | TemplateValues;
@@ -44,8 +43,8 @@ export function expand(text: string, values: TemplateValues, functions: Template
 }
 
 /**
- * Throws what `expand` would throw for any task, whatever its node, slot or labels: it tries both branches of
- * each condition, and the body of a range even without elements.
+ * Throws any error that `expand` could throw for some task, whatever its node, slot or labels. To find them, it tries both
+ * branches of each condition, and the body of a range even without elements.
  */
 export function checkTemplate(text: string, values: TemplateValues, functions: TemplateFunctions = {}): void {
   if (text.includes('{{'))
@@ -168,7 +167,7 @@ function compareTwo(args: readonly Value[], fault: (reason: string) => Error): n
   return compare(one, other, fault);
 }
 
-/** As in Go, values of different types can't be compared: a slot is a text, "1". */
+/** As in Go, values of different types can't be compared. A slot is a string, such as "1". */
 function compare(one: Value, other: Value, fault: (reason: string) => Error): number {
   if (typeof one === 'object' || typeof one !== typeof other)
     throw fault(`${typeof one} and ${typeof other} can't be compared`);

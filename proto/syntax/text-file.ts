@@ -1,6 +1,6 @@
 /**
- * The bytes of a file that people wrote as text. UTF-8 is read with and without a byte order mark, UTF-16 with one, as Windows
- * programs save it. Anything else is refused: a password with other letters than the file's would be worse. Pure.
+ * Decodes text files that people wrote. It accepts UTF-8 with or without a byte order mark, and UTF-16 with the mark, as Windows
+ * programs save it. Other encodings are refused, because a wrong guess could silently change a password. Pure.
  */
 import { ShoalError } from '../runtime/errors.ts';
 
@@ -29,7 +29,7 @@ function decodeUtf16(name: string, content: Uint8Array, encoding: string): strin
   return text;
 }
 
-/** Without the byte order mark; undefined when `content` is not text in `encoding`. */
+/** Decodes `content` and drops the byte order mark. Returns undefined when `content` is not valid in `encoding`. */
 function decode(content: Uint8Array, encoding: string): string | undefined {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(content);

@@ -10,7 +10,7 @@ import type { SourceVolume } from './transfer-requests.ts';
 /** The name of a dump in its snapshot, and in the volume to which it is restored. */
 export const dumpFile = 'dump';
 
-/** How the data that is saved is made consistent. */
+/** How a backup gets a consistent state of the data. */
 export type BackupMethod =
   | { readonly mode: 'pause'; readonly maxPauseMs: number }
   | { readonly mode: 'live' }
@@ -21,18 +21,18 @@ export interface BackupRequest {
   readonly cluster: string;
   readonly run: string;
   readonly node: string;
-  /** Saved as of one moment. */
+  /** The volumes to save, all at the same point in time. */
   readonly volumes: readonly (SourceVolume & {
     readonly stack: string;
     readonly series: string;
-    /** Managers of 0.3.0 send none. */
+    /** Managers of 0.3.0 don't send this field. */
     readonly upkeep?: Omit<Upkeep, 'retention'>;
   })[];
-  /** The volumes whose writers are paused: `volumes`, and those that are placed with them. */
+  /** The volumes whose writers are paused: `volumes`, and the volumes that tasks mount together with them. */
   readonly paused: readonly string[];
   readonly method: BackupMethod;
   readonly retention: Retention;
-  /** The hosts whose locks are removed. Managers of 0.3.0 send none. */
+  /** The hosts whose repository locks are removed. Managers of 0.3.0 don't send this field. */
   readonly lostHosts?: readonly string[];
 }
 
@@ -45,20 +45,20 @@ export interface SavedVolume extends UpkeepResult {
 
 export interface RestoreOperation extends ReplaceOperation {
   Kind: 'restore';
-  /** One for each of its volumes. From: the volume that was saved. To: the volume that gets the data. */
+  /** One snapshot for each volume of the restore. `From` is the volume that was saved, and `To` is the volume that gets the data. */
   Snapshots: { From: string; To: string; ID: string; Bytes: number }[];
-  /** The snapshots are a dump, which the server of this service and slot loads. From feature version 3. */
+  /** Set when the snapshots are a dump. The database server of this service and slot loads the dump. Needs feature version 3. */
   Load?: { ServiceID: ServiceId; Slot: number };
 }
 
 export interface BackupRequests {
-  /** A run whose snapshots exist already is not made again. */
+  /** Makes a backup, unless the snapshots of this run exist already. */
   backup: {
     request: BackupRequest;
     response: { readonly saved: readonly SavedVolume[] };
     progress: { readonly text: string };
   };
-  /** Only reads. `check` is that of `Upkeep`, and `bytes` is the size of the last snapshot. */
+  /** Checks a repository without changing it. `check` is as in `Upkeep`, and `bytes` is the size of the last snapshot. */
   'check-repository': {
     request: {
       readonly access: RepositoryAccess;
@@ -79,7 +79,7 @@ export interface BackupRequests {
     response: Record<string, never>;
     progress: { readonly text: string };
   };
-  /** The oldest first; none when the volume has no repository. */
+  /** Lists the volume's snapshots, oldest first. The list is empty when the volume has no repository. */
   snapshots: {
     request: { readonly access: RepositoryAccess; readonly name: string };
     response: { readonly snapshots: readonly Snapshot[] };

@@ -4,9 +4,9 @@ import type { VolumeCopy } from '../objects/volume.ts';
 export interface HostPathsRequest {
   /** Compose's name of the project. */
   readonly Project: string;
-  /** Absolute paths. */
+  /** The absolute host paths to examine. */
   readonly Paths: readonly string[];
-  /** The beginnings of the names of volumes. */
+  /** The name prefixes of the volumes to report. */
   readonly Volumes: readonly string[];
 }
 
@@ -15,17 +15,17 @@ export const maxHostPaths = 2_000;
 export { hostPathLabel } from '../syntax/host-directory.ts';
 
 /**
- * The label of a volume for a relative path. Its value is `IDENTITY-PATH`, two hashes of the project's directory on the
- * client that made the volume. Only the second changes when the directory is renamed.
+ * The label of a volume that replaces a relative path. Its value is `IDENTITY-PATH`, two hashes of the project's directory on the
+ * client that created the volume. Only the second hash changes when the directory is renamed.
  */
 export const originLabel = 'shoal.project-directory';
 
-/** `empty`: a directory without data. `file`: everything but a directory. */
+/** `empty` is a directory without data. `file` is anything other than a directory. */
 export type PathKind = 'missing' | 'empty' | 'directory' | 'file';
 
 export interface PathState {
   readonly Kind: PathKind;
-  /** Equal when two processes see the same file on the same machine. Absent where that can't be known. */
+  /** A value that is equal when two processes see the same file on the same machine. Absent when it can't be determined. */
   readonly Identity?: string;
 }
 
@@ -36,31 +36,34 @@ export interface ComposeContainer {
   /** The project's directory. */
   readonly Directory: string;
   readonly IsRunning: boolean;
-  /** Where it mounts anonymous volumes that may hold data. */
+  /** The container paths of anonymous volumes that may hold data. */
   readonly AnonymousVolumes: readonly string[];
 }
 
 export interface HostReport {
-  /** A path that could not be examined is left out. */
+  /** The state of each path. Paths that could not be examined are omitted. */
   readonly Paths: Readonly<Record<string, PathState>>;
-  /** Why paths are left out; completes "node NAME …". */
+  /** Why some paths are missing from the report, as a phrase that follows "node NAME". */
   readonly Problem?: string;
   /** The values of `hostPathLabel`, by the volume's name. */
   readonly VolumePaths: Readonly<Record<string, string>>;
-  /** By the volume's name: its `originLabel`, and the project for which `docker compose` has made it. */
+  /** Maps each volume's name to its `originLabel` and to the project for which `docker compose` created it. */
   readonly VolumeOrigins?: Readonly<
     Record<string, { readonly Directory?: string | undefined; readonly Project?: string | undefined }>
   >;
   readonly Containers: readonly ComposeContainer[];
-  /** What `docker compose` has created and may outlive its containers, such as `volume shop_db`. None names a directory. */
+  /**
+   * Objects that `docker compose` created and that may outlive its containers, such as `volume shop_db`. They don't reveal the
+   * project's directory.
+   */
   readonly Leftovers?: readonly string[];
 }
 
 /** An element of the response. A node that was not asked or did not answer has only a problem and volumes. */
 export interface NodeReport extends HostReport {
   readonly NodeID: string;
-  /** As the node last reported them. */
+  /** The volumes as the node last reported them. */
   readonly Volumes: readonly VolumeCopy[];
-  /** The asked volumes that a user has removed while a node could keep a copy. Managers of 0.3.0 leave it out. */
+  /** The requested volumes that were removed while a node may have kept a copy. Managers of 0.3.0 omit this field. */
   readonly Removed?: readonly string[];
 }

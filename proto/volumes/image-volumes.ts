@@ -1,28 +1,25 @@
 /**
- * The request and response of POST /swarm/volumes/of-images: the paths that images declare with `VOLUME`. With `/pull`
- * after that path, a node pulls an image that none of the asked nodes has.
+ * The request and response of POST /swarm/volumes/of-images, which returns the paths that images declare with `VOLUME`. With
+ * `/pull` appended, a node pulls any image that none of the queried nodes has.
  */
 import type { Platform } from '../objects/objects.ts';
 
+/** One image to look up. The request body lists them in its field `Images`. */
 export interface ImageQuestion {
   readonly Image: string;
-  /** The name of a service that runs the image or is to run it. Its nodes are asked first, with its credentials. */
+  /** The name of a service that runs or will run the image. That service's nodes are queried first, with its registry credentials. */
   readonly Service: string;
   readonly Constraints?: readonly string[] | undefined;
   readonly Platforms?: readonly Platform[] | undefined;
-  /** As X-Registry-Auth. It takes the place of the service's credentials. */
+  /** Credentials in the format of X-Registry-Auth. They override the service's credentials. */
   readonly RegistryAuth?: string | undefined;
-}
-
-export interface ImageVolumesRequest {
-  readonly Images: readonly ImageQuestion[];
 }
 
 export const maxImageQuestions = 500;
 
-/** The response has one for each question, in their order. Neither field: the nodes have to pull the image first. */
+/** The answer for one image, in the order of the request. If neither field is set, a node has to pull the image first. */
 export interface ImageAnswer {
   readonly Volumes?: readonly string[];
-  /** Why no node could tell. */
+  /** Why no node could report the image's volumes. */
   readonly Problem?: string;
 }

@@ -5,9 +5,9 @@ import { asId, type VolumeId } from '../objects/ids.ts';
 import type { VolumeCopy } from '../objects/volume.ts';
 import { asShoalError, isErrorCode, ShoalError } from '../runtime/errors.ts';
 
-/** A node reports at most this many volumes, because each change writes all of them to the log. */
+/** A node reports at most this many volumes, because each change writes the whole list to the Raft log. */
 export const maxReportedVolumes = 5_000;
-/** Volumes are directories, whose names can't be longer. */
+/** Volumes are directories, so their names are limited to the length of a file name. */
 const maxNameLength = 255;
 const maxPathLength = 4_096;
 const maxIdLength = 64;
@@ -28,7 +28,7 @@ export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
   };
 }
 
-/** Sorted by name, and within the limits whatever the node has sent. */
+/** Converts a node's inventory, sorts it by name, and enforces the limits regardless of what the node has sent. */
 export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[] {
   const byName = new Map<string, VolumeCopy>();
   for (const entry of volumes.slice(0, maxReportedVolumes)) {
@@ -49,8 +49,8 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
   return [...byName.values()].sort((a, b) => (a.Name < b.Name ? -1 : 1));
 }
 
-/** The reply with the result or the error of `work`. Never rejects. */
-export function replyOf(work: Promise<unknown>): Promise<VolumeReply> {
+/** Encodes the result or the error of `work` as a reply. Never rejects. */
+export function encodeReply(work: Promise<unknown>): Promise<VolumeReply> {
   return work.then(
     (value) => ({ json: JSON.stringify(value ?? null) }),
     (error: unknown) => {
@@ -60,7 +60,7 @@ export function replyOf(work: Promise<unknown>): Promise<VolumeReply> {
   );
 }
 
-/** The result in a reply; throws its error. */
+/** Returns the result in a reply, or throws the reply's error. */
 export function resultOf<Result>({ json = '', error_code: code, error_message = '' }: VolumeReply): Result {
   if (code) throw new ShoalError(isErrorCode(code) ? code : 'internal', error_message);
   try {

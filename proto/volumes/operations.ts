@@ -2,7 +2,7 @@
 import type { NodeId } from '../objects/ids.ts';
 import type { VolumeOperation } from '../objects/volume.ts';
 
-/** In their order. The owner and the generation change in the entry that stores `activate`. */
+/** The steps in order. The log entry that starts the step `activate` also changes the volume's owner and generation. */
 export const replaceSteps = ['prepare', 'copy', 'stop', 'verify', 'activate'] as const;
 export type ReplaceStep = (typeof replaceSteps)[number];
 
@@ -12,7 +12,7 @@ export interface ReplaceOperation extends VolumeOperation {
   Source: NodeId;
   Target: NodeId;
   Step: ReplaceStep;
-  /** Unknown data of the same name on the target becomes an old copy, instead of ending the operation. */
+  /** If set, unknown data of the same name on the target becomes an old copy instead of failing the operation. */
   Force?: true;
 }
 
@@ -24,37 +24,37 @@ export interface ImportOperation extends ReplaceOperation {
   Kind: 'import';
   /** The manager that receives the upload. */
   Relay: NodeId;
-  /** That manager has passed on all of it. */
+  /** Set once the relaying manager has forwarded the whole upload. */
   IsUploaded?: true;
 }
 
 export interface ExportOperation extends VolumeOperation {
   Kind: 'export';
   Source: NodeId;
-  /** The manager at which the client waits. */
+  /** The manager that the waiting client is connected to. */
   Relay: NodeId;
-  /** Containers may write while the files are read. */
+  /** Set when containers may write to the volume while the files are read. */
   IsLive?: true;
 }
 
 /** The body of POST /swarm/volumes/NAME/move. */
 export interface MoveRequest {
-  /** Absent: the managers choose a node. */
+  /** The target node. If absent, the managers choose a node. */
   readonly Node?: string;
   readonly Force?: boolean;
-  /** The other directories of the host that move with the volume. Each has to be named. */
+  /** The other host directories that move with the volume. Each must be listed explicitly. */
   readonly With?: readonly string[];
 }
 
 /** The response of routes that start an operation. GET /swarm/volumes/NAME shows its progress and its outcome. */
 export interface StartedOperation {
-  /** Empty when there was nothing to do. */
+  /** The operation's id. Empty when there was nothing to do. */
   readonly ID: string;
   readonly Volumes: readonly string[];
   readonly Node: string;
-  /** The directories of the host that a move takes along. */
+  /** The host directories that are moved too. */
   readonly Paths?: readonly string[];
 }
 
-/** The header of an export's response with the id of its operation, whose outcome says why a response broke off. */
+/** The header with the operation's id in an export's response. If the response is cut off, the operation's outcome says why. */
 export const operationHeader = 'x-shoal-volume-operation';

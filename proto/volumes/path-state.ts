@@ -1,8 +1,8 @@
-/** Finds out whether a path of this machine holds data. Clients and agents use it, so that both judge alike. */
+/** Determines whether a local path holds data. Clients and agents share this code, so that they reach the same result. */
 import { opendir, readFile, stat } from 'node:fs/promises';
 import type { PathKind, PathState } from './host-paths.ts';
 
-/** Git can't store an empty directory, and a new file system is not quite empty. */
+/** Directory entries that don't count as data: Git's placeholders for empty directories, and files of a new file system. */
 export const placeholders: ReadonlySet<string> = new Set(['.gitkeep', '.gitignore', '.keep', 'lost+found']);
 
 /** Follows links, as a bind mount does. Rejects when the path can't be examined. */
@@ -12,18 +12,18 @@ export async function pathState(path: string): Promise<PathState> {
   });
   if (!found) return { Kind: 'missing' };
   const Kind = found.isDirectory() ? await directoryKind(path) : 'file';
-  return { Kind, ...(await identityOf(path)) };
+  return { Kind, ...(await readIdentity(path)) };
 }
 
-/** It needs no right to read the path itself. */
-export async function identityOf(path: string): Promise<Pick<PathState, 'Identity'>> {
+/** Returns a path's identity. This works without permission to read the path itself. */
+export async function readIdentity(path: string): Promise<Pick<PathState, 'Identity'>> {
   const found = await stat(path, { bigint: true }).catch(() => undefined);
   return found ? identityOfFile(`${found.dev}:${found.ino}`) : {};
 }
 
 /** `file` has the form DEVICE:INODE. */
 export async function identityOfFile(file: string): Promise<Pick<PathState, 'Identity'>> {
-  // Machines that were cloned from one image have the same devices and inodes.
+  // The boot id is included, because machines cloned from one image have the same devices and inodes.
   const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => undefined);
   return boot ? { Identity: `${boot.trim()}:${file}` } : {};
 }

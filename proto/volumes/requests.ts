@@ -1,4 +1,4 @@
-/** What the leader can ask of a node about its volumes. Requests, progress and responses are sent as JSON. */
+/** The requests about volumes that the leader sends to a node. Requests, progress and responses are sent as JSON. */
 
 import type { Labels } from '../objects/objects.ts';
 import type { VolumeMarker } from '../objects/volume.ts';
@@ -8,38 +8,38 @@ import type { LoadRequests } from './load-requests.ts';
 import type { TransferRequests } from './transfer-requests.ts';
 
 export interface VolumeSize {
-  /** The lengths of its files; a file with several names counts once. */
+  /** The total size of the volume's files. A file with several hard links counts once. */
   readonly bytes: number;
-  /** The space that it takes on the disk, which is less than `bytes` for files with holes. */
+  /** The disk space that the volume uses, which is less than `bytes` for sparse files. */
   readonly diskBytes: number;
-  /** Everything but directories. */
+  /** The number of entries that are not directories. */
   readonly files: number;
   /** The latest modification of a file or directory; RFC 3339. */
   readonly changedAt: string;
 }
 
 export interface HostRequests {
-  /** Volumes that are missing, or whose data the agent can't see, are left out. */
+  /** Measures volumes. The response omits volumes that are missing or whose data the agent can't see. */
   measure: {
     request: { readonly names: readonly string[] };
     response: { readonly sizes: readonly (VolumeSize & { readonly name: string })[] };
   };
   /**
-   * Marks a volume that may hold data. `isMarked` is false when it is missing, was never used, has a later generation of
-   * the same record, or the agent can't write to the engine's directories.
+   * Writes a marker for a volume that may hold data. `isMarked` is false if the volume is missing, was never used or has a later
+   * generation of the same record, or if the agent can't write to the engine's directories.
    */
   mark: {
     request: { readonly name: string; readonly marker: VolumeMarker };
     response: { readonly isMarked: boolean };
   };
-  /** Removes a volume and the ended containers of tasks that hold it. 'in-use' when another container has it. */
+  /** Removes a volume and the exited task containers that reference it. Fails with 'in-use' when another container uses the volume. */
   remove: {
     request: { readonly name: string };
     response: { readonly existed: boolean };
   };
   /**
-   * Reports a directory of the host under a volume's name from now on. Fails unless a directory is at `path`. With
-   * `contents`, it must hold data, or must hold none and is created if it is missing.
+   * Makes the node report a host directory under a volume's name from now on. Fails unless `path` is a directory. `contents` can
+   * require that the directory holds data, or that it is empty, in which case a missing directory is created.
    */
   'add-directory': {
     request: {
@@ -50,9 +50,9 @@ export interface HostRequests {
     };
     response: Record<string, never>;
   };
-  /** What the host has of a compose project's data. */
+  /** Reports which data of a Compose project the host has. */
   paths: { request: HostPathsRequest; response: HostReport };
-  /** The paths that an image declares with `VOLUME`; absent when the node lacks the image and is not to pull it. */
+  /** Returns the paths that an image declares with `VOLUME`. They are absent when the node lacks the image and may not pull it. */
   'image-volumes': {
     request: {
       readonly image: string;
@@ -62,7 +62,7 @@ export interface HostRequests {
   };
 }
 
-/** Each member is `kind: { request; response; progress? }`. */
+/** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
 export interface VolumeRequests extends HostRequests, TransferRequests, BackupRequests, LoadRequests {}
 
 export type VolumeRequestKind = keyof VolumeRequests;

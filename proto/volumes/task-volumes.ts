@@ -1,4 +1,4 @@
-/** What a task's agent is told about the records of its volumes, as JSON in a label of the task. */
+/** The information about a task's volume records that its agent receives, as JSON in a task label. */
 import type { VolumeId } from '../objects/ids.ts';
 import type { VolumeEvidence } from '../objects/volume.ts';
 
@@ -8,7 +8,7 @@ export interface TaskVolume {
   readonly name: string;
   readonly id: VolumeId;
   readonly generation: number;
-  /** What must be there before the task starts; absent: the volume may be new. */
+  /** The evidence that must exist before the task starts. If absent, the volume may be new. */
   readonly expected?: VolumeEvidence;
   /** Why the task must not start on this node at all. */
   readonly refusal?: string;

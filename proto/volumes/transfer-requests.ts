@@ -1,27 +1,27 @@
-/** What the leader asks of nodes to copy the data of volumes and to replace it. Each request may be repeated. */
+/** The leader's requests for copying and replacing the data of volumes. Each request is safe to repeat. */
 import type { Labels } from '../objects/objects.ts';
 import type { VolumeMarker } from '../objects/volume.ts';
 
-/** Where a node connects to send or receive; see transfer-connection.ts. */
+/** Where a node connects to send or receive; see bulk/connection.ts. */
 export interface TransferChannel {
-  /** host:port of the manager that relays. */
+  /** The host:port of the manager that relays the data. */
   readonly address: string;
   readonly operation: string;
-  /** Distinguishes the connections of one operation. */
+  /** An id that distinguishes the connections of one operation. */
   readonly id: string;
 }
 
-/** A volume that is read. */
+/** The source volume of a transfer. */
 export interface SourceVolume {
   readonly name: string;
-  /** The request fails unless the volume has this marker. Absent: the owner has not been marked. */
+  /** The request fails unless the volume has this marker. Absent when the owner's volume has not been marked. */
   readonly marker?: VolumeMarker | undefined;
 }
 
 /** A running container that mounts a volume. */
 export interface RunningContainer {
   readonly name: string;
-  /** Absent unless it is a task's. */
+  /** The container's task. Absent if the container belongs to no task. */
   readonly taskId?: string | undefined;
   readonly isWriter: boolean;
 }
@@ -32,24 +32,24 @@ export interface StagingNeeds {
   readonly labels: Labels;
   readonly freeBytes?: number | undefined;
   readonly program?: 'rsync' | 'tar' | undefined;
-  /** The `remap` of the node that the data comes from. */
+  /** The source node's `remap`: the UID:GID of the containers' root on that host. */
   readonly remap?: string | undefined;
-  /** The data is for this directory of the host. `isForced`: it may replace data that the cluster does not know. */
+  /** Set when the data goes into a host directory. With `isForced`, unknown data in that directory may be replaced. */
   readonly directory?: { readonly path: string; readonly isForced: boolean } | undefined;
 }
 
 interface CopyPass {
   readonly channel: TransferChannel;
   readonly isFinal: boolean;
-  /** The leader compares the digests after the final pass. Leaders of 0.3.0 don't, and their passes are refused. */
+  /** Set when the leader will compare digests after the final pass. Leaders of 0.3.0 don't, so agents refuse their copies. */
   readonly isCompared?: true;
 }
 
 /** Two directories have the same data when both parts are equal. */
 export interface DirectoryDigest {
-  /** Of the names, types, owners, modes and contents of all files. */
+  /** A digest of the names, types, owners, modes and contents of all files. */
   readonly content: string;
-  /** Of which names are hard links to the same file. */
+  /** A digest of which names are hard links to the same file. */
   readonly links: string;
 }
 
@@ -82,16 +82,16 @@ export interface TransferRequests {
     request: { readonly name: string; readonly staging: string } & StagingNeeds;
     response: Nothing;
   };
-  /** One pass of rsync. The final one fails when a container writes to the volume. */
+  /** Runs one pass of rsync. The final pass fails when a container writes to the volume. */
   'send-copy': {
     request: SourceVolume & CopyPass;
     response: Nothing;
   };
-  /** The other end of send-copy. */
+  /** Receives the data that `send-copy` sends. */
   'receive-copy': {
     request: CopyPass & {
       readonly staging: string;
-      /** The part of the digests that differed. The pass then compares the content of all files. */
+      /** The part of the digests that differed. If set, this pass compares the content of all files. */
       readonly repair?: keyof DirectoryDigest | undefined;
     };
     response: {
@@ -100,7 +100,7 @@ export interface TransferRequests {
     };
     progress: { readonly bytes: number };
   };
-  /** Reads all of the volume. It fails when a container writes to the volume. */
+  /** Reads the whole volume to compute its digest. Fails when a container writes to the volume. */
   'digest-source': { request: SourceVolume; response: DirectoryDigest };
   'digest-staging': { request: { readonly staging: string }; response: DirectoryDigest };
   /** Sends a tar archive. Unless `isLive`, it fails when a container writes to the volume. */
@@ -120,19 +120,19 @@ export interface TransferRequests {
     response: Nothing;
   };
   /**
-   * The data of `name` becomes an old copy, and that of `staging` takes its place and gets the marker. 'not-found' when
-   * the staged data is gone.
+   * Turns the data of `name` into an old copy, replaces it with the data of `staging`, and writes the marker. Fails with
+   * 'not-found' when the staged data is gone.
    */
   activate: {
     request: { readonly name: string; readonly staging: string; readonly marker: VolumeMarker };
     response: Nothing;
   };
-  /** The volume becomes an old copy if it still has this marker. */
+  /** Turns the volume into an old copy if it still has the given marker. */
   retire: {
     request: { readonly name: string; readonly marker: VolumeMarker };
     response: Nothing;
   };
-  /** Removes a staging volume or an old copy. A volume without the label of those stays. */
+  /** Removes a staging volume or an old copy. A volume without the staging or old-copy label is never removed. */
   'remove-copy': {
     request: { readonly name: string };
     response: Nothing;

@@ -9,8 +9,8 @@ const only = async (node: TestNode) => {
   return containers[0]!;
 };
 
-describe('agent: a task from its assignment to its end', () => {
-  it('runs it, reports every state, and keeps the container until the task is removed', async () => {
+describe('agent: the life cycle of a task', () => {
+  it('runs an assigned task, reports every state, and keeps the container until the task is removed', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -40,7 +40,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.deepEqual({ create, start, inspect, list }, { create: 30, start: 30, inspect: 30, list: 1 });
   });
 
-  it('starts forty at a time', async () => {
+  it('starts at most forty containers at a time', async () => {
     const node = await startNode({ startMs: [1_000, 1_000] });
     for (let index = 0; index < 100; index += 1) node.managers.assign(wireTask(`t${index}`));
     const beganMs = node.clock.monotonicMs();
@@ -51,7 +51,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.ok(tookMs >= 3_000 && tookMs < 3_500, `took ${tookMs} ms`);
   });
 
-  it('reports what it waits for while a step takes long: the image, the networks, the engine', async () => {
+  it('reports whether a slow task is waiting for its image, its networks or the engine', async () => {
     const node = await startNode({ pullMs: [3_000, 3_000], startMs: [3_000, 3_000] });
     const { engine } = node;
     const later =
@@ -85,7 +85,7 @@ describe('agent: a task from its assignment to its end', () => {
     );
   });
 
-  it('does not report steps that are quick', async () => {
+  it('does not report a task’s intermediate steps when they finish quickly', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -113,6 +113,10 @@ describe('agent: a task from its assignment to its end', () => {
       /^starting container failed: the simulated engine cannot start/,
     );
     assert.equal(node.managers.last('t3')!.container?.exit_code, 127);
+    assert.deepEqual(
+      ['t2', 't3'].map((id) => Boolean(node.managers.last(id)!.is_start_failure)),
+      [false, true],
+    );
     node.managers.assign(
       wireTask('t4', 'web:1', { spec: { container: { image: 'web:1', env: ['A={{.Nope}}'] } } }),
     );
@@ -120,7 +124,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.match(node.managers.last('t4')!.err!, /there is no \.Nope/);
   });
 
-  it('reports generic resources, its own configuration before the engine’s', async () => {
+  it('reports generic resources, and prefers its own configuration to the engine’s', async () => {
     const discrete = (Kind: string, Value: number) => ({ DiscreteResourceSpec: { Kind, Value } });
     const named = (Kind: string, Value: string) => ({ NamedResourceSpec: { Kind, Value } });
     const node = await startNode(
@@ -135,7 +139,7 @@ describe('agent: a task from its assignment to its end', () => {
     ]);
   });
 
-  it('waits for health, and fails a task that loses it', async () => {
+  it('waits until a task is healthy, and fails the task when it becomes unhealthy', async () => {
     const node = await startNode();
     const healthcheck = { test: ['CMD', 'true'] };
     node.managers.assign(
@@ -155,7 +159,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.equal((await only(node)).phase, 'exited');
   });
 
-  describe('a start interval, on an engine that does not support it', () => {
+  describe('the start interval of a health check', () => {
     const second = (seconds: string) => ({ seconds, nanos: 0 });
     const startPeriod = 20;
     const begin = async (test: string[], knowsStartInterval = false) => {
@@ -168,7 +172,7 @@ describe('agent: a task from its assignment to its end', () => {
       return node;
     };
 
-    it('is implemented by the agent’s own checks: the first that passes makes the task run', async () => {
+    it('is emulated by the agent on older engines, and the task counts as running after the first passing check', async () => {
       const node = await begin(['CMD', 'echo', 'well']);
       await node.clock.run(1_900);
       assert.equal(node.managers.last('t1')!.state, 'STARTING');
@@ -179,7 +183,7 @@ describe('agent: a task from its assignment to its end', () => {
       await node.untilState('t1', 'FAILED');
     });
 
-    it('a check that fails is ignored, and there are none after the start period', async () => {
+    it('does not fail a task when the agent’s own check fails, and causes no such checks after the start period', async () => {
       const node = await begin(['CMD-SHELL', 'no such program']);
       await node.clock.run((startPeriod + 60) * 1_000);
       assert.equal(node.managers.last('t1')!.state, 'STARTING');
@@ -189,7 +193,7 @@ describe('agent: a task from its assignment to its end', () => {
       await node.untilState('t1', 'RUNNING');
     });
 
-    it('the agent runs no checks where the engine supports it', async () => {
+    it('is left to the engine when the engine supports it', async () => {
       const node = await begin(['CMD', 'echo', 'well'], true);
       await node.clock.run(10_000);
       assert.equal(node.managers.last('t1')!.state, 'STARTING');
@@ -206,7 +210,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.match(node.managers.last('t1')!.err!, /^task: non-zero exit \(137\): OOM/);
   });
 
-  it('prepares a task whose desired state is ready, and starts it when that becomes running', async () => {
+  it('prepares a task whose desired state is "ready", and starts the task when the desired state becomes "running"', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1', 'web:1', { desired_state: 'READY' }));
     await node.untilState('t1', 'READY');
@@ -217,7 +221,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.equal(node.engine.calls.create, 1);
   });
 
-  it('waits for a task’s grace, and shuts down one whose image is being pulled at once', async () => {
+  it('waits for a task’s grace period, but shuts a task down immediately while its image is being pulled', async () => {
     const node = await startNode({ pullMs: [60_000, 60_000] });
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'PREPARING');
@@ -226,7 +230,7 @@ describe('agent: a task from its assignment to its end', () => {
     assert.deepEqual(await node.engine.list({}), []);
   });
 
-  it('kills what does not stop within its grace', async () => {
+  it('kills a container that does not stop within its grace period', async () => {
     const node = await startNode();
     const labels = { 'shoal.simulated.stop-ms': '60000' };
     const spec = { container: { image: 'web:1', labels, stop_grace_period: { seconds: '2' } } };
@@ -252,8 +256,8 @@ describe('agent: a task from its assignment to its end', () => {
   });
 });
 
-describe('agent: an engine that becomes unavailable', () => {
-  it('reports the state of its tasks before it reports that its engine answers again', async () => {
+describe('agent: an outage of the engine', () => {
+  it('the agent reports the states of its tasks before it reports that the engine is back', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -265,7 +269,7 @@ describe('agent: an engine that becomes unavailable', () => {
     assert.equal(node.managers.last('t1')!.state, 'FAILED');
   });
 
-  it('loses no task when containers survive', async () => {
+  it('the agent loses no task when the containers survive', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -287,7 +291,7 @@ describe('agent: an engine that becomes unavailable', () => {
     assert.equal(node.engine.calls.create, 1);
   });
 
-  it('is reported as the reason why a task does not start', async () => {
+  it('the agent reports the unavailable engine as the reason why a task does not start', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1', 'web:1', { desired_state: 'READY' }));
     await node.untilState('t1', 'READY');
@@ -301,7 +305,7 @@ describe('agent: an engine that becomes unavailable', () => {
     assert.equal(node.managers.last('t1')!.err, '');
   });
 
-  it('fails the tasks whose containers the engine killed', async () => {
+  it('the agent fails the tasks whose containers the engine killed', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -315,7 +319,7 @@ describe('agent: an engine that becomes unavailable', () => {
     );
   });
 
-  it('fails a task that exits with 0 when the engine stops it, but not a task that finishes meanwhile', async () => {
+  it('a task that the engine stopped fails despite exit code 0, but a task that finished by itself completes', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('server'));
     node.managers.assign(wireTask('job'));
@@ -332,7 +336,7 @@ describe('agent: an engine that becomes unavailable', () => {
     );
   });
 
-  it('executes changes that came in the meantime', async () => {
+  it('the agent applies the assignments that arrived during the outage once the engine is back', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -347,7 +351,7 @@ describe('agent: an engine that becomes unavailable', () => {
     assert.equal((await only(node)).name, 'web.1.t2');
   });
 
-  it('describes the node with its engine and its resources', async () => {
+  it('the agent describes the node with its engine and its resources', async () => {
     const node = await startNode({ engineId: 'engine-7', nanoCpus: 4e9, memoryBytes: 1024 });
     const description = node.managers.descriptions[0]!;
     assert.equal(description.hostname, 'host-1');
@@ -360,8 +364,8 @@ describe('agent: an engine that becomes unavailable', () => {
   });
 });
 
-describe('agent: leaving', () => {
-  it('ends its tasks and removes all containers, networks and files', async () => {
+describe('agent: leaving the cluster', () => {
+  it('the agent stops its tasks and removes all containers, networks and files', async () => {
     const node = await startNode();
     const network = {
       id: 'net0000000000000000000001',

@@ -1,4 +1,4 @@
-/** A node's certificate while the wall clock of its machine is changed, forwards and backwards. */
+/** Tests a node's certificate while its machine's wall clock is set forwards and backwards. */
 import assert from 'node:assert/strict';
 import type { AgentIdentityOptions, IdentityCalls } from '../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
@@ -28,7 +28,7 @@ describe('the certificate of a node whose clock is changed', () => {
     monotonicMs: () => clock.monotonicMs(),
     after: (delayMs, action) => clock.after(delayMs, action),
   };
-  /** A certificate as an authority with the clock `now` issues it. */
+  /** Returns a certificate issued by an authority whose clock shows `now`. */
   const issued = (role: NodeRole, now: number, name: string): NodeIdentity => {
     const certificate: NodeCertificate = {
       nodeId: asId('n'),
@@ -77,7 +77,7 @@ describe('the certificate of a node whose clock is changed', () => {
     identity.startRenewing();
   }
 
-  it('a manager issues itself a certificate when its own is not valid for another year', async () => {
+  it('a manager issues itself a certificate when its stored certificate only becomes valid in a year', async () => {
     await files.write(issued('manager', clock.now() + yearMs, 'future'));
     await load('manager');
     await clock.run(1);
@@ -98,7 +98,7 @@ describe('the certificate of a node whose clock is changed', () => {
     assert.equal(name(), 'known');
   });
 
-  it('a manager whose clock is behind issues itself a certificate when it receives one that is not valid yet', async () => {
+  it('a manager whose clock is behind issues itself a certificate when the certificate that it receives is not valid yet', async () => {
     await files.write(issued('manager', clock.now(), 'known'));
     let requests = 0;
     await load('manager', {
@@ -129,7 +129,7 @@ describe('the certificate of a node whose clock is changed', () => {
     assert.deepEqual(events, ['out', 'valid']);
   });
 
-  it('a removed node learns it, although its certificate was issued by a clock that was ahead', async () => {
+  it('a removed node learns of its removal even when its certificate was issued by a clock that was ahead', async () => {
     await files.write(issued('worker', clock.now() + yearMs, 'future'));
     const refused = (code: 'unauthenticated' | 'permission-denied') => () =>
       Promise.reject(new ShoalError(code, 'refused'));

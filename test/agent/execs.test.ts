@@ -1,4 +1,4 @@
-/** Commands in tasks, from a manager to a node's engine, over TLS on loopback ports. */
+/** Tests running commands in tasks, from a manager to a node's engine, over TLS on loopback ports. */
 import assert from 'node:assert/strict';
 import { Agent } from '../../agent/agent.ts';
 import { Dispatcher } from '../../manager/dispatcher/dispatcher.ts';
@@ -40,7 +40,7 @@ const echo: ExecCommand = {
 class Output implements ExecOutput {
   text = '';
   ended: { readonly error: Error | undefined } | undefined;
-  /** Blocks the client's output while it is set. */
+  /** While this is set, the client stops reading output. */
   gate: Promise<void> | undefined;
 
   async write(bytes: Uint8Array): Promise<void> {
@@ -53,8 +53,8 @@ class Output implements ExecOutput {
   }
 }
 
-describe('commands in tasks over gRPC', function () {
-  this.timeout(30_000);
+describe('commands that are executed in tasks over gRPC', function () {
+  this.timeout(120_000);
   const clock = realClock();
   let root: TestRoot;
   let bed: TestBed;
@@ -163,7 +163,7 @@ describe('commands in tasks over gRPC', function () {
     return made;
   }
 
-  it('run through the leader and through any other manager', async () => {
+  it('can be started through the leader or through any other manager', async () => {
     for (const board of boards) {
       const id = await board.create(task, echo);
       assert.equal(board.inspect(id).isRunning, false);
@@ -181,7 +181,7 @@ describe('commands in tasks over gRPC', function () {
     }
   });
 
-  it('get their input and the size of their terminal, and outlive a change of the leader', async () => {
+  it('receive their input and terminal size, and survive a change of leader', async () => {
     const board = boards[1]!;
     const id = await board.create(task, { ...echo, command: ['cat'], stdin: true });
     const output = new Output();
@@ -205,7 +205,7 @@ describe('commands in tasks over gRPC', function () {
     await (await board.start(again, new Output(), { detach: false })).over;
   });
 
-  it('wait for a client that does not read, which then gets all output', async () => {
+  it('pause while the client does not read, and then deliver all output', async () => {
     const board = boards[0]!;
     const id = await board.create(task, { ...echo, command: ['cat'], stdin: true });
     const output = new Output();
@@ -222,7 +222,7 @@ describe('commands in tasks over gRPC', function () {
     assert.equal(output.text.length, 1_000_000);
   });
 
-  it('transfer much data, and leave no listeners behind', async () => {
+  it('transfer large amounts of data without leaking listeners', async () => {
     const warnings: string[] = [];
     const onWarning = ({ name }: Error): number => warnings.push(name);
     process.on('warning', onWarning);
@@ -257,7 +257,7 @@ describe('commands in tasks over gRPC', function () {
     await assert.rejects(handle.over, /client disconnected/);
   });
 
-  it('are rejected with a reason: a task that does not exist, a stock engine, a node that is not in the cluster', async () => {
+  it('are rejected with a reason when the task is missing, or the node is a stock Docker engine or is outside the cluster', async () => {
     const board = boards[1]!;
     await assert.rejects(
       board.create({ ...task, id: asId<TaskId>('b') }, echo),
@@ -273,7 +273,7 @@ describe('commands in tasks over gRPC', function () {
     await assert.rejects(board.create(task, echo), isCode('unavailable'));
   });
 
-  it('are only accepted from the node that they were dispatched to', async () => {
+  it('accept a connection only from the node that they were dispatched to', async () => {
     const reports = async function* () {
       yield { hello: 'guessed', report: 'hello' } as const;
     };

@@ -1,6 +1,6 @@
 /**
- * Managers of a cluster for tests of the agent. Tests set which of them run and lead, and which tasks they
- * assign; everything that the agent reports is recorded.
+ * Fake managers for tests of the agent. Tests choose which managers run, which one leads, and which tasks are assigned.
+ * Everything that the agent reports is recorded.
  */
 import type {
   ConnectDispatcher,
@@ -24,15 +24,15 @@ import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 
 type Change = NonNullable<WireAssignments['changes']>[number];
 
-/** One manager: its address, whether it answers, whether it leads. */
+/** The state of one fake manager, such as its address and whether it answers. */
 export interface FakeManager {
   readonly address: string;
   isAlive: boolean;
-  /** Accepts data without answering, as after a power failure. */
+  /** Whether the manager accepts data without answering, as after a power failure. */
   isSilent: boolean;
-  /** It answers only when this is false again. */
+  /** While this is true, the manager delays its answers. */
   isBusy: boolean;
-  /** It is elected, but not ready to lead. */
+  /** Whether the manager is elected but not yet ready to lead. */
   isTakingOver: boolean;
 }
 
@@ -49,19 +49,19 @@ export class FakeManagers {
   readonly managers: readonly FakeManager[];
   leader: string;
   heartbeatMs = 1_000;
-  /** For connections from now on. */
+  /** The timeout factor that new connections get. */
   timeoutFactor = 1;
   successor: string | undefined;
   /** Every status that was acknowledged, in order. */
   readonly reports: { readonly taskId: string; readonly status: WireStatus }[] = [];
   readonly descriptions: WireDescription[] = [];
-  /** Addresses of connections, in order. */
+  /** The manager addresses that the agent has connected to, in order. */
   readonly connections: string[] = [];
   readonly logLines: LogMessage[] = [];
   readonly closedSubscriptions: string[] = [];
   beats = 0;
   refusesReports = false;
-  /** Announcements that a daemon stops, in order, and the error that answers them. */
+  /** The received shutdown announcements in order, and the error to answer them with. */
   readonly announcedEnds: { readonly manager: string; readonly hostStops: boolean }[] = [];
   refusesEnds: ShoalError | undefined;
   session: LiveSession | undefined;
@@ -91,7 +91,7 @@ export class FakeManagers {
     return this.managers.find((manager) => manager.address === address)!;
   }
 
-  /** The manager's process ends: its connections break. */
+  /** Simulates the death of the manager's process, which breaks its connections. */
   kill(address: string): void {
     this.manager(address).isAlive = false;
     const session = this.session;
@@ -108,7 +108,7 @@ export class FakeManagers {
     session.handlers.onEnd(error);
   }
 
-  /** Assigns a task, or assigns it again; `with`: secrets and configs in the same message. */
+  /** Assigns or reassigns a task. `payloads` are secrets and configs to send in the same message. */
   assign(task: WireTask, ...payloads: Change[]): void {
     this.#tasks.set(task.id ?? '', { action: 'UPDATE', assignment: { task, item: 'task' } });
     for (const payload of payloads) this.#tasks.set(keyOf(payload), payload);
@@ -125,7 +125,7 @@ export class FakeManagers {
     this.#tasks.delete(taskId);
   }
 
-  /** Sends a message that does not continue the previous one. */
+  /** Sends a message whose revision does not follow the previous message's. */
   skipRevision(): void {
     this.#revision += 1;
   }

@@ -1,4 +1,4 @@
-/** The agent against the managers' own dispatcher and log broker, over TLS on a loopback port. */
+/** Tests the agent against the managers' real dispatcher and log broker, over TLS on a loopback port. */
 import assert from 'node:assert/strict';
 import { Agent } from '../../agent/agent.ts';
 import { Dispatcher } from '../../manager/dispatcher/dispatcher.ts';
@@ -127,7 +127,7 @@ describe('agent over gRPC', () => {
 
   const running = () => waitFor(() => bed.task('a').Status.State === 'running', patienceMs, 'a running task');
 
-  it('finds the leader, registers, runs its task and reports it', async () => {
+  it('finds the leader, registers, runs its task and reports the task’s status', async () => {
     await running();
     const session = agent.session;
     assert.equal(session.kind === 'established' && session.address, managers[1]!.address);
@@ -141,7 +141,7 @@ describe('agent over gRPC', () => {
     assert.equal(bed.task('a').Status.Err, 'task: non-zero exit (4)');
   });
 
-  it('takes assignments as they change', async () => {
+  it('applies assignments as they change', async () => {
     await running();
     bed.commit({ op: 'create', kind: 'task', object: { ...makeTask('b', nodeId), Slot: 2 } });
     await waitFor(() => bed.task('b').Status.State === 'running', patienceMs, 'the second task');

@@ -1,4 +1,4 @@
-/** Stores in memory in place of an agent's files, for tests and simulated nodes. */
+/** In-memory replacements for an agent's files, for tests and simulated nodes. */
 import type { FileMount } from '../../agent/engine/container-spec.ts';
 import type { Contact } from '../../agent/tasks/isolation-monitor.ts';
 import type { PlannedFile, TaskFiles } from '../../agent/tasks/secret-files.ts';
@@ -44,7 +44,7 @@ export class MemoryTaskStore implements TaskStore {
   }
 }
 
-/** Files that are only kept in memory: for the simulated engine, whose containers read nothing. */
+/** Keeps task files only in memory, which is enough because simulated containers read no files. */
 export class MemoryTaskFiles implements TaskFiles {
   readonly files = new Map<string, readonly PlannedFile[]>();
 

@@ -18,15 +18,15 @@ export interface TestNode {
   readonly taskStore: MemoryTaskStore;
   readonly files: MemoryTaskFiles;
   agent: Agent;
-  /** A new agent with the same engine and stored state, as after a restart of the daemon. */
+  /** Starts a new agent with the same engine and stored state, as after a restart of the daemon. */
   restart(): Promise<void>;
   /** Lets time pass until the condition holds. */
   until(condition: () => boolean, what?: string): Promise<void>;
-  /** Lets time pass until the task's acknowledged state is this. */
+  /** Lets time pass until the managers have acknowledged `state` for the task. */
   untilState(taskId: string, state: string): Promise<void>;
 }
 
-/** Starts a node with a session. */
+/** Starts a node and waits until its agent has a session. */
 export async function startNode(
   engineOptions: Partial<SimulatedEngineOptions> = {},
   addresses: readonly string[] = ['m1:2377'],

@@ -8,7 +8,7 @@ import {
 } from '../../agent/dispatcher-client.ts';
 import { ReconnectingStream, type ReconnectingStreamHandlers } from '../../agent/reconnecting-stream.ts';
 import { createRpcServer, type RpcServer } from '../../proto/rpc/grpc-server.ts';
-import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { duplexHandler, streamSink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay, silentLog } from '../../proto/runtime/runtime.ts';
 import { makeRoot } from '../proto/certificates.ts';
@@ -28,7 +28,7 @@ interface Call extends StreamHandlers<Received<typeof method>> {
 const unavailable = new ShoalError('unavailable', 'connection reset');
 const hourMs = 3_600_000;
 
-/** A connected stream. `onCall` plays the manager. */
+/** Returns a connected stream. `onCall` plays the role of the manager. */
 function connected(
   onCall: (call: Call, index: number, clock: VirtualClock) => void = () => {},
   handlers: Partial<Handlers> = {},
@@ -83,7 +83,7 @@ describe('a reconnecting stream', () => {
   ];
   for (const [title, lifetimes, opensAt] of backOffs) {
     for (const error of [unavailable, undefined]) {
-      it(`${title}, when they end ${error ? 'with' : 'without'} an error`, async () => {
+      it(`${title}, when the streams end ${error ? 'with' : 'without'} an error`, async () => {
         const { clock, seconds } = connected((call, index, time) => {
           if (index < lifetimes.length) time.after(lifetimes[index]! * 1000, () => call.onEnd(error));
         });
@@ -93,7 +93,7 @@ describe('a reconnecting stream', () => {
     }
   }
 
-  it('opens at once and without the earlier back-off in a new session', async () => {
+  it('opens immediately in a new session, and resets the back-off', async () => {
     const { clock, client, stream, seconds } = connected((call) => call.onEnd(unavailable));
     await clock.run(10_000);
     stream.disconnect();
@@ -119,7 +119,7 @@ describe('a reconnecting stream', () => {
   const endings = { disconnect: ['session ended'], stop: ['session ended', 'agent stopped'] };
   for (const [phase, reach, before] of phases) {
     for (const ending of ['disconnect', 'stop'] as const) {
-      it(`delivers and opens nothing after ${ending}() while it ${phase}`, async () => {
+      it(`delivers no message and does not reconnect when ${ending}() is called while the stream ${phase}`, async () => {
         const { clock, calls, events, stream } = connected();
         const call = calls[0]!;
         reach(call);
@@ -171,7 +171,7 @@ describe('a reconnecting stream', () => {
     });
   }
 
-  it('keeps the late response and the late failure of a closed stream away from the next one', async () => {
+  it('ignores a late response or failure of a closed stream after the next stream has opened', async () => {
     const { clock, calls } = connected(undefined, {
       onMessage: async ({ id = 0 }, { send }) => {
         await delay(clock, 5_000);
@@ -208,12 +208,12 @@ describe('a reconnecting stream over gRPC', () => {
     await server.close();
   });
 
-  it('comes back after a refusal, carries messages both ways, and is closed on the manager when it ends', async () => {
+  it('reconnects after a refusal, carries messages both ways, and closes the manager’s side when stopped', async () => {
     const seen: unknown[] = [];
     server.addService('Maintenance', {
       Watch: duplexHandler((call) => {
         if (seen.push('opened') === 1) throw unavailable;
-        void sinkOf(call).send({ id: 7 });
+        void streamSink(call).send({ id: 7 });
         return { report: ({ id }) => seen.push(id), close: () => seen.push('closed') };
       }),
     });

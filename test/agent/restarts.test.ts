@@ -1,4 +1,4 @@
-/** Restarts of a daemon whose containers keep running, or don't. */
+/** Tests restarts of a daemon, with and without surviving containers. */
 import assert from 'node:assert/strict';
 import { containerLabels } from '../../agent/engine/container-spec.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
@@ -11,7 +11,7 @@ const only = async (node: TestNode) => {
   return containers[0]!;
 };
 
-describe('agent: restarts', () => {
+describe('a restarted agent', () => {
   it('finds running containers and leaves them unchanged', async () => {
     const node = await startNode();
     for (const id of ['t1', 't2', 't3']) node.managers.assign(wireTask(id));
@@ -44,7 +44,7 @@ describe('agent: restarts', () => {
     await node.until(() => node.engine.states().length === 0);
   });
 
-  it('removes a container that the engine creates late for the previous daemon', async () => {
+  it('removes a container that the previous daemon requested and the engine creates only after the restart', async () => {
     const node = await startNode();
     const task = wireTask('t1', 'web:1', { status: { state: 'PREPARING' }, desired_state: 'SHUTDOWN' });
     node.managers.assign(task);
@@ -55,7 +55,7 @@ describe('agent: restarts', () => {
     await node.until(() => node.engine.states().length === 0);
   });
 
-  it('reports containers that ended in the meantime', async () => {
+  it('reports containers that exited while the daemon was down', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -71,7 +71,7 @@ describe('agent: restarts', () => {
     ['a moment', 2_000],
     ['too long', 20_000],
   ] as const) {
-    it(`is not available before its engine has reported its tasks, which took ${took}`, async () => {
+    it(`does not report itself as available before the engine has listed the containers, when the listing took ${took}`, async () => {
       const node = await startNode();
       node.managers.assign(wireTask('t1'));
       await node.untilState('t1', 'RUNNING');
@@ -100,7 +100,7 @@ describe('agent: restarts', () => {
     });
   }
 
-  it('finds containers by label whose stored state is lost, and starts none twice', async () => {
+  it('finds containers by label when the stored state is lost, and starts no task twice', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -113,7 +113,7 @@ describe('agent: restarts', () => {
     assert.equal((await only(node)).phase, 'running');
   });
 
-  it('reports a container that ended before its task was assigned again', async () => {
+  it('reports a container that exited before its task was assigned again', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');
@@ -129,7 +129,7 @@ describe('agent: restarts', () => {
     assert.equal(node.engine.calls.create, 1);
   });
 
-  it('reports again that a task is prepared, if no manager has received it', async () => {
+  it('reports again that a task is prepared if no manager has received that report', async () => {
     const node = await startNode();
     node.managers.refusesReports = true;
     node.managers.assign(wireTask('t1', 'web:1', { desired_state: 'READY' }));
@@ -157,7 +157,7 @@ describe('agent: restarts', () => {
     await node.untilState('t1', 'RUNNING');
   });
 
-  it('creates a container again, once, that may be incomplete', async () => {
+  it('recreates a possibly incomplete container exactly once', async () => {
     const node = await startNode();
     const task = wireTask('t1');
     const host = { id: nodeId, hostname: 'host-1', architecture: 'x86_64', os: 'linux' };
@@ -190,7 +190,7 @@ describe('agent: restarts', () => {
     assert.deepEqual(await node.engine.list({}), []);
   });
 
-  it('continues without managers, and reports all changes when one is back', async () => {
+  it('keeps running without managers, and reports all changes when a manager is back', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     await node.untilState('t1', 'RUNNING');

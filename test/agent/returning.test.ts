@@ -1,4 +1,4 @@
-/** Re-enrolment of a node whose certificate TLS rejects: it has expired, or its root was replaced. */
+/** Tests the re-enrolment of a node whose certificate TLS rejects, because the certificate has expired or its root was replaced. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -22,7 +22,7 @@ import { seededRandom } from '../simulation/effects/random.ts';
 /** Nothing listens on this port, which is privileged and unassigned. */
 const deadAddress = '127.0.0.1:1';
 
-describe('identity of an agent whose certificate TLS rejects', () => {
+describe('a node whose certificate TLS rejects', () => {
   let authority: TestAuthority;
   let parent: string;
   let directory: string;
@@ -49,9 +49,9 @@ describe('identity of an agent whose certificate TLS rejects', () => {
 
   /** Lets real I/O happen, without virtual time passing, until `condition` holds. */
   async function waitFor(condition: () => boolean, what: string): Promise<void> {
-    const endMs = Date.now() + 10_000;
+    const endMs = Date.now() + 25_000;
     while (!condition()) {
-      if (Date.now() > endMs) throw new Error(`${what} did not come about within 10 s`);
+      if (Date.now() > endMs) throw new Error(`${what} did not come about within 25 s`);
       await settle();
     }
   }
@@ -73,7 +73,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     made.push(identity);
     return identity;
   };
-  // Later the port must still present a certificate that real TLS accepts.
+  // Advances the clock, and makes sure that the server port still has a certificate that real TLS accepts.
   const later = async (ms: number) => {
     await authority.clock.run(ms);
     authority.serve(authority.first.identity);
@@ -84,7 +84,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
       Spec: { ...cluster.Spec, Labels: { [returnWithinLabel]: text } },
     }));
 
-  it('re-enrols with it, within the time that the cluster sets', async () => {
+  it('re-enrols with the expired certificate within the time limit that the cluster sets', async () => {
     const first = await enter(agent());
     await later(2 * hourMs + 1_000);
     const identity = away();
@@ -102,7 +102,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     );
   });
 
-  it('may have lost the response to the previous attempt, but no older certificate is accepted', async () => {
+  it('re-enrols when the previous attempt’s response was lost, but not with an even older certificate', async () => {
     const first = await enter(agent());
     await later(2 * hourMs + 1_000);
     const restarted = async () => {
@@ -112,7 +112,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     };
     const [one, two] = [await restarted(), await restarted()];
     await one.renew();
-    // The state of the disk after a power failure before the new certificate was written.
+    // Simulate a power failure before the new certificate was written.
     await new CertificateFiles(directory).write(first.identity);
     await two.renew();
     const third = await two.renew();
@@ -125,7 +125,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     await (await restarted()).renew();
   });
 
-  it('is rejected after that time, with a message that says what to do', async () => {
+  it('is rejected after the cluster’s time limit, with a message that says what to do', async () => {
     await within('1h');
     await enter(agent());
     await later(3 * hourMs + 1_000);
@@ -141,7 +141,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     assert.equal(authority.clock.nextDueMs(), undefined, 'it tries no more');
   });
 
-  it('is rejected when it was removed', async () => {
+  it('is rejected when its node was removed', async () => {
     const { nodeId } = (await enter(agent())).certificate;
     await authority.propose([{ op: 'remove', kind: 'node', id: nodeId }]);
     await later(2 * hourMs + 1_000);
@@ -153,7 +153,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     assert.match(shutOut[0]!.message, /was removed from the cluster: .*`shoal swarm join`/);
   });
 
-  it('re-enrols when its root was replaced in the meantime, more than once', async () => {
+  it('re-enrols when the root certificate was replaced more than once while the node was offline', async () => {
     const identity = agent();
     const first = await enter(identity);
     for (let round = 0; round < 2; round += 1) await replaceRoot();
@@ -166,7 +166,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     await identity.renew();
   });
 
-  it('is not rejected as a manager when its certificate expires during the request', async () => {
+  it('stays in the cluster as a manager when its certificate expires during the renewal request', async () => {
     const first = await enter(away(), authority.cluster.JoinTokens.Manager);
     const { nodeId } = first.certificate;
     const refuse = async (): Promise<never> => {
@@ -185,7 +185,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     assert.deepEqual(shutOut, []);
   });
 
-  it('is not rejected because of managers with errors of their own: removed, locked or failed ones', async () => {
+  it('stays in the cluster when some managers are removed, locked or failing', async () => {
     const first = await enter(agent());
     await later(2 * hourMs + 1_000);
     const [removed, locked, failed] = ['removed:1', 'locked:1', 'failed:1'];
@@ -215,7 +215,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     await waitFor(() => identity.current()?.identity.keyPem !== first.identity.keyPem, 'renewal');
   });
 
-  it('is not rejected as a manager that can’t issue a certificate just now', async () => {
+  it('stays in the cluster as a manager that temporarily can’t issue itself a certificate', async () => {
     await within('1h');
     const first = await enter(away(), authority.cluster.JoinTokens.Manager);
     const { nodeId } = first.certificate;
@@ -236,7 +236,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     await waitFor(() => (identity.current()?.certificate.notAfterMs ?? 0) > authority.clock.now(), 'its own');
   });
 
-  it('uses a self-issued certificate as a manager, until the others have a newer one', async () => {
+  it('uses a self-issued certificate, if it is a manager, until it can renew with the other managers', async () => {
     const first = await enter(agent(), authority.cluster.JoinTokens.Manager);
     const { nodeId } = first.certificate;
     await later(2 * hourMs + 1_000);

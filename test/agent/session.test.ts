@@ -6,7 +6,7 @@ import { startNode, wireTask } from './node.ts';
 
 const three = ['m1:2377', 'm2:2377', 'm3:2377'];
 
-describe('session', () => {
+describe('an agent’s session with the managers', () => {
   it('sends heartbeats at the requested period', async () => {
     const node = await startNode();
     node.managers.heartbeatMs = 4_000;
@@ -42,7 +42,7 @@ describe('session', () => {
   });
 
   for (const successor of ['m1:2377', 'm3:2377']) {
-    it(`tries ${successor} first when the leader that named it is gone`, async () => {
+    it(`tries ${successor} first when the lost leader had named it as successor`, async () => {
       const node = await startNode({}, three);
       Object.assign(node.managers, { successor, leader: 'm2:2377' });
       node.agent.leaderHint('m2:2377');
@@ -55,7 +55,7 @@ describe('session', () => {
     });
   }
 
-  it('waits longer for the leader of a large cluster before it asks others', async () => {
+  it('waits longer for the leader of a large cluster before it asks other managers', async () => {
     const node = await startNode({}, three);
     Object.assign(node.managers, { heartbeatMs: 40_000, timeoutFactor: 5, leader: 'm2:2377' });
     node.agent.leaderHint('m2:2377');
@@ -67,7 +67,7 @@ describe('session', () => {
     assert.equal(node.agent.session.kind, 'connecting');
   });
 
-  it('changes at once to the leader that its own manager reports', async () => {
+  it('switches immediately to the leader that the node’s own manager reports', async () => {
     const node = await startNode({}, three);
     node.managers.manager('m1:2377').isSilent = true;
     node.managers.leader = 'm2:2377';
@@ -77,7 +77,7 @@ describe('session', () => {
     assert.ok(node.clock.monotonicMs() - beganMs < 10);
   });
 
-  it('waits for a manager that was elected and is not ready yet, but not for one without power', async () => {
+  it('waits for an elected manager that is not ready yet, but not for a manager that does not respond at all', async () => {
     const node = await startNode({}, three);
     node.managers.manager('m1:2377').isSilent = true;
     node.managers.manager('m2:2377').isTakingOver = true;
@@ -91,7 +91,7 @@ describe('session', () => {
     assert.deepEqual([...new Set(node.managers.connections)], ['m2:2377']);
   });
 
-  it('waits one second for a manager without power, and then longer each time', async () => {
+  it('waits one second for an unresponsive manager, and longer on each further attempt', async () => {
     const node = await startNode({}, three);
     for (const { address } of node.managers.managers) node.managers.manager(address).isSilent = true;
     node.managers.connections.length = 0;
@@ -104,7 +104,7 @@ describe('session', () => {
     assert.ok(node.managers.connections.length <= 12, `${node.managers.connections.length} attempts`);
   });
 
-  it('keeps the session with a busy leader, and asks other managers for the leader', async () => {
+  it('stays connected to a busy leader while asking other managers who leads', async () => {
     const node = await startNode({}, three);
     const session = node.managers.session;
     node.managers.manager('m1:2377').isBusy = true;
@@ -121,7 +121,7 @@ describe('session', () => {
     assert.deepEqual(node.managers.connections, []);
   });
 
-  it('waits twelve seconds for a busy manager that is the only one', async () => {
+  it('waits twelve seconds when the only manager is busy', async () => {
     const node = await startNode();
     const session = node.managers.session;
     node.managers.manager('m1:2377').isBusy = true;
@@ -151,7 +151,7 @@ describe('session', () => {
     await node.until(() => node.agent.session.kind === 'established');
   });
 
-  it('opens a new session when the manager no longer has its own', async () => {
+  it('opens a new session when the manager no longer knows the current session', async () => {
     const node = await startNode();
     node.managers.endSession(new ShoalError('not-found', 'no such session'));
     await node.until(() => node.agent.session.kind === 'established');
@@ -169,7 +169,7 @@ describe('session', () => {
     assert.equal((await node.engine.list({})).length, 2);
   });
 
-  it('removes tasks that are missing in a complete set', async () => {
+  it('removes tasks that are missing from a complete set of assignments', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));
     node.managers.assign(wireTask('t2'));
@@ -195,7 +195,7 @@ describe('session', () => {
     assert.deepEqual(node.managers.states('t1'), ['RUNNING']);
   });
 
-  it('passes on session messages, the last one also to later listeners', async () => {
+  it('passes session messages to listeners, and replays the last message to listeners that are added later', async () => {
     const node = await startNode();
     const roles: (string | undefined)[] = [];
     const off = node.agent.onSessionMessage((message) => roles.push(message.node?.spec?.desired_role));
@@ -205,7 +205,7 @@ describe('session', () => {
     assert.deepEqual(roles, [undefined, 'MANAGER']);
   });
 
-  it('has the managers’ addresses after a restart', async () => {
+  it('remembers the managers’ addresses after a restart', async () => {
     const node = await startNode({}, three);
     node.managers.kill('m1:2377');
     node.managers.leader = 'm2:2377';
@@ -215,8 +215,8 @@ describe('session', () => {
   });
 });
 
-describe('remotes', () => {
-  it('list all possible managers: of the last list, the reported leader, and of earlier lists', () => {
+describe('the addresses of managers', () => {
+  it('include the newest list of managers, the reported leader, and earlier lists', () => {
     const remotes = new Remotes(seededRandom(5), ['a:1']);
     remotes.replace([{ nodeId: 'b', address: 'b:1', weight: 1 }]);
     assert.deepEqual(remotes.addresses(), ['b:1', 'a:1']);
@@ -225,7 +225,7 @@ describe('remotes', () => {
     assert.deepEqual(remotes.addresses(), ['b:1', 'c:1', 'a:1'], 'also once the hint was followed');
   });
 
-  it('are chosen by weight among those with the fewest failures', () => {
+  it('are chosen by weight among the managers with the fewest failures', () => {
     const remotes = new Remotes(seededRandom(5), ['a:1']);
     assert.equal(remotes.pick(), 'a:1');
     remotes.replace([
@@ -245,7 +245,7 @@ describe('remotes', () => {
     assert.equal(remotes.pick(), 'b:1');
   });
 
-  it('include managers of earlier lists when all of the newest fail', () => {
+  it('include managers from earlier lists when all managers in the newest list fail', () => {
     const remotes = new Remotes(seededRandom(5), ['old:1']);
     remotes.replace([{ nodeId: 'a', address: 'a:1', weight: 1 }]);
     const picked: (string | undefined)[] = [];
@@ -261,7 +261,7 @@ describe('remotes', () => {
     );
   });
 
-  it('are empty without any address', () => {
+  it('are empty when no address was given', () => {
     assert.equal(new Remotes(seededRandom(5), []).pick(), undefined);
   });
 });

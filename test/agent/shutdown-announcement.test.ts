@@ -12,7 +12,7 @@ describe('the announcement that a daemon stops', () => {
     });
   }
 
-  it('is sent to the next leader when the present one ends first', async () => {
+  it('is sent to the next leader when the current leader stops first', async () => {
     const node = await startNode({}, ['m1:2377', 'm2:2377']);
     node.managers.manager('m1:2377').isAlive = false;
     const announced = node.agent.stop('daemon');
@@ -22,14 +22,14 @@ describe('the announcement that a daemon stops', () => {
     assert.deepEqual(node.managers.announcedEnds, [{ manager: 'm2:2377', hostStops: false }]);
   });
 
-  it('ends at once with managers that don’t support it', async () => {
+  it('is abandoned immediately when the managers don’t support such announcements', async () => {
     const node = await startNode();
     node.managers.refusesEnds = new ShoalError('not-supported', 'unknown service shoal.v1.Restart');
     await node.clock.runFor(node.agent.stop('daemon'), 10);
     assert.equal(node.agent.session.kind, 'stopped');
   });
 
-  it('takes a few seconds when no manager answers', async () => {
+  it('is abandoned after a few seconds when no manager answers', async () => {
     const node = await startNode();
     node.managers.kill('m1:2377');
     await node.clock.runFor(node.agent.stop('daemon'), 4_500);

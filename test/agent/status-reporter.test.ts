@@ -1,4 +1,4 @@
-/** Status reports to managers of which some don't answer. */
+/** Tests status reports when some managers don't answer. */
 import assert from 'node:assert/strict';
 import type { AgentStatus } from '../../agent/message-conversion.ts';
 import { StatusReporter, type StatusUpdate } from '../../agent/status-reporter.ts';
@@ -10,7 +10,7 @@ const never = () => new Promise<never>(() => {});
 const statesOf = (updates: readonly StatusUpdate[]) =>
   updates.map(({ task_id, status: { state } }) => `${task_id} ${state}`);
 
-describe('agent: reports', () => {
+describe('agent: status reports', () => {
   let clock: VirtualClock;
   let reporter: StatusReporter;
   let heard: string[];
@@ -25,7 +25,7 @@ describe('agent: reports', () => {
     heard = [];
   });
 
-  it('don’t wait for a connection that was replaced', async () => {
+  it('are not held up by a connection that has been replaced', async () => {
     reporter.connect(never);
     reporter.report('t1', status('running'));
     await clock.run(100);
@@ -36,7 +36,7 @@ describe('agent: reports', () => {
     assert.equal(reporter.pendingCount, 0);
   });
 
-  it('that the previous manager acknowledges late are not sent again, newer ones are', async () => {
+  it('are not resent after a late acknowledgement from the previous manager, unless the status has changed', async () => {
     let acknowledge = () => {};
     reporter.connect(
       () =>
@@ -56,7 +56,7 @@ describe('agent: reports', () => {
     assert.deepEqual(heard, ['t2 RUNNING']);
   });
 
-  it('are sent in one batch after the other, with the newest status of each task', async () => {
+  it('are sent one batch at a time, with the newest status of each task', async () => {
     let answers: (() => void)[] = [];
     reporter.connect(async (updates) => {
       heard.push(...statesOf(updates));
@@ -74,7 +74,7 @@ describe('agent: reports', () => {
     assert.deepEqual(heard, ['t1 PREPARING', 't1 RUNNING']);
   });
 
-  it('leave out a start that is over within moments, and don’t delay its end', async () => {
+  it('skip a brief "starting" state, and don’t delay the "running" state that follows', async () => {
     reporter.connect(hear);
     reporter.report('t1', status('starting'));
     await clock.run(55);

@@ -3,7 +3,6 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 
 const lookAgainMs = 10;
 
-/** The real time. */
 export function realClock(): Clock {
   return {
     now: () => Date.now(),

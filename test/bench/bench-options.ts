@@ -1,10 +1,10 @@
-/** What every bench has: a name, a check whether it can run on this machine, and a function that measures. */
+/** A bench has a name, a check of whether it can run on this machine, and a function that measures. */
 import type { Metric } from './report.ts';
 
 export interface BenchOptions {
-  /** The number of runs of ours; undefined for the bench's default. */
+  /** How many times Shoal is measured; undefined for the bench's default. */
   readonly runs: number | undefined;
-  /** For `agents`: the sizes of its clusters, and the managers of each. */
+  /** Only the `agents` bench uses these options: the sizes of its clusters, and the number of managers in each cluster. */
   readonly nodes: readonly number[] | undefined;
   readonly managers: number | undefined;
   readonly withPeer: boolean;
@@ -19,7 +19,11 @@ export interface Bench {
   readonly run: (options: BenchOptions) => Promise<Metric[]>;
 }
 
-/** SHOAL_BENCH_TINY=1 only tests that a bench works: it runs once, as small and short as possible, and judges no limit. */
+// Bench sizes are constants that are set before the command line is parsed, so `--tiny` becomes an environment variable here.
+// Child processes inherit the variable.
+if (process.argv.includes('--tiny')) process.env.SHOAL_BENCH_TINY = '1';
+
+/** `--tiny` only tests that a bench works: it runs once, as small and short as possible, and checks no limits. */
 export const isTiny = process.env.SHOAL_BENCH_TINY === '1';
 
 export function sized<T>(full: T, tiny: T): T {

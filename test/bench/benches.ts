@@ -1,4 +1,4 @@
-/** All benches. */
+/** The list of benches that `npm run bench` can run. */
 
 import type { Bench } from './bench-options.ts';
 import { convergence } from './convergence.ts';

@@ -1,4 +1,4 @@
-/** Child processes that carry out orders over Node's message channel, one at a time. */
+/** Child processes that execute commands ("orders") from their parent one at a time, over Node's message channel. */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 
@@ -9,7 +9,7 @@ interface Answer {
   readonly failed?: string;
 }
 
-/** Has `child` carry out `order`. Rejects with the child's error, or when the child ends first. */
+/** Sends `order` to `child` and returns the result. Rejects with the child's error, or when the child exits first. */
 export async function ask<T>(child: ChildProcess, order: object): Promise<T> {
   const ended = new AbortController();
   const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(boundMs)]);
@@ -26,7 +26,7 @@ export async function ask<T>(child: ChildProcess, order: object): Promise<T> {
   }
 }
 
-/** Called by the child: carries out orders until the channel closes, and ends the process then. */
+/** Runs in the child: executes orders until the channel closes, and then exits. */
 export function serveOrders<Order>(carryOut: (order: Order) => Promise<unknown>): void {
   process.on('message', (order: Order) => {
     carryOut(order).then(
@@ -37,7 +37,7 @@ export function serveOrders<Order>(carryOut: (order: Order) => Promise<unknown>)
   process.on('disconnect', () => process.exit(0));
 }
 
-/** Kills the process with SIGKILL, and waits until it has ended. */
+/** Kills the process with SIGKILL, and waits until it has exited. */
 export async function endProcess(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const ended = once(child, 'exit');

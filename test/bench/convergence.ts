@@ -1,9 +1,8 @@
 /**
- * How soon every host's kernel has a committed change, in a cluster of five hosts, three of them managers. A service
- * gets another published port, and `nft monitor` on each host reports when its rules change. The time is measured
- * from the response to the request, which comes after the commit, and also from the request itself, which includes
- * Raft and the disks. The bench also measures how long an outdated rule remains on a host after a partition has
- * ended.
+ * Measures how soon a committed change reaches every host's kernel, in a cluster of five hosts, three of them managers. A service
+ * gets another published port, and `nft monitor` on each host reports when its rules change. The time is measured from the
+ * response to the request, which comes after the commit, and also from the request itself, which includes Raft and the disks. The
+ * bench also measures how long an outdated rule remains on a host after a partition has ended.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -35,7 +34,7 @@ export const convergence: Bench = {
   run: measure,
 };
 
-/** The changes of our rules that a host's kernel reports, each with the time when it arrived. */
+/** Records each change of Shoal's rules that a host's kernel reports, with its arrival time. */
 class RuleMonitor {
   readonly host: LabHost;
   readonly #child: ChildProcess;
@@ -56,7 +55,7 @@ class RuleMonitor {
     this.#lines.length = 0;
   }
 
-  /** Waits for a line that matches, and returns when it arrived. */
+  /** Waits for a matching line, and returns its arrival time. */
   received(pattern: RegExp, withinMs = boundMs): Promise<number> {
     return waitClosely(`${pattern} on ${this.host.name}`, withinMs, () => {
       return this.#lines.find(({ text }) => pattern.test(text))?.atMs;
@@ -125,7 +124,7 @@ async function makeService(host: LabHost): Promise<void> {
   });
 }
 
-/** Publishes `port` instead of the previous one, and returns when the request began and when the response arrived. */
+/** Replaces the published port with `port`, and returns the times of the request and of the response. */
 async function publish(host: LabHost, port: number): Promise<{ beganAt: number; answeredAt: number }> {
   const client = clientOf(host);
   const { Spec, Version } = await client.get<{ Spec: object; Version: { Index: number } }>(
@@ -146,7 +145,7 @@ async function publish(host: LabHost, port: number): Promise<{ beganAt: number; 
 const added = (port: number) => new RegExp(`^add element inet shoal shoal_ports \\{.* ${port}\\b`);
 const deleted = (port: number) => new RegExp(`^delete element inet shoal shoal_ports \\{.* ${port}\\b`);
 
-/** Changes the port until every monitor reports it, because monitors don't say when they have started. */
+/** Changes the port until every monitor reports the change, because monitors don't signal when they have started. */
 async function warmUp(lab: Lab, monitors: readonly RuleMonitor[]): Promise<void> {
   const leader = await leaderHost(lab, lab.host(1));
   let port = firstPort;
@@ -166,10 +165,7 @@ async function portChange(lab: Lab, monitors: readonly RuleMonitor[], port: numb
   return { fromCommit: last - answeredAt, fromRequest: last - beganAt };
 }
 
-/**
- * Changes the port while a host is cut off. Returns how long that host has the previous port's rule after the
- * partition has ended.
- */
+/** Changes the port while a host is cut off. Returns how long that host keeps the old port's rule after the partition ends. */
 async function staleRule(lab: Lab, monitors: readonly RuleMonitor[], port: number): Promise<number> {
   const away = lab.host(hostCount);
   await portChange(lab, monitors, port);

@@ -1,6 +1,7 @@
 /**
- * Hosts that lose power: how long until another leader accepts a write, until the host's tasks run on other hosts,
- * and until the host is ready again after it was switched on. At full size each run has a new lab of 3 managers and 2 workers.
+ * Measures recovery after a host loses power: the time until another leader accepts a write, until the host's tasks run on other
+ * hosts, and until the host is ready again after it is switched on. At full size each run has a new lab of 3 managers and 2
+ * workers.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type LabHost, labMissing, waitClosely } from '../lab/lab.ts';
@@ -88,7 +89,7 @@ async function loseLeader(cluster: MeasuredCluster, note: Note): Promise<void> {
   const unharmed = await cluster.runningTasks(observer, service, lostId);
   const cut = performance.now();
   const elsewhere = allElsewhere(cluster, observer, service, lostId);
-  // Powered off before the first write, which the old leader could otherwise still answer.
+  // Powers the leader off before the first write, so that the old leader can't answer that write.
   await leader.powerOff();
   const answered = await firstWrite(cluster, observer);
   note('leader-answers', (answered - cut) / 1000);
@@ -133,7 +134,7 @@ async function nodeId(cluster: MeasuredCluster, observer: LabHost, host: LabHost
   return nodes.find(({ Description }) => Description.Hostname === host.name)?.ID ?? '';
 }
 
-/** The number of these tasks that no longer run. */
+/** Returns how many of the given tasks no longer run. */
 async function movedOf(
   cluster: MeasuredCluster,
   observer: LabHost,
@@ -144,7 +145,7 @@ async function movedOf(
   return tasks.filter(({ ID }) => !running.has(ID)).length;
 }
 
-/** Returns when all slots run on other nodes. */
+/** Returns the time at which all slots run on other nodes. */
 async function allElsewhere(
   cluster: MeasuredCluster,
   observer: LabHost,
@@ -158,7 +159,7 @@ async function allElsewhere(
 }
 
 /**
- * Returns when the first write succeeded. Attempts start at regular intervals without waiting for earlier ones, which
+ * Returns the time of the first successful write. Attempts start at regular intervals without waiting for earlier attempts, which
  * may hang.
  */
 async function firstWrite(cluster: MeasuredCluster, observer: LabHost): Promise<number> {

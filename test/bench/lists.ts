@@ -1,7 +1,7 @@
 /**
- * How long long lists take, from the request to the last byte of the response, with 5,000 services and 20,000 tasks
- * on 100 nodes in a manager's memory. Also compares that with the time for a quarter of them: a ratio of 4 is in
- * proportion, a much greater one shows a search for each item.
+ * Measures large list requests, up to the last byte of the response, with 5,000 services and 20,000 tasks on 100 nodes in a
+ * manager's memory. The time is also compared with a cluster of a quarter of that size: a ratio of 4 is linear, and a much
+ * greater ratio reveals a search for each item.
  */
 import { createServiceChanges } from '../../manager/model/services/service-changes.ts';
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
@@ -86,7 +86,7 @@ async function measure({ runs, progress }: BenchOptions): Promise<Metric[]> {
         unit: `times for ${quarter} times as much`,
         ours: [growth],
         peer: [],
-        // In short responses, the constant part of each request counts most. The limit is meant for the long ones.
+        // The limit is meant for long responses, because the fixed cost of a request dominates short responses.
         limit: { kind: 'worst', atMost: 2 * quarter },
       });
     }

@@ -1,6 +1,6 @@
 /**
- * A cluster that is measured: ours, or Docker Swarm as the peer, on hosts of a lab. Both get the same requests over
- * Docker's API, so that the clients cost the same.
+ * The cluster under measurement, either Shoal or Docker Swarm, on the hosts of a lab. Both get the same requests over Docker's
+ * API, so that the client overhead is the same.
  */
 import { request } from 'node:http';
 import { text as readText } from 'node:stream/consumers';
@@ -12,26 +12,28 @@ import { sized } from './bench-options.ts';
 export type Side = 'ours' | 'peer';
 
 const requestTimeoutMs = sized(5_000, 30_000);
-/** Not the port 2377 of our daemon, so that both can run on one host. */
+/** Differs from shoald's port 2377, so that Swarm and Shoal can run on one host. */
 const swarmPort = 2387;
 
-/** The fields of a task that a task list has. */
+/** The task fields that appear in a task list. */
 export type ListedTask = Pick<Task, 'ID' | 'NodeID' | 'Slot' | 'DesiredState' | 'Status'>;
 
 export class MeasuredCluster {
   readonly side: Side;
   readonly lab: Lab;
+  readonly hosts: readonly LabHost[];
 
-  constructor(side: Side, lab: Lab) {
+  constructor(side: Side, lab: Lab, hosts: readonly LabHost[] = lab.hosts) {
     this.side = side;
     this.lab = lab;
+    this.hosts = hosts;
   }
 
-  /** Makes the lab's hosts a cluster with this number of managers. */
+  /** Forms a cluster of the hosts, with this number of managers. */
   async form(managers: number): Promise<void> {
-    if (this.side === 'ours') return formCluster(this.lab, managers);
+    if (this.side === 'ours') return formCluster(this, managers);
     await this.lab.allow(swarmPort);
-    const [first, ...others] = this.lab.hosts;
+    const [first, ...others] = this.hosts;
     await first!.engine(...swarmInit(first!));
     for (const [index, host] of others.entries()) {
       const role = index + 1 < managers ? 'manager' : 'worker';
@@ -47,7 +49,7 @@ export class MeasuredCluster {
     await waitClosely('all nodes to be ready', boundMs, async () => {
       const nodes = await this.nodes(observer);
       return (
-        nodes.length === this.lab.hosts.length &&
+        nodes.length === this.hosts.length &&
         nodes.every(({ Status }) => Status.State === 'ready') &&
         nodes.every((node) => (node.ManagerStatus?.Reachability ?? 'reachable') === 'reachable')
       );
@@ -65,12 +67,12 @@ export class MeasuredCluster {
 
   async leader(observer: LabHost): Promise<LabHost> {
     const leader = (await this.nodes(observer)).find((node) => node.ManagerStatus?.Leader);
-    const host = this.lab.hosts.find(({ name }) => name === leader?.Description.Hostname);
+    const host = this.hosts.find(({ name }) => name === leader?.Description.Hostname);
     if (host === undefined) throw new Error('the node list has no leader');
     return host;
   }
 
-  /** Creates a service that sleeps, and returns its id. */
+  /** Creates a service whose tasks only sleep, and returns its id. */
   async createService(observer: LabHost, name: string, replicas: number): Promise<string> {
     const { ID } = await this.#call<{ ID: string }>(observer, 'POST', '/services/create', {
       Name: name,
@@ -82,11 +84,11 @@ export class MeasuredCluster {
     return ID;
   }
 
-  /** Removes the service, and waits until no host has a container of a task. */
+  /** Removes the service, and waits until no task container is left on any host. */
   async removeService(observer: LabHost, id: string): Promise<void> {
     await this.#call(observer, 'DELETE', `/services/${id}`);
     await waitClosely('the containers to be gone', 120_000, async () => {
-      const left = await Promise.all(this.lab.hosts.map((host) => host.engine('ps', '-aq')));
+      const left = await Promise.all(this.hosts.map((host) => host.engine('ps', '-aq')));
       return left.every(({ stdout }) => stdout.trim() === '');
     });
   }
@@ -96,7 +98,7 @@ export class MeasuredCluster {
     return this.#call<ListedTask[]>(observer, 'GET', `/tasks?filters=${encodeURIComponent(filters)}`);
   }
 
-  /** The running tasks of the service, without those on `lostNodeId`. */
+  /** Returns the service's running tasks, except on the node `lostNodeId`. */
   async runningTasks(observer: LabHost, serviceId: string, lostNodeId?: string): Promise<ListedTask[]> {
     return (await this.tasks(observer, serviceId)).filter(
       (task) =>
@@ -104,7 +106,7 @@ export class MeasuredCluster {
     );
   }
 
-  /** The number of slots with a running task, without those on `lostNodeId`. */
+  /** Returns the number of slots with a running task, ignoring the node `lostNodeId`. */
   async runningSlots(observer: LabHost, serviceId: string, lostNodeId?: string): Promise<number> {
     const running = await this.runningTasks(observer, serviceId, lostNodeId);
     return new Set(running.map(({ Slot }) => Slot)).size;
@@ -129,7 +131,7 @@ function swarmInit(host: LabHost): string[] {
   return ['swarm', 'init', '--advertise-addr', swarmAddress(host), '--listen-addr', swarmAddress(host)];
 }
 
-/** Sends a request without an API version in its path, so that each daemon uses its newest. */
+/** Sends a request without an API version in its path, so that each daemon uses its newest version. */
 async function callApi<T>(socketPath: string, method: string, path: string, body: unknown): Promise<T> {
   const payload = body === undefined ? undefined : JSON.stringify(body);
   const headers = payload === undefined ? {} : { 'Content-Type': 'application/json' };
@@ -148,8 +150,8 @@ async function callApi<T>(socketPath: string, method: string, path: string, body
 }
 
 /**
- * Starts a lab with this number of hosts, and removes it when the bench is interrupted. Docker Swarm would ask a
- * registry for the image of each task; there is none in the lab, so it is told to prefer the local image.
+ * Starts a lab with this number of hosts, and removes it when the bench is interrupted. The lab has no registry, so Docker Swarm
+ * is configured to prefer the local image instead of querying a registry for each task.
  */
 export async function labUp(hosts: number): Promise<Lab> {
   process.env.DOCKER_SERVICE_PREFER_OFFLINE_IMAGE = '1';

@@ -4,20 +4,20 @@ import { exitCodeOf, lineOf, type Metric, ownMetric, reportOf } from './report.t
 const metric = { name: 'time', unit: 's', ours: [2, 3, 4], peer: [3, 4, 5] };
 const verdict = (over: Partial<Metric>) => lineOf('some', { ...metric, ...over }).holds;
 
-describe('bench report', () => {
-  it('compares ours with the peer', () => {
+describe('the report of a bench', () => {
+  it('compares Shoal’s samples with the peer’s', () => {
     assert.equal(verdict({ limit: { kind: 'ratio', atMost: 0.8 } }), true);
     assert.equal(verdict({ limit: { kind: 'ratio', atMost: 0.7 } }), false);
     assert.equal(verdict({ limit: { kind: 'ratio-least', atLeast: 0.7 } }), true);
     assert.equal(verdict({ limit: { kind: 'ratio-least', atLeast: 0.8 } }), false);
   });
 
-  it('does not measure a ratio without a peer', () => {
+  it('a ratio limit counts as not measured when there is no peer', () => {
     assert.equal(verdict({ peer: [], limit: { kind: 'ratio', atMost: 1 } }), 'not measured');
     assert.equal(verdict({ peer: [], limit: { kind: 'ratio-least', atLeast: 1 } }), 'not measured');
   });
 
-  it('checks ours alone against absolute limits, and fails without samples', () => {
+  it('an absolute limit needs no peer, and a limit is broken when Shoal has no samples', () => {
     assert.equal(verdict({ peer: [], limit: { kind: 'worst', atMost: 4 } }), true);
     assert.equal(verdict({ peer: [], limit: { kind: 'worst', atMost: 3 } }), false);
     assert.equal(verdict({ ours: [] }), false);
@@ -40,7 +40,7 @@ describe('bench report', () => {
     assert.match(reportOf([memory(121)]), /max <= 120 MB: BROKEN.*\n\nBroken limits: memory\n/);
   });
 
-  it('says when a target is reached', () => {
+  it('reports a target as reached when the samples meet it', () => {
     assert.match(
       reportOf([memory(80)]),
       /max <= 80 MB: reached\n\nBroken limits: none\nTargets not reached yet: none$/,

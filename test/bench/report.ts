@@ -3,27 +3,27 @@
 import { assertNever } from '../../proto/runtime/errors.ts';
 
 export interface Metric {
-  /** For example `all-running`. */
+  /** The metric's name, such as `all-running`. */
   readonly name: string;
-  /** For example `s`, `ms` or `1/s`. */
+  /** The unit of the samples, such as `s`, `ms` or `1/s`. */
   readonly unit: string;
   readonly ours: readonly number[];
-  /** Empty without a peer. */
+  /** The peer's samples; empty when no peer was measured. */
   readonly peer: readonly number[];
-  /** Guards against regressions. Shoal stays within it today, and the bench fails when it is broken. */
+  /** A bound that guards against regressions. Shoal meets it, and the bench fails when it is broken. */
   readonly limit?: Limit;
   /** A figure that Shoal should reach but doesn't reach yet. It is reported and never fails the bench. */
   readonly target?: Limit;
 }
 
 export type Limit =
-  /** No sample of ours is greater than this, in the metric's unit. */
+  /** No sample of Shoal may exceed `atMost`, in the metric's unit. */
   | { readonly kind: 'worst'; readonly atMost: number }
-  /** This percentage of our samples is not greater than the limit. */
+  /** This percentile of Shoal's samples may not exceed `atMost`. */
   | { readonly kind: 'percentile'; readonly percent: number; readonly atMost: number }
-  /** Our median divided by the peer's is not greater than this. */
+  /** Shoal's median divided by the peer's may not exceed `atMost`. */
   | { readonly kind: 'ratio'; readonly atMost: number }
-  /** Our median divided by the peer's is not less than this, for metrics where more is better. */
+  /** Shoal's median divided by the peer's must reach `atLeast`. This is for metrics where more is better. */
   | { readonly kind: 'ratio-least'; readonly atLeast: number };
 
 export interface Summary {
@@ -44,14 +44,14 @@ export interface Line {
   readonly limit: string | null;
   readonly holds: Verdict;
   readonly target: string | null;
-  /** Null without a target. */
+  /** Whether the target is reached; null when the metric has no target. */
   readonly reached: Verdict | null;
 }
 
 /** Whether a limit holds or a target is reached. Without a peer, a ratio is not measured. */
 export type Verdict = boolean | 'not measured';
 
-/** The greatest allowed sample: a limit alone, or a limit and a target that is not reached yet. */
+/** The upper bound for samples: either a limit alone, or a limit together with a target that is not reached yet. */
 export type Maximum = number | { readonly limit: number; readonly target: number };
 
 /** A metric without a peer, whose samples must not exceed `maximum`. */
@@ -63,7 +63,7 @@ export function ownMetric(name: string, unit: string, ours: readonly number[], m
   return { ...metric, limit: worst(maximum.limit), target: worst(maximum.target) };
 }
 
-/** The metrics of `measure`, with our samples of all runs. */
+/** Runs `measure` several times, and merges Shoal's samples from all runs. */
 export async function repeated(runs: number, measure: () => Promise<Metric[]>): Promise<Metric[]> {
   const metrics: Metric[] = [];
   for (let run = 1; run <= runs; run += 1) {
@@ -83,13 +83,13 @@ export function summaryOf(samples: readonly number[]): Summary | null {
   return { min: round(sorted[0]!), median: round(median), max: round(sorted.at(-1)!) };
 }
 
-/** The least sample that is not exceeded by `percent` of the samples; NaN without samples. */
+/** Returns the smallest sample that `percent` of the samples don't exceed; NaN without samples. */
 export function percentileOf(samples: readonly number[], percent: number): number {
   const sorted = [...samples].sort((a, b) => a - b);
   return round(sorted[Math.max(0, Math.ceil((percent / 100) * sorted.length) - 1)] ?? Number.NaN);
 }
 
-/** The metric's line. A limit does not hold when ours has no samples. */
+/** Summarises a metric. A limit counts as broken when Shoal has no samples. */
 export function lineOf(bench: string, metric: Metric): Line {
   const [ours, peer] = [summaryOf(metric.ours), summaryOf(metric.peer)];
   const ratio = ours && peer && peer.median !== 0 ? round(ours.median / peer.median) : null;
@@ -108,12 +108,12 @@ export function lineOf(bench: string, metric: Metric): Line {
   };
 }
 
-/** 1 when a limit is broken. A target that is not reached doesn't change the exit code. */
+/** Returns 1 when a limit is broken. A missed target doesn't change the exit code. */
 export function exitCodeOf(lines: readonly Line[]): 0 | 1 {
   return lines.some((line) => line.holds === false) ? 1 : 0;
 }
 
-/** A table of all metrics, followed by the names of those with a broken limit or a missed target. */
+/** Returns a table of all metrics, followed by the names of the metrics with a broken limit or a missed target. */
 export function reportOf(lines: readonly Line[]): string {
   const names = (some: readonly Line[]) => some.map((line) => line.metric).join(', ') || 'none';
   return [

@@ -1,9 +1,9 @@
 /**
- * How many tasks a second the leader's loop schedules, from the moment when they are stored as pending until the
- * store has a node for each. That includes the scheduler, the allocator, encoding, decoding and applying each entry,
- * and one watch. There are services of 100 tasks, services of one task, and few tasks on very many nodes. Two more
- * metrics show how the time per task grows: 100,000 tasks at once compared with waves of 1,000, and the last waves of
- * a cluster compared with its first. Raft and disks are not part of it, as in the peer's figures.
+ * Measures how many tasks per second the leader's loop schedules, from storing them as pending until each has a node in the
+ * store. This includes the scheduler, the allocator, encoding, decoding and applying each entry, and one watch. The workloads are
+ * services of 100 tasks, services of one task, and few tasks on very many nodes. Two more metrics show how the time per task
+ * grows: 100,000 tasks at once compared with waves of 1,000, and the last waves of a cluster compared with its first. Raft and
+ * disks are excluded, as they are in the peer's figures.
  */
 import { realClock, realRandom } from '../../cli/runtime.ts';
 import { allocate } from '../../manager/allocator/allocator.ts';
@@ -21,7 +21,7 @@ import type { Metric } from './report.ts';
 
 const defaultRuns = 5;
 const changesAtATime = 2_000;
-/** What the numbers of nodes and tasks are divided by. */
+/** The numbers of nodes and tasks are divided by this value. */
 const divisor = sized(1, 10);
 const waveTasks = 1_000 / divisor;
 const growthRuns = sized(3, 1);
@@ -96,7 +96,7 @@ async function measure({ runs, progress }: BenchOptions): Promise<Metric[]> {
       peer: [],
     },
     { name: 'single-task-processor-time', unit: 'µs', ours: us('single'), peer: [] },
-    // Both sides have the same 100,000 tasks, and include garbage collection.
+    // Both measurements schedule the same 100,000 tasks, and include garbage collection.
     {
       name: 'growth-100000-at-once',
       unit: 'times the processor time of as many in waves of 1,000',
@@ -116,7 +116,7 @@ async function measure({ runs, progress }: BenchOptions): Promise<Metric[]> {
 
 interface ScheduleTime {
   readonly wallMs: number;
-  /** Of all threads of the process. On a busy machine this is more reliable than elapsed time. */
+  /** CPU time of all threads of the process. On a busy machine it is more reliable than elapsed time. */
   readonly processorMs: number;
 }
 
@@ -131,10 +131,7 @@ async function schedule(shape: Shape): Promise<ScheduleTime> {
 interface Growth {
   /** Processor time per task, over all waves. */
   readonly eachUs: number;
-  /**
-   * The median of the last ten waves divided by that of the first ten. Medians, because garbage collection happens at
-   * any time.
-   */
+  /** The median of the last ten waves divided by the median of the first ten. Medians ignore random garbage collection pauses. */
   readonly lastOverFirst: number;
 }
 
@@ -196,7 +193,7 @@ class TestBed {
       this.#onScheduled = () => this.#scheduled === wanted && resolve();
     });
     globalThis.gc?.();
-    // All tasks are in one entry, so that the time starts after the last one is stored.
+    // All tasks are in one entry, so that the measurement starts after the last task is stored.
     this.#apply(tasks);
     const begin = performance.now();
     const usedBefore = process.cpuUsage();
@@ -230,7 +227,7 @@ interface Workload {
   readonly tasks: Change[];
 }
 
-/** The tasks are numbered from `from` on. */
+/** Builds the services and tasks for `shape`, with task numbers that start at `from`. */
 function workloadOf(shape: Shape, from = 0): Workload {
   const revisions: Change[] = [];
   const tasks: Change[] = [];

@@ -3,11 +3,11 @@ import { closeSync, openSync, readSync } from 'node:fs';
 
 export interface LoopMeasurement {
   readonly ms: number;
-  /** The longest delay of a timer. It includes the time in which other processes ran instead. */
+  /** The longest delay of a timer, including time in which other processes had the CPU. */
   readonly stallMs: number;
   /**
-   * The most processor time that the event loop's thread used between two readings, which is usually one turn. On an
-   * otherwise idle machine this is the stall.
+   * The most CPU time that the event loop's thread used between two readings, which are usually one turn apart. On an otherwise
+   * idle machine this equals the stall.
    */
   readonly turnProcessorMs: number;
   /**
@@ -15,7 +15,7 @@ export interface LoopMeasurement {
    * for a disk.
    */
   readonly turnBlockedMs: number;
-  /** Of the whole process. */
+  /** CPU time of the whole process. */
   readonly processorMs: number;
 }
 
@@ -50,7 +50,7 @@ export class StallMonitor {
   async end(): Promise<LoopMeasurement> {
     const ms = performance.now() - this.#beginMs;
     const processorMs = millisecondsOf(process.cpuUsage(this.#begin));
-    // Includes a stall that has just begun.
+    // Waits briefly, so that a stall that has just begun is counted.
     await new Promise((resolve) => setTimeout(resolve, 10));
     this.#isOver = true;
     closeSync(this.#statistics);
@@ -79,10 +79,7 @@ export class StallMonitor {
     this.#readSoon();
   }
 
-  /**
-   * How long the event loop's thread has run, and how long it was ready to run without a processor. The file has both
-   * in nanoseconds.
-   */
+  /** Returns how long the event loop's thread has run, and how long it has waited for a CPU. The file has both in nanoseconds. */
   #thread(): ThreadTimes {
     const bytes = readSync(this.#statistics, this.#text, 0, this.#text.length, 0);
     const [ran = 0, queued = 0] = this.#text.toString('latin1', 0, bytes).split(' ').map(Number);

@@ -1,4 +1,4 @@
-/** Seconds from the creation of a service until all of its replicas run: ours, and Docker Swarm on the same engine. */
+/** Measures the seconds from creating a service until all of its replicas run, for Shoal and Docker Swarm on the same engine. */
 import { labMissing, waitClosely } from '../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import { labUp, MeasuredCluster, type Side } from './measured-cluster.ts';
@@ -7,7 +7,7 @@ import type { Metric } from './report.ts';
 const replicas = sized(30, 2);
 const defaultRuns = 3;
 const boundMs = 120_000;
-/** More frequent requests would take processor time from the engine. */
+/** The polling interval. More frequent requests would take CPU time from the engine. */
 const checkEveryMs = 100;
 
 export const startup: Bench = {
@@ -25,7 +25,7 @@ async function measureStartup({ runs, withPeer, progress }: BenchOptions): Promi
     const clusters = sides.map((side) => new MeasuredCluster(side, lab));
     for (const cluster of clusters) await cluster.form(1);
     for (let run = 1; run <= (runs ?? defaultRuns); run += 1) {
-      // The two alternate, and so does which one is first, because the machine's load varies.
+      // The two clusters alternate, and take turns at going first, because the machine's load varies.
       const order = run % 2 === 1 ? clusters : [...clusters].reverse();
       for (const cluster of order) {
         const seconds = await secondsToRun(cluster, `bench${run}`);

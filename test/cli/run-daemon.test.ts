@@ -8,16 +8,16 @@ import { repositoryRoot } from '../lab/lab.ts';
 const runDaemon = join(repositoryRoot, 'deploy/run-daemon');
 const thread = new URL('../../manager/event-loop/worker-thread.js', import.meta.url).href;
 
-// The Node that runs this test, whatever the machine's own is.
+// Uses the Node binary that runs this test, instead of the machine's default.
 const environment = { ...process.env, SHOAL_NODE: process.execPath };
 
-/** The JSON that `program`, a module, prints when it runs with the daemon's options. */
+/** Runs the module `program` with the daemon's options, and returns the JSON that it prints. */
 function said(program: string, env: NodeJS.ProcessEnv = environment): unknown {
   const parameters = ['--input-type=module', '--eval', program];
   return JSON.parse(execFileSync(runDaemon, parameters, { encoding: 'utf8', env }));
 }
 
-/** The flags that Node was started with, before those of `said`. */
+/** A program that prints Node's flags, without the flags that `said` adds. */
 const tellFlags = `console.log(JSON.stringify(process.execArgv.filter((flag) => /^--(no-|v8-|max-)/.test(flag))));`;
 
 const tellPriorities = `
@@ -26,7 +26,7 @@ const tellPriorities = `
   console.log(JSON.stringify([...new Set(readdirSync('/proc/self/task').map(niceOf))]));`;
 
 describe('deploy/run-daemon', () => {
-  it('gives V8 a thread for each processor but one, and passes the program’s arguments on', () => {
+  it('gives V8 one thread fewer than there are processors, and passes the arguments on to the program', () => {
     const program =
       'console.log(JSON.stringify([process.execArgv.slice(0, 4), process.env.GLIBC_TUNABLES, process.argv[1]]))';
     const helpers = Math.min(4, Math.max(1, availableParallelism() - 1));
@@ -64,8 +64,8 @@ describe('deploy/run-daemon', () => {
     }
   });
 
-  it('keeps the young generation small', () => {
-    // Grown by what lives on, turn by turn.
+  it('keeps V8’s young generation small', () => {
+    // Objects that survive many event loop turns make the young generation grow.
     const grownMegabytes = said(`
       import { getHeapSpaceStatistics } from 'node:v8';
       const kept = [];
@@ -77,7 +77,7 @@ describe('deploy/run-daemon', () => {
     assert.equal(grownMegabytes, 8);
   });
 
-  it('raises the priority of the process, except for threads with work that can wait', function () {
+  it('raises the priority of the process, except for background threads', function () {
     if (process.getuid?.() !== 0) return this.skip();
     assert.deepEqual(said(tellPriorities), [-5]);
     const job = `import { getPriority } from 'node:os';
@@ -91,7 +91,7 @@ describe('deploy/run-daemon', () => {
     assert.deepEqual(said(program), [-5, 0]);
   });
 
-  it('starts without a message for users who may not raise it', function () {
+  it('starts without a message when the user may not raise the priority', function () {
     if (process.getuid?.() !== 0) return this.skip();
     const nobody = 65_534;
     const words = execFileSync(

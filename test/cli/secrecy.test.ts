@@ -1,4 +1,4 @@
-/** Secrets are not in the log, in metrics, in responses, or unencrypted on disk. */
+/** Tests that secrets never appear in the log, in metrics, in responses, or unencrypted on disk. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -45,7 +45,7 @@ describe('secrecy', function () {
     );
   };
 
-  it('the test has secrets, and would find them', () => {
+  it('the test setup contains secrets, and the search for leaks is able to find them', () => {
     assert.equal(secrets.size, 9);
     assert.throws(() => assertAbsent(`x${secretText}x`, 'here'), /found in here/);
   });
@@ -74,7 +74,7 @@ describe('secrecy', function () {
     for (const text of answers) assertAbsent(text, text.slice(0, 40));
   });
 
-  it('secrets are in no file below --data-dir, neither while the daemon runs nor after', async () => {
+  it('no file below --data-dir contains a secret, while the daemon runs or afterwards', async () => {
     const check = (): void => {
       const files = readdirSync(daemon.dataDir, { recursive: true, withFileTypes: true }).filter((entry) =>
         entry.isFile(),

@@ -1,4 +1,4 @@
-/** Flags of service create and update, and the spec that they result in. */
+/** Tests the specs that result from the flags of service create and update. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,7 +12,7 @@ import {
 import { UsageError } from '../../cli/usage-error.ts';
 import type { ServiceSpec } from '../../proto/objects/objects.ts';
 
-/** Finds every object under the id `id-NAME`. */
+/** A fake client that finds every object, with the id `id-NAME`. */
 const client = (): ApiClient =>
   ({
     get: (path: string) => {
@@ -27,7 +27,7 @@ const change = (before: ServiceSpec, flags: ServiceFlags): Promise<ServiceSpec> 
   updateSpec(before, flags, client);
 
 describe('cli: flags of service create and update', () => {
-  it('without flags: one replica and nothing else', async () => {
+  it('creates a spec with only one replica when no flags are given', async () => {
     assert.deepEqual(await create({}), {
       Name: '',
       Labels: {},
@@ -41,7 +41,7 @@ describe('cli: flags of service create and update', () => {
     assert.deepEqual(Labels, { 'shoal.volume.sticky': 'false', 'shoal.volume.overlap': 'true' });
   });
 
-  it('options of the container', async () => {
+  it('sets the container’s options', async () => {
     const spec = await create(
       {
         name: 'web',
@@ -92,7 +92,7 @@ describe('cli: flags of service create and update', () => {
     });
   });
 
-  it('resources, restarts, placement and updates', async () => {
+  it('sets resources, restart policy, placement and update configuration', async () => {
     const spec = await create({
       replicas: '4',
       limitCpu: '0.5',
@@ -159,7 +159,7 @@ describe('cli: flags of service create and update', () => {
     assert.deepEqual(spec.TaskTemplate.LogDriver, { Name: 'json-file', Options: { 'max-size': '1m' } });
   });
 
-  it('names of other objects become their ids', async () => {
+  it('resolves the names of other objects to their ids', async () => {
     const spec = await create({ secret: ['word'], config: ['source=conf,target=/c'], network: ['back'] });
     const { Secrets, Configs } = spec.TaskTemplate.ContainerSpec;
     assert.deepEqual(Secrets, [
@@ -171,7 +171,7 @@ describe('cli: flags of service create and update', () => {
     assert.deepEqual(spec.TaskTemplate.Networks, [{ Target: 'id-back' }]);
   });
 
-  it('jobs run all their completions at once by default, and take no update configuration', async () => {
+  it('jobs run all their completions at once by default, and accept no update configuration', async () => {
     const job = async (flags: Record<string, unknown>) =>
       (await create({ mode: 'replicated-job', ...flags })).Mode.ReplicatedJob;
     assert.deepEqual(await job({}), { MaxConcurrent: 1, TotalCompletions: 1 });
@@ -192,11 +192,11 @@ describe('cli: flags of service create and update', () => {
     for (const [flags, words] of refused) await assert.rejects(create(flags), words);
   });
 
-  it('takes amounts of generic resources, not named ones', async () => {
+  it('accepts amounts of generic resources, but not named resources', async () => {
     await assert.rejects(create({ genericResource: ['gpu=u1'] }), /write an amount, e\.g\. gpu=1/);
   });
 
-  it('swap and swappiness', async () => {
+  it('sets swap and swappiness', async () => {
     const resources = async (flags: Record<string, unknown>) => (await create(flags)).TaskTemplate.Resources;
     assert.deepEqual(await resources({ memorySwap: '1g', memorySwappiness: '20' }), {
       SwapBytes: 2 ** 30,
@@ -263,7 +263,7 @@ describe('cli: flags of service create and update', () => {
     assert.deepEqual(after.Mode, { Replicated: { Replicas: 0 } });
   });
 
-  it('a switch with the value false is off', async () => {
+  it('a boolean flag with the value false is off', async () => {
     const before = await create({ tty: true, readOnly: true });
     const { TTY, ReadOnly } = (await change(before, { tty: false })).TaskTemplate.ContainerSpec;
     assert.deepEqual([TTY, ReadOnly], [false, true]);
@@ -280,7 +280,7 @@ describe('cli: flags of service create and update', () => {
     assert.deepEqual(spec.TaskTemplate.ContainerSpec.Env, ['A=3', 'B=2']);
   });
 
-  it('another log driver starts without the options of the one before', async () => {
+  it('changing the log driver drops the previous driver’s options', async () => {
     const before = await create({ logDriver: 'json-file', logOpt: ['max-size=1m', 'max-file=3'] });
     const driver = async (flags: ServiceFlags) => (await change(before, flags)).TaskTemplate.LogDriver;
     assert.deepEqual(await driver({ logDriver: 'syslog' }), { Name: 'syslog' });
@@ -294,7 +294,7 @@ describe('cli: flags of service create and update', () => {
     });
   });
 
-  it('entries are found by their meaning, not their spelling', async () => {
+  it('--*-rm flags find an entry even when it is spelled differently', async () => {
     const before = await create({
       mount: ['source=data,target=/data', 'type=bind,source=/srv,target=/srv/'],
       constraint: ['node.role == worker'],
@@ -317,7 +317,7 @@ describe('cli: flags of service create and update', () => {
     assert.deepEqual([after.TaskTemplate.Placement?.Constraints, after.EndpointSpec?.Ports], [[], []]);
   });
 
-  it('removing what the service does not have is reported', async () => {
+  it('removing an entry that the service does not have is reported', async () => {
     const before = await create({ label: ['a=1'] });
     const { write } = process.stderr;
     let written = '';
@@ -337,7 +337,7 @@ describe('cli: flags of service create and update', () => {
     );
   });
 
-  it('two different mounts at one place are refused', async () => {
+  it('two different mounts at the same target are refused', async () => {
     const mount = ['source=a,target=/data', 'source=b,target=/data/'];
     await assert.rejects(create({ mount }), /--mount: two different values for \/data/);
   });

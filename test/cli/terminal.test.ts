@@ -31,7 +31,7 @@ describe('cli: control characters', function () {
   });
   after(() => daemon?.destroy());
 
-  /** Commands, and whether their output contains the text. */
+  /** Each row has a command, and whether the command's output contains the test string. */
   const rows: [command: string[], holds: boolean][] = [
     [['service', 'inspect', '--pretty', 'web'], true],
     [['node', 'inspect', '--pretty', 'n1'], true],
@@ -55,7 +55,7 @@ describe('cli: control characters', function () {
     });
   }
 
-  it('the progress of a waiting service', async () => {
+  it('are escaped in the progress of a waiting service', async () => {
     const { stderr } = await daemon.shoalUntil(/lamp/, 'service', 'update', '--force', 'web');
     assert.doesNotMatch(stderr, /(?![\n\t])\p{Cc}/u);
     assert.ok(stderr.includes(shown), stderr);
@@ -93,7 +93,7 @@ describe('cli: control characters', function () {
     });
   }
 
-  it('texts for one line stay on one line', () => {
+  it('single-line texts stay on one line', () => {
     assert.equal(oneLine('a\r\nb\tc'), 'a\\u000d b\\u0009c');
     assert.equal(visible('a\nb\tc é ✔ 日本'), 'a\nb\tc é ✔ 日本');
   });

@@ -1,18 +1,18 @@
-/** Exit statuses, help, and docker's flags: supported, or refused by name. No daemon is needed. */
+/** Tests exit statuses and help, and that each docker flag is supported or refused by name. No daemon is needed. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { exitStatusOf, makeProgram } from '../../cli/commands/commands.ts';
-import { makeProgram as makeDaemonProgram, readFlags, tlsOf } from '../../cli/daemon/daemon-flags.ts';
+import { makeProgram as makeDaemonProgram, readFlags, readTlsFiles } from '../../cli/daemon/daemon-flags.ts';
 import { takeSwitchValues, UsageError } from '../../cli/usage-error.ts';
 import { describeWithCorpus } from '../corpus.ts';
 import { runProgram, TestDaemon } from './clusters/daemon.ts';
 
 const nowhere = ['-H', 'unix:///nowhere/shoal.sock'];
 
-/** Runs the client in this process: its exit status and its standard error. */
+/** Runs the client in this process, and returns its exit status and standard error. */
 async function tryShoal(...args: string[]): Promise<{ status: number; told: string }> {
   const program = makeProgram();
   let told = '';
@@ -67,14 +67,14 @@ describe('cli: usage', function () {
     ['no compose file', ['stack', 'deploy', 'app'], /-c\/--compose-file/],
   ];
   for (const [name, args, words] of wrong) {
-    it(`${name} is status 2`, async () => {
+    it(`exits with status 2 for ${name}`, async () => {
       const { status, told } = await tryShoal(...args);
       assert.equal(status, 2, told);
       assert.match(told, words);
     });
   }
 
-  it('a daemon that does not run is status 1, with advice', async () => {
+  it('exits with status 1 and advice when the daemon is not running', async () => {
     const { status, told } = await tryShoal('node', 'ls');
     assert.equal(status, 1);
     assert.match(
@@ -83,7 +83,7 @@ describe('cli: usage', function () {
     );
   });
 
-  it('the process exits with that status: 0 for help, versions and a noun alone, else 1 or 2', async () => {
+  it('the process exits with 0 for help, versions and a command group alone, and with 1 or 2 for errors', async () => {
     const status = async (...args: string[]): Promise<number | null> =>
       (await runProgram('shoal', [...nowhere, ...args])).status;
     const zero = [['--help'], ['--version'], ['service', 'create', '--help'], [], ['stack']];
@@ -91,7 +91,7 @@ describe('cli: usage', function () {
     assert.deepEqual(await Promise.all([status('node', 'ls'), status('node', 'ls', '--swim')]), [1, 2]);
   });
 
-  it('the last value of a switch counts', () => {
+  it('the last value of a repeated boolean flag wins', () => {
     for (const [line, flags] of [
       ['--tty=true --tty=false', { tty: false }],
       ['--tty=false --tty=true', { tty: true }],
@@ -104,7 +104,7 @@ describe('cli: usage', function () {
     }
   });
 
-  it('switches take true and false; the words of a container’s command do not change', () => {
+  it('boolean flags accept true and false, and a container’s arguments stay unchanged', () => {
     const take = (line: string): string[] => takeSwitchValues(makeProgram(), line.split(' '));
     assert.deepEqual(take('node rm --force=true x'), ['node', 'rm', '--force', 'x']);
     assert.deepEqual(take('node rm -f=0 x'), ['node', 'rm', 'x']);
@@ -130,7 +130,7 @@ interface DockerFlags {
 }
 
 describeWithCorpus('cli: docker’s list of flags', 'docker-api', (folder) => {
-  it('every flag of docker exists with its short form, and takes a value if docker’s does', () => {
+  it('every docker flag exists with the same short form, and takes a value if the docker flag does', () => {
     const flagsPath = join(folder, 'cli-flags.json');
     const { commands } = JSON.parse(readFileSync(flagsPath, 'utf8')) as DockerFlags;
     const program = makeProgram();
@@ -193,7 +193,7 @@ describe('shoald: flags', function () {
         },
       });
       assert.throws(
-        () => tlsOf(readFlags(args, program)),
+        () => readTlsFiles(readFlags(args, program)),
         (error) => words.test(`${told}${String(error)}`),
       );
     });
@@ -211,7 +211,7 @@ describe('shoald: flags', function () {
     assert.equal(existsSync(data), false);
   });
 
-  it('the error for a data directory that can’t be created names it', async () => {
+  it('names the data directory when it can’t be created', async () => {
     const file = join(folder, 'file');
     writeFileSync(file, '');
     const { status, stderr } = await runProgram('shoald', ['--data-dir', join(file, 'd')]);
@@ -219,7 +219,7 @@ describe('shoald: flags', function () {
     assert.match(stderr, /--data-dir: the directory .* can't be used/);
   });
 
-  it('another daemon’s data directory, socket and port are refused; kill -9 frees them', async () => {
+  it('a data directory, socket or port that another daemon uses is refused until that daemon is killed', async () => {
     const daemon = await TestDaemon.start('n1');
     const other = await TestDaemon.start('n2', ['--listen-addr', daemon.address]);
     try {

@@ -1,6 +1,6 @@
 /**
- * Sends every field of a task template from a request's body to the engine: the API parses it, the worker protocol
- * encodes it, and the agent makes a container of it.
+ * Follows every field of a task template from a request body to the engine: the API parses it, the worker protocol encodes it,
+ * and the agent creates a container from it.
  */
 import assert from 'node:assert/strict';
 import { containerRequest } from '../../agent/engine/container-spec.ts';
@@ -210,13 +210,13 @@ describe('conformance: every field of a task template', () => {
     ],
   ];
   for (const [field, mount, expected] of mounts) {
-    it(`Mounts: ${field}`, () => {
+    it(`passes the mount field ${field} to the engine`, () => {
       const [made] = engineConfig(specOf({ Mounts: [mount] })).HostConfig.Mounts as Body[];
       for (const [key, value] of Object.entries(expected)) assert.deepEqual(made?.[key], value);
     });
   }
 
-  it('Resources: limits, reservations, swap, swappiness, processes', () => {
+  it('passes limits, reservations, swap, swappiness and the process limit to the engine', () => {
     const Resources = {
       Limits: { NanoCPUs: 5e8, MemoryBytes: 64 * 2 ** 20, Pids: 100 },
       Reservations: { MemoryBytes: 32 * 2 ** 20 },
@@ -235,7 +235,7 @@ describe('conformance: every field of a task template', () => {
     assert.deepEqual([other.MemorySwap, other.MemorySwappiness], [-1, undefined]);
   });
 
-  it('Resources: generic ones, passed to the container as those that it was assigned', () => {
+  it('passes the assigned generic resources to the container', () => {
     const Reservations = { GenericResources: [{ DiscreteResourceSpec: { Kind: 'gpu', Value: 2 } }] };
     const spec = specOf({}, { Resources: { Reservations } });
     const config = engineConfig(spec, [
@@ -246,7 +246,7 @@ describe('conformance: every field of a task template', () => {
     assert.deepEqual(config.Env, ['DOCKER_RESOURCE_GPU=u1,u2', 'DOCKER_RESOURCE_SSD=3']);
   });
 
-  it('LogDriver', () => {
+  it('passes the log driver to the engine', () => {
     const LogDriver = { Name: 'syslog', Options: { tag: 'x' } };
     assert.deepEqual(engineConfig(specOf({}, { LogDriver })).HostConfig.LogConfig, {
       Type: 'syslog',
@@ -300,7 +300,7 @@ describe('conformance: every field of a task template', () => {
     ],
   ];
   for (const [what, container, words] of badTemplates) {
-    it(`refuses an invalid template with its place: ${what}`, () =>
+    it(`refuses an invalid template and names its location: ${what}`, () =>
       assert.throws(
         () => specOf(container),
         (error) => isShoalError(error, 'invalid-argument') && words.test(error.message),

@@ -1,4 +1,4 @@
-/** The alert rules and the dashboard, checked by Prometheus' own tool: each alert fires while its fault lasts, and at no other time. */
+/** Checks the alert rules and the dashboard with Prometheus' own tool: each alert fires while its fault lasts, and at no other time. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -15,7 +15,7 @@ const promtool = (process.env.PATH ?? '')
   .map((folder) => join(folder, 'promtool'))
   .find((path) => existsSync(path));
 
-/** Series by name with labels: the usual value, and the one during the fault. */
+/** Maps a series name with labels to its usual value and its value during the fault. */
 type Series = Readonly<Record<string, readonly [usual: number, fault: number]>>;
 
 const faults: Readonly<Record<string, Series>> = {
@@ -44,12 +44,12 @@ const faults: Readonly<Record<string, Series>> = {
 };
 
 describe('monitoring: alert rules', () => {
-  it('have a fault here each, and say what to do', () => {
+  it('each come with a simulated fault to test them and a recommended action', () => {
     assert.deepEqual(rules.map(({ alert }) => alert).sort(), Object.keys(faults).sort());
     for (const { alert, annotations } of rules) assert.match(annotations.action, /"\w+ /, alert);
   });
 
-  it('use metrics that exist, as does the dashboard', async () => {
+  it('use only metrics that exist, and so does the dashboard', async () => {
     const nothing = () => undefined;
     const source = { store: nothing, raft: nothing, networks: nothing, node: nothing };
     const { registry } = createMetrics(source, new VirtualClock());
@@ -58,11 +58,11 @@ describe('monitoring: alert rules', () => {
       (expr) => expr.match(/\b(?:shoal|swarm)_\w+/g) ?? [],
     );
     const missing = used.map((name) => name.replace(/_bucket$/, '')).filter((name) => !known.has(name));
-    // That one belongs to the daemon's process.
+    // The daemon's process registers this metric itself.
     assert.deepEqual([...new Set(missing)], ['shoal_build_info']);
   });
 
-  it('and queries are valid', function () {
+  it('are valid, and so are the dashboard’s queries', function () {
     if (!promtool) this.skip();
     const folder = mkdtempSync(join(tmpdir(), 'shoal-queries-'));
     const path = join(folder, 'queries.yml');
@@ -80,7 +80,7 @@ describe('monitoring: alert rules', () => {
     const folder = mkdtempSync(join(tmpdir(), 'shoal-alerts-'));
     const tests = Object.entries(faults).map(([alert, series]) => ({
       interval: '15s',
-      // Five minutes as usual, ten with the fault, and as usual again.
+      // The series has its usual value for five minutes, the fault's value for ten, and then its usual value again.
       input_series: Object.entries(series).map(([name, [usual, fault]]) => ({
         series: name.replace('{', '{job="shoal",'),
         values: `${usual}x19 ${fault}x39 ${usual}x60`,

@@ -1,4 +1,3 @@
-/** The bundle of the daemon. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 
@@ -7,7 +6,7 @@ const read = (name: string) => readFileSync(new URL(name, folder), 'utf8');
 const imported = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]!);
 
 describe('deploy: the bundled daemon', () => {
-  it('has the ACME library in a file that it loads only on demand', async () => {
+  it('keeps the ACME library in a separate file that is loaded only on demand', async () => {
     const program = read('shoald-program.js');
     const hasLibrary = (text: string) => /^\/\/ .*node_modules\/(acme-client|axios|node-forge)\//m.test(text);
     const atStart = imported(program, /(?:from|^import) "(\.\/[^"]+)"/gm).map(read);

@@ -1,4 +1,4 @@
-/** The whole demo with simulated containers: every step succeeds and nothing is left. */
+/** Runs the whole demo with simulated containers, and checks that every step succeeds and nothing is left behind. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { cut } from '../../deploy/demo/screen.ts';
 
 const program = join(dirname(fileURLToPath(import.meta.url)), '..', '..', 'deploy', 'demo.js');
 
-/** A node is down after 3.25 heartbeats of a second; a new leader waits that long from its election on. */
+/** A node is down after 3.25 heartbeats of a second. A new leader counts that time from its election. */
 const silentNodeSeconds = 3;
 
 describe('demo', function () {
@@ -20,7 +20,7 @@ describe('demo', function () {
     assert.equal(cut('shoal', 80), 'shoal');
   });
 
-  it('--simulate runs every step and takes everything down', () => {
+  it('--simulate runs every step and cleans everything up', () => {
     const folder = mkdtempSync(join(tmpdir(), 'shoal-demo-'));
     rmSync(folder, { recursive: true });
     const { status, stdout, stderr } = spawnSync(process.execPath, [program, '--simulate'], {
@@ -42,7 +42,7 @@ describe('demo', function () {
     }
     const back = /^✔ start manager-\d again: (.*) ([\d.]+) s$/m.exec(stdout);
     assert.ok(back, stdout);
-    // Tasks may only move when the machine is so busy that the daemon starts after the deadline of a silent node.
+    // Tasks may move only if the machine is so busy that the daemon restarts after its node has been marked as down.
     if (Number(back[2]) < silentNodeSeconds) assert.equal(back[1], 'not one container was touched');
     assert.equal(existsSync(folder), false);
   });

@@ -1,4 +1,4 @@
-/** The alert rules and the dashboard's queries, as deploy/monitoring has them. */
+/** Reads the alert rules and the dashboard's queries from deploy/monitoring. */
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { parse } from 'yaml';

@@ -24,7 +24,7 @@ describe('deploy/with-node', () => {
     return path;
   };
 
-  /** The version of `node` for a command, and the exported SHOAL_NODE; or the error. */
+  /** Returns the version of `node` that a command gets and the exported SHOAL_NODE, or the error. */
   const chosen = (named?: string): string[] => {
     const env = { PATH: `${join(folder, 'bin')}:/usr/bin:/bin`, ...(named && { SHOAL_NODE: named }) };
     const command = 'node; echo "$SHOAL_NODE"';
@@ -32,7 +32,7 @@ describe('deploy/with-node', () => {
     return `${stdout}${stderr}`.trim().split('\n');
   };
 
-  it('uses the machine’s own Node 24, and the pinned one if the machine has another version', () => {
+  it('uses the machine’s Node if it is version 24, and the pinned Node otherwise', () => {
     const own = nodeAt('bin', 'v24.1.0');
     const pinned = nodeAt('deploy/node/node_modules/.bin', 'v24.2.0');
     assert.deepEqual(chosen(), ['v24.1.0', own]);
@@ -40,12 +40,12 @@ describe('deploy/with-node', () => {
     assert.deepEqual(chosen(), ['v24.2.0', pinned]);
   });
 
-  it('uses the machine’s own if the pinned one is not installed', () => {
+  it('uses the machine’s Node if the pinned Node is not installed', () => {
     const own = nodeAt('bin', 'v22.1.0');
     assert.deepEqual(chosen(), ['v22.1.0', own]);
   });
 
-  it('uses the one that SHOAL_NODE names, and fails if there is none', () => {
+  it('uses the Node that SHOAL_NODE names, and fails if it does not exist', () => {
     const own = nodeAt('bin', 'v20.19.0');
     nodeAt('deploy/node/node_modules/.bin', 'v24.2.0');
     const other = nodeAt('other', 'v22.1.0');

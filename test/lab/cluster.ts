@@ -9,7 +9,7 @@ export function clientOf(host: LabHost): ApiClient {
   return new ApiClient({ kind: 'unix', path: host.shoalSocket });
 }
 
-/** Starts shoald on every host and joins them: the first `managers` of them as managers, the others as workers. */
+/** Starts shoald on every host and forms a cluster. The first `managers` hosts become managers, and the others workers. */
 export async function formCluster(
   lab: { readonly hosts: readonly LabHost[] },
   managers: number,
@@ -30,7 +30,7 @@ export async function formCluster(
   });
 }
 
-/** Whether the node is up. */
+/** Whether the node's state is ready. */
 export function isReady(node: ClusterNode): boolean {
   return node.Status.State === 'ready';
 }
@@ -39,7 +39,7 @@ export function nodesSeenBy(host: LabHost): Promise<ClusterNode[]> {
   return clientOf(host).get<ClusterNode[]>('/nodes');
 }
 
-/** The leader's host, in the node list of `observer`. */
+/** Returns the host that `observer` lists as the leader. */
 export async function leaderHost(lab: Lab, observer: LabHost): Promise<LabHost> {
   const nodes = await nodesSeenBy(observer);
   const name = nodes.find((node) => node.ManagerStatus?.Leader)?.Description.Hostname;
@@ -55,7 +55,7 @@ export async function tasksOf(observer: LabHost, service: string): Promise<Liste
   return client.get<ListedTask[]>('/tasks', { filters: JSON.stringify({ service: { [ID]: true } }) });
 }
 
-/** The running tasks of a service in the managers' list, without those on the host `lost`. */
+/** Returns a service's running tasks as the managers list them, except on the host `lost`. */
 export async function runningTasks(observer: LabHost, service: string, lost?: string): Promise<ListedTask[]> {
   const [tasks, nodes] = await Promise.all([tasksOf(observer, service), nodesSeenBy(observer)]);
   const lostId = nodes.find((node) => node.Description.Hostname === lost)?.ID;
@@ -71,7 +71,7 @@ export async function containersOn(host: LabHost): Promise<string[]> {
   return stdout.split('\n').filter(Boolean).sort();
 }
 
-/** Id, start time and restart count of the containers: changes when any is restarted. */
+/** Returns the id, start time and restart count of each container. The result changes when any container restarts. */
 export async function containerFingerprint(host: LabHost): Promise<string[]> {
   const ids = await containersOn(host);
   if (ids.length === 0) return [];

@@ -57,6 +57,7 @@ RUN=/run/$LAB_NAME                             # sockets, pids, locks; one folde
 CG=/sys/fs/cgroup
 CONTROLLERS="memory cpuacct cpu freezer pids"  # v1 hierarchies in which a host's own processes are grouped
 export PATH=${LAB_ENGINE_BIN:+$LAB_ENGINE_BIN:}/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+DOCKER=/usr/bin/docker; [[ -x $DOCKER ]] || DOCKER=docker # Debian 12's CLI starts five times as fast as the newest one
 
 die()  { trap - ERR; echo "lab: $*" >&2; exit 1; }
 idx()  { [[ $1 =~ ^h([1-9][0-9]{0,2})$ ]] && (( BASH_REMATCH[1] <= 240 )) || die "not a host name: $1 (h1..h240)"; echo "${BASH_REMATCH[1]}"; }
@@ -77,11 +78,11 @@ lock()  { mkdir -p "$RUN"; exec 9>"$RUN/.lock"; flock -w 120 9 || die "another l
 until_() { # until_ SECONDS WHAT CMD...: poll CMD every 20 ms, or as PAUSE says
   local end=$((SECONDS + $1)) what=$2; shift 2
   until "$@" 2>/dev/null; do (( SECONDS < end )) || die "timed out waiting for $what"; sleep "${PAUSE:-0.02}"; done; }
-ping_engine() { [[ $(curl -s -m 2 --unix-socket "$(sock "$1")" http://x/_ping) == OK ]]; }
+ping_engine() { [[ -S $RUN/$1/docker.sock && $(curl -s -m 2 --unix-socket "$(sock "$1")" http://x/_ping) == OK ]]; }
 
 enter_cgroup() { # move the calling shell into LAB/<1>
   local c; for c in $CONTROLLERS; do
-    [[ -d $CG/$c ]] || continue; mkdir -p "$CG/$c/$LAB_NAME/$1"; echo 0 >"$CG/$c/$LAB_NAME/$1/cgroup.procs"; done; }
+    [[ -d $CG/$c ]] || continue; [[ -d $CG/$c/$LAB_NAME/$1 ]] || mkdir -p "$CG/$c/$LAB_NAME/$1"; echo 0 >"$CG/$c/$LAB_NAME/$1/cgroup.procs"; done; }
 weigh() { # N hosts weigh as N others on this machine: as one group all of them together would as one process
   local f=$CG/cpu/$LAB_NAME/cpu.shares; [[ ! -e $f ]] || echo "${LAB_CPU_SHARES:-$((1024 * $1))}" >"$f"; }
 drop_cgroup() { # remove the (empty) groups LAB/<1> of every hierarchy; a group empties a moment after its last process
@@ -313,10 +314,10 @@ c_image() {
   elif tar -tf "$path" manifest.json >/dev/null 2>&1; then cp "$path" "$w/i.tar"
   else tar -tf "$path" >/dev/null || die "not a tar: $path"; wrap "$name" "$path" "$w/i.tar"; fi
   for h in $(live_hosts); do
-    ( got=$(docker -H "unix://$(sock "$h")" load -q -i "$w/i.tar") || die "load failed on $h"; got=${got#Loaded image: }; got=${got#Loaded image ID: }
-      docker -H "unix://$(sock "$h")" tag "$(head -1 <<<"$got")" "$name" ) & pids+=($!); done
+    ( got=$("$DOCKER" -H "unix://$(sock "$h")" load -q -i "$w/i.tar") || die "load failed on $h"; got=${got#Loaded image: }; got=${got#Loaded image ID: }
+      [[ $got == "$name" ]] || "$DOCKER" -H "unix://$(sock "$h")" tag "$(head -1 <<<"$got")" "$name" ) & pids+=($!); done
   for p in "${pids[@]}"; do wait "$p" || die "an engine did not take the image"; done
-  for h in $(live_hosts); do echo "$h $(docker -H "unix://$(sock "$h")" image inspect -f '{{.Id}}' "$name") $name"; done; }
+  for h in $(live_hosts); do echo "$h $("$DOCKER" -H "unix://$(sock "$h")" image inspect -f '{{.Id}}' "$name") $name"; done; }
 c_busybox() {
   local name=${1:-busybox:lab} r
   [[ -n $(live_hosts) ]] || die "no live host"; TMP=$(mktemp -d "$LAB_DATA/.tmp.XXXXXX"); r=$TMP/root

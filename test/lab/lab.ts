@@ -1,25 +1,32 @@
 /**
- * Several hosts on this machine, each with its own address and its own Docker Engine, made by lab.sh, and our daemons
- * on them. down() ends everything that a test starts here.
+ * A lab is several hosts that lab.sh creates on this machine, each with its own address and Docker Engine, and our daemons on
+ * them. down() stops everything that a test starts in the lab.
  */
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { appendFileSync, closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { get } from 'node:http';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { daemonPids } from '../../deploy/demo/local-daemon.ts';
+import { runWarm } from '../warm-client/warm-client.ts';
 
 const run = promisify(execFile);
+const clientLimitMs = 120_000;
 export const repositoryRoot = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..');
 const script = join(repositoryRoot, 'test', 'lab', 'lab.sh');
 
-/** The newest engine that Debian packages, as deploy/newer-engine.sh unpacks it. */
+/** The folder into which deploy/newer-engine.sh unpacks Debian's newest Docker Engine. */
 const newestEngine = join(repositoryRoot, 'deploy', 'engine');
 
-/** The folders with its programs, for LAB_ENGINE_BIN; undefined where it is not unpacked. */
+/** The folders with the newest engine's programs, for LAB_ENGINE_BIN; undefined if that engine is not unpacked. */
 export const newestEngineFolders = existsSync(join(newestEngine, 'complete'))
   ? ['sbin', 'bin'].map((folder) => join(newestEngine, 'usr', folder)).join(':')
   : undefined;
+
+/** Tests query engines thousands of times, and Debian 12's docker CLI starts five times as fast as the newest CLI. */
+const quickDocker = existsSync('/usr/bin/docker') ? '/usr/bin/docker' : 'docker';
+const observingCommands = new Set(['ps', 'inspect', 'exec', 'logs', 'volume', 'images']);
 
 /** The output of a command. A command that fails rejects with its standard error in the message. */
 export interface Output {
@@ -48,14 +55,14 @@ export function labMissing(): string | undefined {
 type Probe<T> = () => Promise<T | undefined | false> | T | undefined | false;
 
 /**
- * Waits until `probe` returns a value other than undefined and false. Rejects after `boundMs` with `what`. It probes less
- * often as it waits, to leave CPU time to other tests, and so returns up to 5 % of the wait late.
+ * Waits until `probe` returns a value other than undefined and false. Rejects after `boundMs`, naming `what`. It probes less
+ * often as it waits, to leave CPU time to other tests, so it may return up to 5 % late.
  */
 export function waitFor<T>(what: string, boundMs: number, probe: Probe<T>): Promise<T> {
   return poll(what, boundMs, probe, 0.05);
 }
 
-/** As `waitFor`, but it keeps probing often. Use it to measure a time, or to see a state that passes quickly. */
+/** Like `waitFor`, but keeps probing often. Use it to measure a time, or to catch a short-lived state. */
 export function waitClosely<T>(what: string, boundMs: number, probe: Probe<T>): Promise<T> {
   return poll(what, boundMs, probe, 0);
 }
@@ -81,19 +88,19 @@ async function poll<T>(what: string, boundMs: number, probe: Probe<T>, lateness:
 }
 
 export interface ShoaldOptions {
-  /** Added after the lab's own flags. */
+  /** Flags that are added after the lab's own flags. */
   readonly flags?: readonly string[];
-  /** Added to the daemon's environment, each as NAME=VALUE. */
+  /** Additional environment variables for the daemon, each as NAME=VALUE. */
   readonly environment?: readonly string[];
-  /** Starts it without --listen-addr and --advertise-addr, as the package does. */
+  /** Starts the daemon without --listen-addr and --advertise-addr, as the package does. */
   readonly choosesAddresses?: true;
 }
 
-/** One host. The address of h1 ends with .11, that of h2 with .12, and so on. */
+/** One host. h1's address ends with .11, h2's with .12, and so on. */
 export class LabHost {
   readonly name: string;
   readonly address: string;
-  /** The address of eth1, which hosts have with LAB_SECOND_NET. */
+  /** The address of eth1, which exists only with LAB_SECOND_NET. */
   readonly secondAddress: string | undefined;
   /** The checkout from which the host runs shoald and shoal. */
   release = repositoryRoot;
@@ -131,8 +138,8 @@ export class LabHost {
   }
 
   /**
-   * Repeats `command`, which undoes what the agent repairs, until `look` has succeeded. Agents repair most changes
-   * within moments, so a single command would not be seen.
+   * Runs `command` repeatedly until `look` has succeeded. The command breaks something that the agent repairs within moments, so
+   * the effect of a single run could not be observed.
    */
   async whileRepeating(command: string, look: () => Promise<void>): Promise<void> {
     const again = `while :; do ${command}; sleep 0.02; done >/dev/null 2>&1 & echo $!`;
@@ -157,7 +164,7 @@ export class LabHost {
     return [join(this.release, 'deploy/shoald'), ...flags, ...(options.flags ?? [])];
   }
 
-  /** Runs shoald where it must refuse to start. Resolves when it has ended, with its status and output. */
+  /** Runs shoald when it is expected to refuse to start. Resolves with its exit status and output. */
   async shoaldRefusesToStart(): Promise<{ status: number; words: string }> {
     mkdirSync(this.dataDir, { recursive: true });
     try {
@@ -191,60 +198,69 @@ export class LabHost {
     await waitClosely(`shoald on ${this.name} (see ${this.logPath})`, 90_000, () => this.#apiAnswers());
   }
 
-  async #apiAnswers(): Promise<boolean> {
-    const { stdout } = await run('curl', [
-      '-s',
-      '-m',
-      '2',
-      '--unix-socket',
-      this.shoalSocket,
-      'http://x/_ping',
-    ]);
-    return stdout === 'OK';
+  #apiAnswers(): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const options = {
+        socketPath: this.shoalSocket,
+        path: '/_ping',
+        agent: false,
+        signal: AbortSignal.timeout(2_000),
+      };
+      get(options, (response) => resolve(response.resume().statusCode === 200)).on('error', reject);
+    });
   }
 
-  /** The process ids of this host's shoald, outside of its namespaces. */
+  /** The process ids of this host's shoald, as seen from outside of the host's namespaces. */
   shoaldPids(): number[] {
     return daemonPids(this.dataDir);
   }
 
-  /** Sends a signal to the host's shoald and waits until it has ended. */
+  /** Sends a signal to the host's shoald and waits until it has exited. */
   async killShoald(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     for (const pid of this.shoaldPids()) process.kill(pid, signal);
     await waitFor(`shoald on ${this.name} to end`, 20_000, () => this.shoaldPids().length === 0);
   }
 
-  /** Runs the shoal command with this host's daemon. */
-  shoal(...args: string[]): Promise<Output> {
-    return this.#client(process.execPath, [join(this.release, 'dist/cli/shoal.js'), ...args]);
+  /** Runs the shoal command against this host's daemon. */
+  async shoal(...args: string[]): Promise<Output> {
+    if (this.release !== repositoryRoot) return this.shoalWithInput('', ...args);
+    const { status, ...output } = await runWarm({ args, env: this.#clientEnvironment }, clientLimitMs);
+    if (status === 0) return output;
+    const error = new Error(`Command failed: shoal ${args.join(' ')}\n${output.stderr}`);
+    throw Object.assign(error, { code: status, ...output });
   }
 
-  /** Runs the shoal command with this standard input. */
+  /** Runs the shoal command with `input` as its standard input. */
   shoalWithInput(input: string, ...args: string[]): Promise<Output> {
     return this.#client(process.execPath, [join(this.release, 'dist/cli/shoal.js'), ...args], input);
   }
 
-  /** Runs the stock docker CLI with this host's shoald. */
+  /** Runs the stock docker CLI against this host's shoald. */
   docker(...args: string[]): Promise<Output> {
     return this.#client('docker', ['-H', `unix://${this.shoalSocket}`, ...args]);
   }
 
-  /** Runs the stock docker CLI with this host's shoald and this standard input. */
+  /** Runs the stock docker CLI against this host's shoald, with `input` as its standard input. */
   dockerWithInput(input: string | Buffer, ...args: string[]): Promise<Output> {
     return this.#client('docker', ['-H', `unix://${this.shoalSocket}`, ...args], input);
   }
 
-  /** Runs the stock docker CLI with this host's engine. */
+  /** Runs the stock docker CLI against this host's engine. */
   engine(...args: string[]): Promise<Output> {
-    return this.#client('docker', ['-H', `unix://${this.dockerSocket}`, ...args]);
+    const program = observingCommands.has(args[0]!) ? quickDocker : 'docker';
+    return this.#client(program, ['-H', `unix://${this.dockerSocket}`, ...args]);
+  }
+
+  get #clientEnvironment(): NodeJS.ProcessEnv {
+    const { LAB_ENGINE_BIN } = this.#lab.environment;
+    const PATH = [LAB_ENGINE_BIN, process.env.PATH].filter(Boolean).join(':');
+    return { ...process.env, PATH, SHOAL_HOST: `unix://${this.shoalSocket}`, NO_COLOR: '1' };
   }
 
   #client(program: string, args: string[], input: string | Buffer = ''): Promise<Output> {
-    const { LAB_ENGINE_BIN } = this.#lab.environment;
-    const PATH = [LAB_ENGINE_BIN, process.env.PATH].filter(Boolean).join(':');
-    const env = { ...process.env, PATH, SHOAL_HOST: `unix://${this.shoalSocket}`, NO_COLOR: '1' };
-    const running = run(program, args, { env, maxBuffer: 64 * 1024 * 1024, timeout: 120_000 });
-    // A program that reads nothing may have ended before this is written.
+    const env = this.#clientEnvironment;
+    const running = run(program, args, { env, maxBuffer: 64 * 1024 * 1024, timeout: clientLimitMs });
+    // A program that reads no input may have exited before the input is written.
     running.child.stdin?.on('error', () => {});
     running.child.stdin?.end(input);
     return running;
@@ -261,14 +277,14 @@ export class LabHost {
   }
 }
 
-/** The labs that still exist of those in the file `list`, by default the one in SHOAL_LAB_LIST. */
+/** Returns the labs in the file `list` that still exist. The default file is named by SHOAL_LAB_LIST. */
 export function listedLabs(list = process.env.SHOAL_LAB_LIST): string[] {
   if (!list || !existsSync(list)) return [];
   const names = new Set(readFileSync(list, 'utf8').split('\n').filter(Boolean));
   return [...names].filter((name) => existsSync(`/run/${name}`));
 }
 
-/** Removes these labs. */
+/** Removes the labs that listedLabs() returns. */
 export function endListedLabs(list?: string): void {
   for (const name of listedLabs(list)) {
     const options = { env: { ...process.env, LAB_NAME: name }, encoding: 'utf8', timeout: 180_000 } as const;
@@ -277,8 +293,10 @@ export function endListedLabs(list?: string): void {
   }
 }
 
-/** A running lab. Only one with the same name can run at a time. */
+/** A running lab. Two labs with the same name can't run at the same time. */
 export class Lab {
+  /** The CPU time used by all labs that this process has removed. It excludes `exec` commands, which are this process's children. */
+  static usedCpuMs = 0;
   readonly name: string;
   readonly hosts: LabHost[];
   readonly environment: NodeJS.ProcessEnv;
@@ -295,10 +313,10 @@ export class Lab {
   }
 
   /**
-   * Boots `count` hosts with engines, and loads the image `busybox:lab` into each. The engines are of the newest release
-   * that is unpacked; with an empty LAB_ENGINE_BIN they are the installed one. They get `environment` in addition to this
-   * process's own. SHOAL_LAB_SUFFIX separates two runs on one machine. The lab's name is added to the file in
-   * SHOAL_LAB_LIST, for endListedLabs().
+   * Boots `count` hosts with engines, and loads the image `busybox:lab` into each. The hosts run the newest unpacked engine, or
+   * the installed engine if LAB_ENGINE_BIN is empty. The engines get `environment` in addition to this process's environment.
+   * SHOAL_LAB_SUFFIX separates two runs on one machine. The lab's name is added to the file in SHOAL_LAB_LIST, for
+   * endListedLabs().
    */
   static async up(count: number, name = 'shoal-lab', environment: NodeJS.ProcessEnv = {}): Promise<Lab> {
     const lab = new Lab(`${name}${process.env.SHOAL_LAB_SUFFIX ?? ''}`, count, environment);
@@ -326,7 +344,7 @@ export class Lab {
     return run(script, args, { env: this.environment, maxBuffer: 64 * 1024 * 1024, timeout: 180_000 });
   }
 
-  /** Opens ports such as `9443` or `5000/udp` in the firewall of every host, where the docs tell users to do so. */
+  /** Opens ports such as `9443` or `5000/udp` in every host's firewall. Use it only where the docs tell users to open a port. */
   async allow(...ports: (number | string)[]): Promise<void> {
     for (const port of ports) await this.script('allow', String(port));
   }
@@ -336,8 +354,13 @@ export class Lab {
     await this.script('name', name, ...addresses);
   }
 
-  /** Ends all processes of the lab and removes it. */
+  /** Stops all processes of the lab and removes it. */
   async down(): Promise<void> {
+    const usedMs = (group: string) => {
+      const path = `/sys/fs/cgroup/cpuacct/${this.name}/${group}/cpuacct.usage`;
+      return existsSync(path) ? Number(readFileSync(path, 'utf8')) / 1e6 : 0;
+    };
+    Lab.usedCpuMs += this.hosts.reduce((sum, { name }) => sum - usedMs(`${name}/_exec`), usedMs('.'));
     await this.script('down');
   }
 }

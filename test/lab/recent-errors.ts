@@ -1,6 +1,6 @@
 /**
- * The latest error messages of the hosts in running labs, for tests that fail: the lab is removed before anyone can
- * look at it. Reads the logs of the engines and of our daemons, and returns lines to print.
+ * Collects the latest errors from the engine and daemon logs of running labs. Failed tests print them, because the lab is removed
+ * before anyone can inspect it.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,7 +16,7 @@ interface Log {
 }
 
 const logs: readonly Log[] = [
-  // An engine reports that it is told to end as information, and a crash without a level.
+  // An engine logs a shutdown signal at level info, and a crash without a level.
   {
     name: 'engine.log',
     isError: (line) =>
@@ -26,7 +26,7 @@ const logs: readonly Log[] = [
   { name: 'shoald.log', isError: (line) => !/^\{"level":[1-3]0,/.test(line) },
 ];
 
-/** The latest error messages in each log of each host; '' without a lab. */
+/** Returns the latest error messages from each host's logs, or '' when no lab is running. */
 export function recentErrors(): string {
   const hosts = listedLabs().flatMap((lab) => {
     const data = join('/var/lib', lab);

@@ -1,11 +1,11 @@
-/** Short requests to a cluster in the lab: create services, wait for reasons, send raw requests. */
+/** Helpers for a cluster in the lab: they create services, wait for task states and errors, and send raw requests. */
 import { request } from 'node:http';
 import type { ListedTask } from '../../cli/output/task-table.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
 import { clientOf, nodesSeenBy, tasksOf } from './cluster.ts';
 import { type LabHost, type Output, waitFor } from './lab.ts';
 
-/** The image and command of a container that does nothing, and ends at once on SIGTERM. */
+/** The image and command of a container that does nothing, and exits immediately on SIGTERM. */
 export const idle = ['busybox:lab', 'sh', '-c', 'trap "exit 0" TERM; while :; do sleep 1000000 & wait; done'];
 
 /** The image and command of a web server that answers with `text`, by default with its host name. */
@@ -35,7 +35,7 @@ export function waitForReason(host: LabHost, service: string, reason: RegExp): P
   });
 }
 
-/** Waits until exactly `count` tasks of the service are meant to run and do, and returns them. */
+/** Waits until exactly `count` tasks of the service are meant to run and are running, and returns them. */
 export function waitForRunning(host: LabHost, service: string, count: number): Promise<ListedTask[]> {
   return waitFor(`${count} tasks of ${service} to run`, 60_000, async () => {
     const wanted = (await tasksOf(host, service)).filter((task) => task.DesiredState === 'running');
@@ -49,7 +49,7 @@ export function serviceOf(host: LabHost, name: string): Promise<Service> {
   return clientOf(host).get<Service>(`/services/${name}`);
 }
 
-/** The node with this name in the list of `observer`; the newest when there are several. */
+/** Returns the node with this name that `observer` lists, or the newest if there are several. */
 export async function nodeNamed(observer: LabHost, name: string): Promise<ClusterNode> {
   const nodes = (await nodesSeenBy(observer)).filter((node) => node.Description.Hostname === name);
   const node = nodes.sort((a, b) => b.CreatedAt.localeCompare(a.CreatedAt))[0];
@@ -57,7 +57,7 @@ export async function nodeNamed(observer: LabHost, name: string): Promise<Cluste
   return node;
 }
 
-/** What the host's daemon reports about its place in the cluster. */
+/** Returns the swarm status that the host's daemon reports. */
 export async function swarmOf(
   host: LabHost,
 ): Promise<{ LocalNodeState: string; ControlAvailable: boolean; NodeID: string; Error: string }> {

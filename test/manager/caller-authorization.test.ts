@@ -16,7 +16,7 @@ interface Stream {
   on(event: 'status', listener: (status: { code: number; details: string }) => void): unknown;
 }
 
-/** The end of a stream. */
+/** Waits for a stream to end. */
 function ended(stream: Stream): Promise<string> {
   return new Promise((resolve) => {
     stream.on('error', () => {});
@@ -46,7 +46,7 @@ describe('callers on the cluster’s port', function () {
     });
   };
 
-  it('of another cluster are refused everywhere, although the authority is the same', async () => {
+  it('a caller from another cluster is refused by every service, even when both clusters have the same CA', async () => {
     const elsewhere = await managers.certificate('stranger', 'manager', 'elsewhere' as ClusterId);
     const channel = channelOf(elsewhere);
     const words = /belongs to another cluster/;
@@ -60,7 +60,7 @@ describe('callers on the cluster’s port', function () {
     await refused(channel.call('Membership', 'Join', { address: '127.0.0.1:1' }), 'permission-denied', words);
   });
 
-  it('without a certificate can only call services that lead to one', async () => {
+  it('a caller without a certificate can call only the services that issue certificates', async () => {
     const channel = managers.channel(address);
     const words = /this method needs a client certificate of the cluster/;
     for (const method of ['Session', 'Assignments'] as const) {
@@ -77,7 +77,7 @@ describe('callers on the cluster’s port', function () {
     assert.match(String(certificate), /BEGIN CERTIFICATE/);
   });
 
-  it('that were removed get an error that says so', async () => {
+  it('a caller whose node was removed gets an error that reports the removal', async () => {
     const seat = await managers.node('worker');
     const channel = channelOf(seat.identity);
     const session = channel.client('Dispatcher').Session({ description: { hostname: 'x' } });
@@ -96,7 +96,7 @@ describe('callers on the cluster’s port', function () {
     await refused(channel.call('Dispatcher', 'Heartbeat', { session_id: 'x' }), 'not-found', words);
   });
 
-  it('that were managers have only a worker’s rights', async () => {
+  it('a demoted manager has only a worker’s rights', async () => {
     const seat = await managers.join();
     const { manager } = managers.leader();
     const raftId = seat.server!.manager.raft.status().raftId;
@@ -108,7 +108,7 @@ describe('callers on the cluster’s port', function () {
     await waitFor(() => seat.server?.manager.raft.status().role === 'removed', boundMs, 'it was told');
     await managers.stop(seat);
     const channel = channelOf(seat.identity);
-    const none = /not one of the cluster's managers/;
+    const none = /not currently a manager of this cluster/;
     assert.match(await ended(channel.client('Logs').SubscribeLogs({})), none);
     await refused(channel.call('CA', 'GetUnlockKey', {}), 'permission-denied', none);
     const data = Buffer.from(encodeEntry({ now: 0, changes: [] }));
@@ -125,7 +125,7 @@ describe('callers on the cluster’s port', function () {
     );
     const { term } = manager.raft.status();
     for (const [from, words] of [
-      [manager.raft.status().raftId, /may not speak as member/],
+      [manager.raft.status().raftId, /may not send messages as member/],
       [4711, none],
     ] as const) {
       const { link, ended: end } = linkTo(address, seat.identity);
@@ -134,7 +134,7 @@ describe('callers on the cluster’s port', function () {
       assert.match(await end, words);
     }
     assert.equal(manager.raft.status().term, term, 'nobody was deposed');
-    // As its former member it is told that it is no longer one.
+    // The group tells its former member that it was removed.
     const { link, heard } = linkTo(address, seat.identity);
     const to = manager.raft.status().raftId;
     link.write(encodeMessages([{ type: 'MsgHeartbeatResp', from: raftId, to, term }]));
@@ -142,7 +142,7 @@ describe('callers on the cluster’s port', function () {
     link.destroy();
   });
 
-  it('that were managers are refused by followers too, and everywhere after their removal', async () => {
+  it('a demoted manager is refused by followers too, and a removed node is refused by every service', async () => {
     const seat = await managers.join();
     const { manager } = managers.leader();
     const follower = managers.seats.find(({ server }) => server && server.manager !== manager)!;
@@ -163,7 +163,7 @@ describe('callers on the cluster’s port', function () {
     await refused(
       channel.call('WallClock', 'Read', {}),
       'permission-denied',
-      /not one of the cluster's managers/,
+      /not currently a manager of this cluster/,
     );
     const options = { identity: seat.identity, clock: realClock, signal: new AbortController().signal };
     const askForImage = () => askManager(follower.address, 'content', { image: 'app' }, options);
@@ -175,7 +175,7 @@ describe('callers on the cluster’s port', function () {
     assert.match(await ended(channel.client('Exec').Carry()), words);
   });
 
-  it('with random data in every field crash nothing', async () => {
+  it('a caller can’t crash the manager by sending random data in every field', async () => {
     const seat = await managers.node('worker');
     const channel = channelOf(seat.identity);
     const huge = '9'.repeat(400);
@@ -221,7 +221,7 @@ describe('callers on the cluster’s port', function () {
     assert.deepEqual(managers.failures, []);
   });
 
-  it('with random data from a manager crash nothing', async () => {
+  it('a caller with a manager’s certificate can’t crash the manager by sending random data', async () => {
     const channel = channelOf(managers.seats[1]!.identity);
     const { manager } = managers.leader();
     const { link, ended: end } = linkTo(address, managers.seats[1]!.identity);

@@ -11,7 +11,7 @@ import { makeNode } from './orchestrator/world/objects.ts';
 
 const stock = { Engine: { Plugins: [{ Type: 'Network', Name: 'overlay' }] } };
 
-describe('manager: gossip relay of stock engines', () => {
+describe('manager: gossip relay for stock Docker Engines', () => {
   let store: Store;
   let relay: GossipRelay | undefined;
   let servers: Server[] = [];
@@ -47,7 +47,7 @@ describe('manager: gossip relay of stock engines', () => {
     });
   }
 
-  /** A worker that responds to each message with its own name. */
+  /** Starts a fake worker that responds to each message with its own name. */
   async function worker(address: string): Promise<void> {
     const server = createServer((socket) => {
       open.push(socket);
@@ -57,7 +57,7 @@ describe('manager: gossip relay of stock engines', () => {
     await new Promise<void>((resolve) => server.listen(workerPort, address, resolve));
   }
 
-  /** The response to a worker at `source`; 'closed' when none responds, 'refused' when the relay is not listening. */
+  /** Returns the reply that a worker at `source` gets, 'closed' if no worker responds, or 'refused' if the relay isn't listening. */
   function hello(source: string): Promise<string> {
     return new Promise((resolve) => {
       const socket = createConnection({ host: '127.0.0.1', port, localAddress: source });
@@ -69,7 +69,7 @@ describe('manager: gossip relay of stock engines', () => {
     });
   }
 
-  it('connects a worker to another one, never to itself', async () => {
+  it('connects a worker to another worker, never to itself', async () => {
     await Promise.all([worker('127.0.0.2'), worker('127.0.0.3')]);
     commit('d1', '127.0.0.2');
     commit('d2', '127.0.0.3');
@@ -80,7 +80,7 @@ describe('manager: gossip relay of stock engines', () => {
     }
   });
 
-  it('skips one that does not respond; a single worker finds no other', async () => {
+  it('skips a worker that does not respond, and finds no peer when there is only one worker', async () => {
     await worker('127.0.0.3');
     for (const [id, address] of [
       ['d1', '127.0.0.2'],
@@ -96,7 +96,7 @@ describe('manager: gossip relay of stock engines', () => {
     assert.equal(await hello('127.0.0.2'), 'closed');
   });
 
-  it('listens only while there are stock workers', async () => {
+  it('listens only while the cluster has stock Docker workers', async () => {
     await worker('127.0.0.3');
     const ours = { Engine: { Labels: { 'shoal.engine.id': 'e' }, Plugins: stock.Engine.Plugins } };
     commit('s1', '127.0.0.5', 'ready', ours);

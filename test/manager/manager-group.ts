@@ -1,4 +1,4 @@
-/** Several managers in one process: virtual time, simulated disks, a network that can be cut, real decisions. */
+/** Runs several real managers in one process, with virtual time, simulated disks and a network that can be partitioned. */
 
 import { bootstrapCluster, newNode } from '../../manager/ca/bootstrap.ts';
 import { Manager, type ManagerOptions } from '../../manager/manager.ts';
@@ -62,7 +62,7 @@ export class ManagerGroup {
     return seat;
   }
 
-  /** Starts a manager as the daemon does, with its key file created or opened. */
+  /** Starts a manager as the daemon does, after creating or opening its key file. */
   async start(
     seat: GroupSeat,
     start: RaftStart,
@@ -98,7 +98,7 @@ export class ManagerGroup {
     return seat.manager;
   }
 
-  /** A group of `count` managers; the first one leads. */
+  /** Forms a group of `count` managers, led by the first manager. */
   async form(count: number): Promise<void> {
     const { random, clock } = this;
     const made = await bootstrapCluster({ random, clock, nodeId: asId<NodeId>('node1') });
@@ -119,7 +119,7 @@ export class ManagerGroup {
     return this.seats.some(({ manager, address }) => manager?.leading() && !this.cut.has(address));
   }
 
-  /** A new node with a manager's role, added to the group; resolves when it votes. */
+  /** Adds a new manager node to the group, and resolves when it is a voter. */
   async join(nodeId: string): Promise<GroupSeat> {
     const leader = this.leader();
     const object = newNode({

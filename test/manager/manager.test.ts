@@ -22,7 +22,7 @@ function secret(id: string): Change {
   };
 }
 
-describe('managers together', function () {
+describe('a group of managers', function () {
   this.timeout(60_000);
   let group: ManagerGroup;
 
@@ -45,7 +45,7 @@ describe('managers together', function () {
 
   afterEach(() => group.stop());
 
-  it('run the leader’s components on one of them only, and on the next leader when that is lost', async () => {
+  it('only one manager runs the leader’s components, and the next leader starts them when that manager is lost', async () => {
     await setUp(3);
     const leading = () => group.seats.filter(({ manager }) => manager?.leading()).map(({ nodeId }) => nodeId);
     assert.deepEqual(leading(), ['node1']);
@@ -60,7 +60,7 @@ describe('managers together', function () {
     assert.equal(back.leading(), undefined);
   });
 
-  it('assign different addresses and ports to services that are created on all of them at once', async () => {
+  it('assigns different addresses and ports to services that are created on all managers at once', async () => {
     await setUp(3);
     const [ingress] = group.leader().store.list('network');
     assert.deepEqual(ingress?.IPAMOptions.Configs, [{ Subnet: '10.57.0.0/24', Gateway: '10.57.0.1' }]);
@@ -83,7 +83,7 @@ describe('managers together', function () {
     assert.deepEqual([ports.length, new Set(ports).size], [9, 9]);
   });
 
-  it('stop them on a disconnected leader, which can’t write any more', async () => {
+  it('a disconnected leader stops the leader’s components and can no longer write', async () => {
     await setUp(3);
     const old = group.leader();
     group.cut.add(seatOf('node1').address);
@@ -96,14 +96,14 @@ describe('managers together', function () {
     assert.equal(old.store.get('secret', 'lost' as SecretId), undefined);
   });
 
-  it('create the tasks of a service once, although the leader’s disk became full during the proposal', async () => {
+  it('creates a service’s tasks only once, even when the leader’s disk fills up during the proposal', async () => {
     await setUp(3);
     const leader = group.leader();
     const [seat] = group.seats;
     const random = seededRandom(9);
     const makeId: NewId = <I extends Id<string>>() => newId<I>(random);
     const { changes } = createServiceChanges(makeSpec({ Name: 'web' }), 0, makeId);
-    // The proposed tasks reach no other manager, and then the disk is full.
+    // The proposed tasks reach no other manager, and then the leader's disk fills up.
     const stop = leader.store.onCommit((commit) => {
       if (commit.kind === 'changed' && commit.events.some(({ kind }) => kind === 'service'))
         group.cut.add(seat!.address);
@@ -127,7 +127,7 @@ describe('managers together', function () {
     assert.equal(new Set(slots).size, slots.length, `slots ${slots}`);
   });
 
-  it('return a backup of all acknowledged changes on every manager, or none', async () => {
+  it('every manager returns either a backup with all acknowledged changes or no backup at all', async () => {
     await setUp(3);
     const behind = seatOf('node3');
     group.cut.add(behind.address);
@@ -141,7 +141,7 @@ describe('managers together', function () {
     assert.equal(facts.members.length, 3);
   });
 
-  it('keep each node’s ManagerStatus consistent with the group', async () => {
+  it('keeps each node’s ManagerStatus consistent with the Raft group', async () => {
     await setUp(3);
     const status = (id: string) => group.leader().store.get('node', asId<NodeId>(id))?.ManagerStatus;
     await group.until(() => status('node3')?.Reachability === 'reachable', 'all are there');
@@ -153,7 +153,7 @@ describe('managers together', function () {
     await group.until(() => status('node3')?.Reachability === 'reachable', 'it is back');
   });
 
-  it('remove a demoted one, also the leader after it has transferred its leadership', async () => {
+  it('removes a demoted manager from the Raft group, and a demoted leader first transfers its leadership', async () => {
     await setUp(3);
     await setRole('node2', 'worker');
     await group.until(() => members().length === 2, 'it is out');
@@ -170,7 +170,7 @@ describe('managers together', function () {
     assert.deepEqual(members(), ['node3', 'node4']);
   });
 
-  it('remove a member whose node was removed', async () => {
+  it('removes a Raft member when its node is removed from the cluster', async () => {
     await setUp(3);
     group.kill(seatOf('node3'));
     const id = asId<NodeId>('node3');
@@ -178,7 +178,7 @@ describe('managers together', function () {
     await group.until(() => members().length === 2, 'it is out');
   });
 
-  it('admit only nodes with a manager’s role, and one with an empty disk under a new id', async () => {
+  it('admits only nodes with the manager role, and gives a new Raft id to a manager that returns with an empty disk', async () => {
     await setUp(2);
     const refused = (nodeId: string) =>
       assert.rejects(group.wait(group.leader().admit(nodeId, '10.0.0.9:2377', packageVersion())), (error) =>
@@ -197,7 +197,7 @@ describe('managers together', function () {
     await refused('node3');
   });
 
-  it('recover from the loss of a quorum with one of them; the others become workers', async () => {
+  it('can recover from a lost quorum on a single manager, after which the other managers become workers', async () => {
     await setUp(3);
     await group.wait(group.leader().propose([secret('kept')]));
     for (const seat of group.seats) group.kill(seat);
@@ -217,7 +217,7 @@ describe('managers together', function () {
     assert.deepEqual(members(), ['node1', 'node4']);
   });
 
-  it('do not recover with one that does not have the state yet', async () => {
+  it('refuses to recover with a manager that has not received the state yet', async () => {
     await setUp(1);
     const seat = group.seat('node2');
     const { address } = seatOf('node1');
@@ -232,7 +232,7 @@ describe('managers together', function () {
     group.leader().refuseWithoutState();
   });
 
-  it('update one that is far behind with a snapshot, and it can lead like any other', async () => {
+  it('a manager that is far behind receives a snapshot, and can then become the leader', async () => {
     await setUp(3, { snapshotEntries: 20, keepEntries: 5 });
     const lagging = seatOf('node3');
     group.cut.add(lagging.address);
@@ -251,7 +251,7 @@ describe('managers together', function () {
     group.cut.clear();
     await group.until(() => lagging.manager!.store.count('task') === 4, 'it caught up');
     assert.ok(restored > 0, 'by a snapshot');
-    // It becomes the leader, and decides with the state that it received.
+    // The restored manager becomes the leader, and decides based on the state that it received.
     const { raftId: from, term } = group.leader().raft.status();
     const to = lagging.manager!.raft.status().raftId;
     lagging.manager!.raft.receive({ type: 'MsgTimeoutNow', from, to, term });
@@ -277,7 +277,7 @@ describe('managers together', function () {
       await group.clock.run(100);
     };
 
-    it('seal their data keys, and continue the log with one that was never stored unsealed', async () => {
+    it('managers encrypt their data keys, and continue the log with a new key that was never stored unencrypted', async () => {
       await setUp(2);
       const key = newUnlockKey(group.random);
       const before = group.seats.map(({ dataKeys }) => dataKeys!.keys.get(dataKeys!.current));
@@ -298,7 +298,7 @@ describe('managers together', function () {
       assert.equal(await group.wait(keyFileState(seat.disk)), 'open');
     });
 
-    it('one that was stopped during a key rotation starts with the old key, and then uses the new one', async () => {
+    it('a manager that was stopped during a key rotation starts with the old key, and then uses the new key', async () => {
       await setUp(3);
       const [old, next] = [newUnlockKey(group.random), newUnlockKey(group.random)];
       await lock(old);
@@ -314,7 +314,7 @@ describe('managers together', function () {
       await group.wait(openKeyFile(seat.disk, next));
     });
 
-    it('one that restarts never unseals its keys because of outdated state', async () => {
+    it('a restarted manager never stores its keys unencrypted because its state is outdated', async () => {
       await setUp(2);
       const key = newUnlockKey(group.random);
       await lock(key);

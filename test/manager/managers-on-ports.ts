@@ -1,4 +1,4 @@
-/** Real managers on ports of this machine: one process, real gRPC, TLS and disks. */
+/** Runs real managers in one process, on local ports and with real gRPC, TLS and disks. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +15,6 @@ import { silentLog } from '../../proto/runtime/runtime.ts';
 import { waitFor } from '../agent/wait.ts';
 import { freePort } from '../cli/clusters/daemon.ts';
 
-/** The time limit for everything here. */
 const nothing = {
   store: () => undefined,
   raft: () => undefined,
@@ -23,6 +22,7 @@ const nothing = {
   node: () => undefined,
 };
 
+/** The time limit for every wait on these managers. */
 export const boundMs = 20_000;
 
 export interface Seat {
@@ -30,7 +30,7 @@ export interface Seat {
   readonly address: string;
   readonly identity: NodeIdentity;
   server: ManagerServer | undefined;
-  /** The release that it reports from its next start on; this build when absent. */
+  /** The release that the manager reports after its next start. The default is this build's release. */
   release?: ReleaseEncoder;
 }
 
@@ -45,7 +45,7 @@ export class ManagersOnPorts {
     this.#made = made;
   }
 
-  /** A group of `count` managers; the first one leads. */
+  /** Forms a group of `count` managers, led by the first manager. */
   static async form(count: number): Promise<ManagersOnPorts> {
     const made = await bootstrapCluster({ random: realRandom, clock: realClock });
     const managers = new ManagersOnPorts(made);
@@ -71,7 +71,7 @@ export class ManagersOnPorts {
     return seat;
   }
 
-  /** The leader, with its components running. */
+  /** Returns the leader, whose components must be running. */
   leader(): ManagerServer {
     const seat = this.seats.find(({ server }) => server?.manager.leading());
     if (!seat?.server) throw new Error('no manager leads');
@@ -102,7 +102,7 @@ export class ManagersOnPorts {
     return join(this.folder, `${nodeId}-images`, 'sha256');
   }
 
-  /** A node of the cluster, in the store, with its certificate. */
+  /** Adds a node to the cluster's store, and issues its certificate. */
   async node(role: NodeRole, id = `${role}${this.leader().manager.store.count('node')}`): Promise<Seat> {
     const { manager } = this.leader();
     const nodeId = asId<NodeId>(id);
@@ -121,7 +121,7 @@ export class ManagersOnPorts {
     return this.seat(nodeId, identity);
   }
 
-  /** A certificate signed by the cluster's authority. */
+  /** Issues a certificate that is signed by the cluster's CA. */
   async certificate(nodeId: string, role: NodeRole, clusterId = this.clusterId): Promise<NodeIdentity> {
     const cluster = { ...this.#made.cluster, ID: clusterId };
     const context = { now: realClock.now(), random: realRandom };
@@ -146,7 +146,7 @@ export class ManagersOnPorts {
     await server?.stop({ orderly });
   }
 
-  /** Without an identity no certificate is presented. */
+  /** Opens a channel to `address`. Without `identity`, the channel presents no certificate. */
   channel(address: string, identity?: NodeIdentity): RpcChannel {
     const trust = { roots: this.rootsPem, serverName: 'swarm-manager' } as const;
     const channel = createChannel(address, { ...trust, ...(identity && { identity }) });

@@ -3,7 +3,7 @@ import { TestDaemon, waitFor } from '../cli/clusters/daemon.ts';
 
 const boundMs = 20_000;
 
-/** Values by name with labels, as Prometheus reads them. */
+/** Returns the metric values by name and labels, as Prometheus reads them. */
 async function scrape(daemon: TestDaemon): Promise<Map<string, number>> {
   const answer = await fetch(`http://127.0.0.1:${daemon.metricsPort}/metrics`);
   assert.equal(answer.status, 200);
@@ -17,7 +17,7 @@ async function scrape(daemon: TestDaemon): Promise<Map<string, number>> {
   );
 }
 
-describe('/metrics of real daemons', function () {
+describe('metrics of real daemons', function () {
   this.timeout(120_000);
   const daemons: TestDaemon[] = [];
   let leader: TestDaemon;
@@ -39,7 +39,7 @@ describe('/metrics of real daemons', function () {
     for (const daemon of daemons) await daemon.destroy();
   });
 
-  it('are equal for the cluster on leader and follower', async () => {
+  it('show the same cluster values on the leader and on a follower', async () => {
     const [here, there] = [await scrape(leader), await scrape(follower)];
     const expected = {
       'swarm_manager_nodes{state="ready"}': 2,
@@ -68,7 +68,7 @@ describe('/metrics of real daemons', function () {
     assert.ok(there.get(applied)! >= 3);
   });
 
-  it('show the leader, and on it the latency of commits and scheduling', async () => {
+  it('show which manager leads, and the leader also reports commit and scheduling latency', async () => {
     const [here, there] = [await scrape(leader), await scrape(follower)];
     assert.equal(here.get('swarm_manager_leader'), 1);
     assert.equal(there.get('swarm_manager_leader'), 0);
@@ -78,14 +78,14 @@ describe('/metrics of real daemons', function () {
     assert.equal(there.get('swarm_dispatcher_scheduling_delay_seconds_count'), 0);
   });
 
-  it('name the node, its version and what the daemon uses', async () => {
+  it('show the node’s name and version, and the daemon’s resource usage', async () => {
     const names = [...(await scrape(leader)).keys()].join('\n');
     assert.match(names, /^swarm_node_info\{swarm_id="\w{25}",node_id="\w{25}"\}$/m);
     assert.match(names, /^shoal_build_info\{version="\d+\.\d+\.\d+",node="v\d/m);
     assert.match(names, /^process_cpu_seconds_total$/m);
   });
 
-  it('come with /health and /ready, which says what is missing', async () => {
+  it('are served together with /health and /ready, and /ready says what is missing', async () => {
     const ask = async (daemon: TestDaemon, path: string) => {
       const response = await fetch(`http://127.0.0.1:${daemon.metricsPort}${path}`);
       return [response.status, (await response.text()).trim()] as const;
@@ -97,7 +97,7 @@ describe('/metrics of real daemons', function () {
     assert.match(reason, /this node is not in a swarm: run "shoal swarm init"/);
   });
 
-  it('are zero on a node without a cluster', async () => {
+  it('are zero on a node that is not in a cluster', async () => {
     const values = await scrape(daemons[2]!);
     for (const name of ['swarm_node_manager', 'swarm_manager_leader', 'shoal_raft_term']) {
       assert.equal(values.get(name), 0, name);

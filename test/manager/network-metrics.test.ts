@@ -1,15 +1,14 @@
-/** Metrics of networks between hosts. */
 import assert from 'node:assert/strict';
 import { createMetrics, type NetworkSource } from '../../manager/metrics.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 
-/** Values of metrics that begin with `shoal_network_`, by name with labels. */
+/** Returns the values of the metrics that begin with `shoal_network_`, keyed by name and labels. */
 async function valuesOf(metrics: ReturnType<typeof createMetrics>): Promise<Map<string, number>> {
   const lines = (await metrics.registry.metrics()).split('\n').filter((line) => /^shoal_network_/.test(line));
   return new Map(lines.map((line) => [line.slice(0, line.lastIndexOf(' ')), Number(line.split(' ').at(-1))]));
 }
 
-describe('metrics of networks between hosts', () => {
+describe('metrics of overlay networks', () => {
   let asked = 0;
   let refused = 4;
   const source: NetworkSource = {
@@ -30,7 +29,7 @@ describe('metrics of networks between hosts', () => {
       new VirtualClock(),
     );
 
-  it('are the values of the data plane and the kernel, which is read once for each collection', async () => {
+  it('report values from the data plane and the kernel, and the kernel is read only once per scrape', async () => {
     const metrics = metricsOf(source);
     metrics.observeProgramming(40);
     metrics.observeConvergence(60);
@@ -59,7 +58,7 @@ describe('metrics of networks between hosts', () => {
     assert.equal((await valuesOf(metrics)).get('shoal_network_drops_total{reason="refused"}'), 6);
   });
 
-  it('are zero on a node without', async () => {
+  it('are zero on a node without a data plane', async () => {
     const values = await valuesOf(metricsOf(undefined));
     assert.ok(values.size > 16);
     for (const [name, value] of values) assert.equal(value, 0, name);

@@ -4,7 +4,7 @@ import { waitFor } from '../lab/lab.ts';
 
 const agents = 60;
 const replicas = 300;
-/** Longer than the heartbeat timeout of a small cluster. */
+/** The event loop is blocked for longer than the heartbeat timeout of a small cluster. */
 const blockedMs = 5_000;
 const boundMs = 90_000;
 
@@ -20,7 +20,7 @@ describe('an overloaded manager', function () {
 
   it('marks no node as down, and creates no task twice, while its event loop is blocked', async () => {
     await cluster.startAgents(await cluster.makeNodes(agents), 2);
-    // New connections of agents also reach a busy manager.
+    // Agents can still open new connections while the manager is busy.
     await cluster.block(blockedMs);
     await waitFor('every node to be ready', boundMs, async () => (await cluster.state()).ready === agents);
     for (const services of [1, 2]) {

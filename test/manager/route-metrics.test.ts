@@ -3,7 +3,7 @@ import { createMetrics } from '../../manager/metrics.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 
 describe('metrics of the routes that a node serves', () => {
-  it('are a counter and a histogram for each route, read once for each collection', async () => {
+  it('each route has a counter and a histogram, and the values are read once per scrape', async () => {
     let reads = 0;
     const buckets = [
       { seconds: 0.005, count: 6 },

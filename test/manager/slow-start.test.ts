@@ -1,4 +1,4 @@
-/** A manager that wins an election and needs longer than a read's time limit to apply its log. */
+/** Tests a manager that wins an election and needs longer than a read's time limit to apply its log. */
 import assert from 'node:assert/strict';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { ManagerGroup } from './manager-group.ts';
@@ -10,12 +10,12 @@ describe('a manager that is slow after its election', () => {
   });
   afterEach(() => group.stop());
 
-  it('starts to lead when it has caught up', async () => {
+  it('starts the leader’s work once it has applied its log', async () => {
     await group.form(1);
     const [seat] = group.seats;
     group.kill(seat!);
     const manager = await group.start(seat!, { kind: 'restart' });
-    // The first entry of its term takes longer than the read that waits for it.
+    // Writing the term's first entry takes longer than the time limit of the read that waits for that entry.
     const stop = manager.raft.onChange(({ role }) => seat!.disk.slow(role === 'leader' ? 12_000 : 0));
     await group.until(() => manager.isLeader(), 'it is elected');
     await group.clock.run(11_000);
@@ -25,7 +25,7 @@ describe('a manager that is slow after its election', () => {
     seat!.disk.slow(0);
   });
 
-  it('gets more time for as long as it applies entries', async () => {
+  it('does not time out as long as it keeps applying entries', async () => {
     await group.form(1);
     const { manager } = group.seats[0]!;
     const { raft } = manager!;

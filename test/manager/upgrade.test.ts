@@ -1,4 +1,4 @@
-/** This version reads, continues and recovers from data of earlier versions. */
+/** Tests that this release can read, extend and recover from the data of earlier releases. */
 
 import assert from 'node:assert/strict';
 import { realClock, realRandom } from '../../cli/runtime.ts';
@@ -108,12 +108,12 @@ async function verifyOldBackup(version: string, change = (backup: Backup) => bac
 }
 
 describe('data of earlier versions', () => {
-  it('in a backup of 0.2.0 is restored and migrated, with its users', async () => {
+  it('a 0.2.0 backup is restored and migrated, including its users', async () => {
     const { faults, users, services, counts } = await verifyOldBackup('0.2.0');
     assert.deepEqual([faults, users, services, counts.secret], [[], ['ci', 'viewer'], ['web'], 1]);
   });
 
-  it('of 0.2.0 is converted by the leader, and its users keep their certificates and rights', async () => {
+  it('the leader migrates 0.2.0 data, and users keep their certificates and rights', async () => {
     const backup = await openOldBackup('0.2.0');
     const older = new Store();
     older.restore(backup.facts.index, backup.state);
@@ -138,7 +138,7 @@ describe('data of earlier versions', () => {
     bed.kill();
   });
 
-  it('in a backup that can’t be migrated is reported as a fault', async () => {
+  it('verification reports a fault when a backup can’t be migrated', async () => {
     const { faults } = await verifyOldBackup('0.2.0', (backup) => {
       const store = new Store();
       store.restore(backup.facts.index, backup.state);
@@ -153,7 +153,7 @@ describe('data of earlier versions', () => {
 
   for (const version of oldVersions) {
     describe(version, () => {
-      it('is opened, continued, and opened again', async () => {
+      it('can be opened, extended with new entries, and opened again', async () => {
         const bed = new Bed();
         placeOldFormat(bed.disk, version);
         const old = await bed.disk.list();
@@ -178,7 +178,7 @@ describe('data of earlier versions', () => {
         await bed.clock.runFor(manager.stop({ orderly: true }), 5_000);
       });
 
-      it('with a flipped bit is refused, and not treated as the end of the log', async () => {
+      it('a flipped bit is reported as damage instead of being treated as the end of the log', async () => {
         const bed = new Bed();
         placeOldFormat(bed.disk, version);
         bed.disk.flipBit('log-0000000001', 5_000);
@@ -193,7 +193,7 @@ describe('data of 0.3.0, with objects of every kind', () => {
   const listed = (store: Store, kinds: readonly string[]) =>
     Object.fromEntries(kinds.map((kind) => [kind, store.list(kind as Kind)]));
 
-  it('is all in its backup, which can be restored', async () => {
+  it('the backup contains every object and can be restored', async () => {
     const { facts, state } = await openOldBackup('0.3.0');
     const store = new Store();
     store.restore(facts.index, state);
@@ -203,8 +203,8 @@ describe('data of 0.3.0, with objects of every kind', () => {
     assert.deepEqual((await verifyOldBackup('0.3.0')).faults, []);
   });
 
-  it('is all read from its snapshot and log, and is kept in the new format', async () => {
-    // The leader changes these two itself. Its other decisions are turned off, so that the rest can be compared.
+  it('every object is read from the snapshot and the log, and is preserved in the new format', async () => {
+    // The leader itself changes the cluster and node objects. Its other work is turned off, so all other objects can be compared.
     const { cluster, node, ...unchanged } = objects;
     const options: Partial<ManagerOptions> = {
       nodeId: node![0]!.ID,

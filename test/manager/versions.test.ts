@@ -1,7 +1,4 @@
-/**
- * Managers of builds with different versions of their protocol, on real ports: they agree on one, or explain why they
- * can't.
- */
+/** Tests managers with different protocol versions on real ports. They must agree on a version, or explain why they can't. */
 
 import assert from 'node:assert/strict';
 import { realRandom } from '../../cli/runtime.ts';
@@ -63,7 +60,7 @@ describe('managers of two versions', function () {
       'all follow a leader',
     );
 
-  it('store a new kind only when all are known to support it, and name the manager that is not', async () => {
+  it('store a new kind of object only when all managers are known to support it, and the error names the manager that does not', async () => {
     const absent = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
     await managers.stop(absent);
     const { manager } = managers.leader();
@@ -102,11 +99,11 @@ describe('managers of two versions', function () {
       for (const [from, other] of managers.seats.entries()) await write(other, `config-${number}-${from}`);
     }
     const written = builds.map((build) => [...build.written].sort());
-    // Whether the second was connected to the old one depends on which one led.
+    // The second manager is not checked, because whether it connected to the old build depends on which manager led.
     assert.deepEqual([written[0], written[2]], [[3, 4], [4]]);
   });
 
-  it('without a common version report theirs, and which one to upgrade', async () => {
+  it('when two managers have no common version, the error shows their versions and names the manager to upgrade', async () => {
     const odd = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
     const build = new Build('0.7.0', [5, 6]);
     await restart(odd, build);
@@ -118,7 +115,7 @@ describe('managers of two versions', function () {
       boundMs,
       'the leader says so of the node',
     );
-    // The other two continue.
+    // The other two managers continue.
     for (const seat of managers.seats) if (seat !== odd) await write(seat, `without-${seat.nodeId}`);
     await assert.rejects(odd.server!.manager.readBarrier(), (error) => {
       assert.ok(isShoalError(error, 'no-quorum'), messageOf(error));

@@ -1,4 +1,4 @@
-/** Bugs of the consensus core and of who is in the group. */
+/** Planted bugs in the consensus core and in group membership. */
 import { type Mutant, mutantsOf } from './mutant.ts';
 
 const core = mutantsOf('raft/core/');
@@ -246,7 +246,7 @@ export const members: readonly Mutant[] = [
   raft(
     'a removal that loses the quorum',
     'membership/quorum-health',
-    'if (reachable >= quorumOf(remaining.length))',
+    'if (reachable >= quorumSize(remaining.length))',
     'if (true)',
   ),
   raft(

@@ -1,4 +1,4 @@
-/** Bugs of the log, the transport, proposals and the store. */
+/** Planted bugs in the log, the transport, proposals and the store. */
 import { type Mutant, mutantsOf } from './mutant.ts';
 
 const raft = mutantsOf('raft/');
@@ -204,8 +204,8 @@ export const answers: readonly Mutant[] = [
   raft(
     'a response is sent before the flush',
     'ready-loop',
-    "if (this.role === 'leader') {\n                // Sent",
-    'this.#outbox.send(unsent);\n            unsent = [];\n            if (false) {\n                // Sent',
+    "if (this.role === 'leader') {\n                // These messages",
+    'this.#outbox.send(unsent);\n            unsent = [];\n            if (false) {\n                // These messages',
   ),
   raft(
     'no member campaigns when the leader has stopped',
@@ -250,7 +250,7 @@ export const answers: readonly Mutant[] = [
   store('an incomplete snapshot is accepted', 'snapshot-format', 'requireCounts(found, value);', ''),
 ];
 
-/** Bugs of the rules for entries, which must be the same on all managers. */
+/** Bugs in the rules for applying entries, which must be the same on all managers. */
 export const entries: readonly Mutant[] = [
   store('two objects of one name', 'transaction', 'holder === undefined || holder === object.ID', 'true'),
   store('objects in use can be removed', 'transaction', 'if (usage)\n                return usage;', ''),

@@ -1,6 +1,6 @@
 /**
- * A typical bug that is planted into the compiled project. `file` is relative to dist/manager; `search` must be in
- * it exactly once, and is replaced by `replace`. The name says what is wrong. Pure.
+ * A typical bug that is planted into the compiled project. `file` is relative to dist/manager. `search` must occur in the file
+ * exactly once, and is replaced by `replace`. The name describes the bug.
  */
 export interface Mutant {
   readonly name: string;
@@ -9,7 +9,7 @@ export interface Mutant {
   readonly replace: string;
 }
 
-/** How the mutants of one folder (below dist/manager, with its slash) are made. */
+/** Returns a factory for the mutants of one folder, given relative to dist/manager with a trailing slash. */
 export function mutantsOf(
   folder: string,
 ): (name: string, file: string, search: string, replace: string) => Mutant {

@@ -1,4 +1,4 @@
-/** Checks that the list of planted bugs matches the code. `npm run mutants` checks that tests catch each. */
+/** Checks that the list of planted bugs matches the code. `npm run mutants` checks that the tests catch each bug. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
@@ -10,7 +10,7 @@ import { planted } from './plant.ts';
 const manager = resolve(import.meta.dirname, '../../manager');
 
 describe('planted bugs', () => {
-  it('are many, and each has a name of its own', () => {
+  it('are numerous and have unique names', () => {
     assert.ok(mutants.length >= 40);
     assert.equal(new Set(mutants.map(({ name }) => name)).size, mutants.length);
   });
@@ -20,7 +20,7 @@ describe('planted bugs', () => {
       const text = readFileSync(resolve(manager, mutant.file), 'utf8');
       const changed = planted(text, mutant);
       assert.notEqual(changed, text);
-      // Throws when it is no valid code.
+      // Throws when the changed code has a syntax error.
       transformSync(changed, { loader: 'js' });
     });
   }

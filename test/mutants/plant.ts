@@ -1,7 +1,7 @@
-/** Puts a planted bug into the text of a compiled file. Pure. */
+/** Plants a bug into the text of a compiled file, without side effects. */
 import type { Mutant } from './mutant.ts';
 
-/** `text` with the bug. Throws when what it replaces is not there exactly once: the list is out of date. */
+/** Returns `text` with the bug. Throws unless the search text occurs exactly once, because the list of bugs is then out of date. */
 export function planted(text: string, { name, file, search, replace }: Mutant): string {
   const parts = text.split(search);
   if (parts.length !== 2) {

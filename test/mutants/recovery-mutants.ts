@@ -1,4 +1,4 @@
-/** Bugs of autolock, recovery by force and backups. */
+/** Planted bugs in autolock, forced recovery and backups. */
 import { type Mutant, mutantsOf } from './mutant.ts';
 
 const manager = mutantsOf('');

@@ -1,4 +1,4 @@
-/** Certificates for tests: a root, and nodes' certificates in the form that the cluster CA issues. */
+/** Creates certificates for tests: a root, and node certificates in the form that the cluster CA issues. */
 import 'reflect-metadata';
 import { webcrypto } from 'node:crypto';
 import * as x509 from '@peculiar/x509';

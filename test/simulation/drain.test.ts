@@ -13,7 +13,7 @@ import { scopeOf } from './scope.ts';
 const boundMs = 120_000;
 const second = 1e9;
 
-/** The first seed from `from` on with at least two workers and certificates that don't expire. */
+/** Returns the first seed, starting at `from`, whose run has at least two workers and certificates that don't expire. */
 function seedFrom(from: number): number {
   for (let seed = from; ; seed += 1) {
     const { workers, oldFormat, certificates } = scopeOf({ seed });

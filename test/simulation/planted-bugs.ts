@@ -1,6 +1,6 @@
 /**
- * Bugs that are planted in a simulated cluster, each by wrapping something that the product is given. The simulation
- * has to find each of them: that shows that its invariants work.
+ * Bugs that are planted in a simulated cluster, each by wrapping one of the product's dependencies. The simulation must find
+ * every bug, which shows that its invariants work.
  */
 
 import type { Engine } from '../../agent/engine/engine.ts';
@@ -23,7 +23,7 @@ import { plantsOfKinds } from './kinds/planted-bugs.ts';
 import { plantsOfOverload } from './planted-overload-bugs.ts';
 import { plantsOfVolumes } from './volumes/planted-bugs.ts';
 
-/** Longer than the managers' safety margin. */
+/** This time is longer than the managers' safety margin. */
 const hastyMs = 15_000;
 /** How long written bytes stay in the cache of a disk that reports them as flushed. */
 const lyingCacheMs = 400;
@@ -80,7 +80,7 @@ function staleRead(transport: RaftTransport): RaftTransport {
   return { ...transport, forwardReadIndex: async () => 0 };
 }
 
-/** Now and then treats an occupied slot as empty. */
+/** Occasionally treats an occupied slot as empty. */
 function forgetSlot(): Decisions {
   const real = decisions(() => undefined);
   let creations = 0;
@@ -103,7 +103,7 @@ function forgetSlot(): Decisions {
   };
 }
 
-/** Schedules tasks, but stores no reason for those that are unschedulable. */
+/** Schedules tasks, but stores no reason for unschedulable tasks. */
 function wordlessScheduler(): Decisions {
   const real = decisions(() => undefined);
   const unexplained = (reconciliation: Reconciliation): Reconciliation => {
@@ -149,7 +149,7 @@ function noPreemption(): Decisions {
   return { ...real, finish: (view, changes, now) => real.finish!(view, changes.filter(isKept), now) };
 }
 
-/** Replaces tasks of a lost node some time before they are sure to have stopped. */
+/** Replaces the tasks of a lost node too early, before they are certain to have stopped. */
 function hastySuccessor(): Decisions {
   const real = decisions(() => undefined);
   const hasty = (reconciler: Reconciler): Reconciler => ({
@@ -163,7 +163,7 @@ function hastySuccessor(): Decisions {
   };
 }
 
-/** Now and then gives a task the address of another task on the network. */
+/** Occasionally gives a task the address of another task on the network. */
 function addressTwice(): Decisions {
   const real = decisions(() => undefined);
   let creations = 0;
@@ -186,7 +186,7 @@ function withTakenAddress(view: View, task: Task): Task {
     : task;
 }
 
-/** Now and then gives a node the virtual address of a service. */
+/** Occasionally gives a node the virtual address of a service. */
 function ownAddressTwice(): Decisions {
   const real = decisions(() => undefined);
   let given = 0;

@@ -23,13 +23,13 @@ function loseLateTimers(process: SimulatedProcess): Clock {
   };
 }
 
-/** A leader without reconcilers, if it took long to apply its log. */
+/** Runs no reconcilers on a leader that took long to apply its log. */
 function idleAfterSlowStart(machine: PlantedMachine): Decisions {
   const real = decisions(() => undefined);
   return machine.appliedInMs > slowStartMs ? { ...real, reconcilers: [] } : real;
 }
 
-/** After the clock was set back, decides nothing until it reaches the latest time it has shown. */
+/** After the clock was set back, makes no decisions until the clock has caught up with its highest earlier reading. */
 function waitForLatestTime(): Decisions {
   let latest = 0;
   return changed((reconciler) => ({

@@ -1,7 +1,4 @@
-/**
- * A manager that is demoted and promoted again while it is cut off, before it ever had a vote, gets a vote in the
- * end.
- */
+/** Tests that a manager becomes a voter in the end when it is demoted and promoted again while it is disconnected and has never voted. */
 import assert from 'node:assert/strict';
 import type { NodeRole } from '../../proto/objects/objects.ts';
 import { SimulatedCluster } from './cluster/cluster.ts';
@@ -18,8 +15,8 @@ function plainSeed(): number {
   }
 }
 
-describe('simulation: a node that is demoted and promoted while it is cut off', () => {
-  it('votes after it is connected again', async () => {
+describe('simulation: a manager that is demoted and promoted while it is disconnected', () => {
+  it('becomes a voter after it reconnects', async () => {
     const cluster = new SimulatedCluster({ seed: plainSeed() });
     await cluster.begin();
     await cluster.pass(1_000);
@@ -52,7 +49,7 @@ describe('simulation: a node that is demoted and promoted while it is cut off', 
     await give('worker');
     await until(() => !isMember(), 'it is taken out of the group');
     await give('manager');
-    // The notice of its removal is lost.
+    // The node's removal notice is lost.
     await cluster.pass(2_000);
     cluster.network.healAll();
     await until(() => isMember() && differences(cluster).length === 0, 'it votes');

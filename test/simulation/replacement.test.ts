@@ -1,6 +1,6 @@
-/** `shoal node promote A --demote B` in simulated clusters: whichever manager B is, A replaces it. */
+/** Tests `shoal node promote A --demote B` in simulated clusters. A must replace B, whichever manager B is. */
 import assert from 'node:assert/strict';
-import { replacement } from '../../manager/api/routes/nodes.ts';
+import { replacement } from '../../manager/api/docker/nodes.ts';
 import { SimulatedCluster } from './cluster/cluster.ts';
 import type { Machine } from './cluster/machine.ts';
 import { differences } from './invariants/converged.ts';
@@ -26,7 +26,7 @@ describe('simulation: a worker replaces a manager', () => {
     it(`${what}`, async () => {
       const cluster = new SimulatedCluster({ seed: seedOf(managers) });
       await cluster.begin();
-      // Until the leader has stored for each manager that it votes.
+      // Waits until the leader has recorded every manager as a voter.
       await cluster.pass(1_000);
       const leader = cluster.machine(cluster.leader()!.machine);
       const replaced = isLeader

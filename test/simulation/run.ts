@@ -29,21 +29,21 @@ import type { Overload } from './scope.ts';
 export interface RunReport {
   readonly seed: number;
   readonly violation: Violation | undefined;
-  /** Equal for all runs of the same seed. */
+  /** The hash of the run's events, which is equal for all runs of the same seed. */
   readonly hash: string;
   readonly lastLines: readonly string[];
-  /** Virtual time, entries and requests, to see how much the run covered. */
+  /** The virtual time, entries and requests of the run, which show how much the run covered. */
   readonly virtualMs: number;
   readonly entries: number;
   readonly done: number;
   readonly unknown: number;
   /** How often each kind of fault happened. */
   readonly faults: Readonly<Record<string, number>>;
-  /** How often a check found a task with a reason for its state, and how often one in transition. */
+  /** How often a check found a task with a reason for its state, and how often it found a task in transition. */
   readonly told: Readonly<Reasons['counts']>;
   /** How often the list of problems was checked for a service that lacks replicas, and for a healthy cluster. */
   readonly listed: Readonly<Problems['counts']>;
-  /** How many tasks the simulation's own services had placed, and the longest wait for a node. */
+  /** How many tasks of the simulation's own services were placed, and the longest wait for a node. */
   readonly placed: Readonly<Placement['counts']>;
   /** Events of jobs, schedules and scaling, in runs about them. */
   readonly kinds: Readonly<Kinds['counts']> | undefined;
@@ -55,9 +55,9 @@ export interface RunReport {
 const convergenceBoundMs = 180_000;
 /** Every manager has to answer a read within this time. */
 const readBoundMs = 10_000;
-/** After that, no entry may be proposed for this time. */
+/** Once the cluster has converged, no entry may be proposed for this time. */
 const restMs = 2_500;
-/** The same for runs with autoscaling, which changes services only from time to time. */
+/** Replaces `restMs` in runs with autoscaling, which changes services only from time to time. */
 const scaledRestMs = 16_000;
 /** Schedules continue for this time after the faults. */
 const scheduledMs = 14_000;
@@ -117,7 +117,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   };
 }
 
-/** Waits until the load's tasks run. The cluster has to run the same load after the faults. */
+/** Waits until the tasks of the load service run. The cluster has to run the same load after the faults. */
 async function runLoad(cluster: SimulatedCluster, { tasks }: Overload): Promise<void> {
   let nextCheckMs = 0;
   const isHandled = (): boolean => {
@@ -139,7 +139,7 @@ async function settle(cluster: SimulatedCluster): Promise<void> {
     if (clock.monotonicMs() < nextCheckMs) return false;
     nextCheckMs = clock.monotonicMs() + 200;
     const nodes = cluster.leader()?.manager.store.list('node') ?? [];
-    // A request from before may still drain or pause a node.
+    // An earlier request may still drain or pause a node.
     if (
       nodes.some((node) => node.Spec.Availability !== 'active') ||
       hasShortCertificates(cluster) ||
@@ -213,7 +213,7 @@ function frequentJobs(store: View): Service[] {
   return store.list('service').filter(({ Spec }) => periodMsOf(Spec.Labels[cronLabel]) !== undefined);
 }
 
-/** Whether the load has another number of tasks than before the faults. */
+/** Whether the load service has a different number of tasks than before the faults. */
 function isLoadOther(cluster: SimulatedCluster): boolean {
   return replicasOfLoad(cluster) !== cluster.scope.overload?.tasks;
 }
@@ -223,10 +223,7 @@ function hasFrequentJobs(cluster: SimulatedCluster): boolean {
   return store !== undefined && frequentJobs(store).length > 0;
 }
 
-/**
- * Activates all nodes, sets the load, and gives certificates and schedules long periods, so that the cluster can come
- * to rest.
- */
+/** Activates all nodes, sets the load, and gives certificates and schedules long periods, so that the cluster can become idle. */
 async function prepareForRest(cluster: SimulatedCluster): Promise<void> {
   const leader = cluster.leader();
   if (leader === undefined) return;
@@ -256,7 +253,7 @@ async function prepareForRest(cluster: SimulatedCluster): Promise<void> {
 }
 
 function hasUnreachable(cluster: SimulatedCluster): boolean {
-  // Tasks that find no room write no entries.
+  // Tasks that fit on no node write no entries.
   if (cluster.scope.isScarce) return false;
   const services = cluster.leader()?.manager.store.list('service') ?? [];
   return services.some(({ Spec: { Labels } }) =>

@@ -1,7 +1,7 @@
 /**
- * Chooses from a seed what its run covers. Most runs are short and test only managers, because faults in consensus
- * cost most, and many short runs find bugs sooner than a few long ones. Each run leaves out some kinds of faults, so
- * that no kind always hides another.
+ * Derives from a seed what its run covers. Most runs are short and test only managers, because consensus bugs do the most damage,
+ * and many short runs find bugs sooner than a few long runs. Each run omits some kinds of faults, so that no kind always hides
+ * another.
  */
 
 import type { SwarmSpec } from '../../proto/objects/objects.ts';
@@ -41,22 +41,22 @@ export interface Scope {
   /** Whether users also run services with volumes. */
   readonly hasVolumes: boolean;
   /**
-   * In runs with volumes: for this time after the start of the faults the managers are those of an earlier release,
-   * which keep no records of volumes.
+   * How long after the start of the faults the managers are upgraded, in runs with volumes. Until then they act as an earlier
+   * release, which keeps no volume records.
    */
   readonly upgradeAfterMs: number | undefined;
-  /** What every second action of the users of volumes is, in runs with a planted bug that needs it. */
+  /** The action that users of volumes choose half of the time, in runs whose planted bug needs that action. */
   readonly frequentAction?: FrequentAction | undefined;
-  /** Set in runs with late processes, slow starts, clocks that are wrong by years and large services. */
+  /** Settings for runs with late processes, slow starts, clocks that are wrong by years, and large services. */
   readonly overload: Overload | undefined;
   /** The version whose state the first manager starts from; undefined for a new cluster. */
   readonly oldFormat: string | undefined;
-  /** Whether Raft's messages are encoded and decoded on their way. */
+  /** Whether Raft's messages are encoded and decoded in transit. */
   readonly isExact: boolean;
   readonly snapshotEntries: number;
   readonly flushMs: number;
   readonly clients: number;
-  /** The most services that clients have at a time. */
+  /** The maximum number of services that clients have at a time. */
   readonly mostServices: number;
   /** Virtual time during which faults happen. */
   readonly faultsMs: number;
@@ -70,7 +70,7 @@ export interface Scope {
 
 export interface ScopeOptions {
   readonly seed: number;
-  /** Virtual seconds of faults. Without it, the seed decides. */
+  /** The duration of the faults in virtual seconds. By default, the seed decides. */
   readonly steps?: number | undefined;
   /** Whether every run has services. */
   readonly whole?: boolean | undefined;
@@ -80,9 +80,9 @@ export interface ScopeOptions {
   readonly varied?: boolean | undefined;
   /** Whether all runs are about overload and wrong clocks. */
   readonly overload?: boolean | undefined;
-  /** True: resources are short in all runs. False: in none. */
+  /** Whether resources are scarce in all runs (true) or in no run (false). */
   readonly scarce?: boolean | undefined;
-  /** True: all runs have volumes. False: none has. */
+  /** Whether all runs (true) or no runs (false) have volumes. */
   readonly volumes?: boolean | undefined;
   readonly frequentAction?: FrequentAction | undefined;
   /** The only kind of fault, in runs about overload. */
@@ -90,8 +90,9 @@ export interface ScopeOptions {
 }
 
 /**
- * The faults during which a service that stops on isolation never has two tasks in a slot. An agent can't ensure that
- * when its engine hangs, when it stays dead itself, or when its files are lost while its containers continue to run.
+ * The faults under which a service that stops on isolation must never have two tasks in a slot. Other faults are excluded,
+ * because an agent can't ensure this when its engine hangs, when the agent stays dead, or when its files are lost while its
+ * containers keep running.
  */
 const faultsOfGuarded: ReadonlySet<string> = new Set([
   'crash-manager',
@@ -107,11 +108,11 @@ const faultsOfGuarded: ReadonlySet<string> = new Set([
   'transfer',
 ]);
 
-/** These runs take as long as several others. */
+/** Runs about overload are rare, because each takes as long as several other runs. */
 const overloadedOneIn = 20;
 const withVolumesOneIn = 8;
 const scarceOneIn = 10;
-/** Seeds up to this one are the fixed seeds of `npm test`. They keep the runs in which they have found bugs. */
+/** Seeds up to this number are the fixed seeds of `npm test`. Their runs stay unchanged, because they have found bugs. */
 const lastFixedSeed = 400;
 
 /** The scope for a seed. */
@@ -152,7 +153,7 @@ export function scopeOf(options: ScopeOptions): Scope {
   };
 }
 
-/** Faults last long enough here for services to be changed several times. */
+/** Adds volumes to a scope, and extends the faults so that services are changed several times. */
 function withVolumes(
   drawn: Scope,
   { steps, frequentAction }: ScopeOptions,
@@ -173,7 +174,7 @@ function withVolumes(
   };
 }
 
-/** Faults last long enough here for slow operations to end before them. */
+/** Adds overload to a scope, and extends the faults so that slow operations finish before the faults end. */
 function overloaded(drawn: Scope, { steps, only }: ScopeOptions, integer: (bound: number) => number): Scope {
   const isLarge = integer(10) === 0 || only === 'large-service';
   return {
@@ -185,7 +186,7 @@ function overloaded(drawn: Scope, { steps, only }: ScopeOptions, integer: (bound
       acceptMs: [0, 20, 60][integer(3)]!,
     },
     oldFormat: undefined,
-    // A clock that is wrong by years would make certificates expire for good that are valid for seconds.
+    // A clock that is wrong by years would permanently expire certificates that are valid for only seconds.
     certificates: {},
     // Keeps a log that a manager has to apply when it starts.
     snapshotEntries: Math.max(200, drawn.snapshotEntries),
@@ -215,7 +216,7 @@ function draw({ seed, steps, whole, guarded, varied }: ScopeOptions): Scope {
   };
   const drawn = seededRandom(seed + 0x50000000);
   const lifeMs = [undefined, undefined, 2_000, 6_000, 20_000][drawn.integer(5)];
-  // A manager that re-enrols too late loses its vote. Therefore only in runs without changes of roles.
+  // A manager that re-enrols too late loses its vote, so this setting is used only in runs without role changes.
   const isStrict = lifeMs !== undefined && drawn.integer(3) === 0 && !has('role');
   const certificates = {
     ...(lifeMs === undefined ? {} : { CAConfig: { NodeCertExpiry: lifeMs * 1e6 } }),

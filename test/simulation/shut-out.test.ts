@@ -1,4 +1,4 @@
-/** Nodes whose certificates expire while they are away, in clusters that don't allow late re-enrolment. */
+/** Tests nodes whose certificates expire while they are offline, in clusters that don't allow late re-enrolment. */
 import assert from 'node:assert/strict';
 import { SimulatedCluster } from './cluster/cluster.ts';
 import type { Machine } from './cluster/machine.ts';
@@ -7,7 +7,7 @@ import { scopeOf } from './scope.ts';
 const strictMs = 2_000;
 const boundMs = 60_000;
 
-/** The first seed with three managers whose certificates expire and can be renewed only shortly after that. */
+/** Returns the first seed with three managers whose certificates expire and can be renewed only shortly after expiry. */
 function strictSeed(): { seed: number; lifeMs: number } {
   for (let seed = 1; ; seed += 1) {
     const { managers, oldFormat, certificates } = scopeOf({ seed });
@@ -35,7 +35,7 @@ describe('simulation: certificates that expire while a node is away', () => {
   const isReady = (): boolean =>
     cluster.leader()?.manager.store.get('node', machine.nodeId)?.Status.State === 'ready';
 
-  it('an agent is not refused when its manager was down too: that manager issues its certificate', async () => {
+  it('an agent is not refused when its own manager was down too, because that manager issues its certificate', async () => {
     const { nodeId } = machine;
     machine.killManager();
     machine.killAgent(() => false);

@@ -9,13 +9,13 @@ export interface Tally {
   unknown: number;
   /** How often each kind of fault happened. */
   readonly faults: Record<string, number>;
-  /** How many tasks the simulation's own services had placed, and the longest wait for a node. */
+  /** How many tasks of the simulation's own services were placed, and the longest wait for a node. */
   readonly placed?: { placed: number; longestMs: number };
   /** Events of jobs, schedules and scaling, in runs about them. */
   readonly kinds?: Record<string, number>;
   /** How often each case occurred, in runs with volumes. */
   readonly volumes?: Record<string, number>;
-  /** In how many runs the list of problems was checked for each of its two conditions. */
+  /** The number of runs in which the list of problems was checked, for each of its two conditions. */
   readonly listed?: { lacking: number; healthy: number };
   readonly violations: { readonly seed: number; readonly outcome: string }[];
 }

@@ -55,19 +55,19 @@ describe('tests that need the corpus', function () {
     return JSON.parse(readFileSync(join(clone, 'report.json'), 'utf8')) as Report;
   }
 
-  it('are listed as not run when it is absent, and CI passes', () => {
+  it('are listed as not run when the corpus is absent, and CI passes', () => {
     const report = run([]);
     assert.deepEqual(report.needCorpus, ['a.test.ts: group (needs compose/)']);
     assert.equal(hasFailed(report, true), false);
   });
 
-  it('do not excuse another skipped test when it is absent', () => {
+  it('do not hide another skipped test when the corpus is absent', () => {
     const report = run(['skip-outside']);
     assert.deepEqual(report.skipped, ['outside (needs compose/)']);
     assert.equal(hasFailed(report, true), true);
   });
 
-  it('run when it is beside the clone, and a skipped test among them fails CI', () => {
+  it('run when the corpus is next to the clone, and fail CI if one of them is skipped', () => {
     addCorpus('shared/corpus');
     const report = run(['skip-inside']);
     assert.deepEqual([report.passed, report.needCorpus, report.skipped], [1, [], ['group inside']]);

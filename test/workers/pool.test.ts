@@ -1,11 +1,10 @@
-/** Workers as processes, with files of tests made for the purpose. */
+/** Tests the pool with real worker processes and generated test files. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { waitFor } from '../lab/lab.ts';
 import { Pool, type PoolOptions } from './pool.ts';
-import { FileQueue } from './queue.ts';
 import { merge, type Report } from './report.ts';
 
 describe('a pool of workers', function () {
@@ -19,7 +18,7 @@ describe('a pool of workers', function () {
   });
   afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-  /** A file of tests; `body` has `fs`, `wait(path)` for another one's mark, and `mark(path)`. */
+  /** Writes a test file. `body` can use `fs`, `mark(path)`, and `wait(path)` to wait for another file's mark. */
   const file = (name: string, body: string): string => {
     const head = `
       const assert = require('node:assert');
@@ -41,7 +40,6 @@ describe('a pool of workers', function () {
       root,
       folder,
       workers,
-      timeoutMs: 60_000,
       limitMs: 90_000,
       hasColor: false,
       say,
@@ -49,11 +47,11 @@ describe('a pool of workers', function () {
     });
   };
   const runAll = async (pool: Pool, paths: string[]): Promise<Report> => {
-    const reports = await pool.run(new FileQueue(paths, () => 1));
+    const reports = await pool.run(paths.map((path) => ({ path, name: path, timeoutMs: 60_000 })));
     return merge([...reports.values()]);
   };
 
-  it('runs files at once, each with names of its own in the lab, and says what each printed together', async () => {
+  it('runs files in parallel, each with its own lab names, and prints each file’s output in one block', async () => {
     const meet = (own: string, other: string) =>
       file(
         own,
@@ -74,7 +72,7 @@ describe('a pool of workers', function () {
     for (const text of printed) assert.match(text, /^ {2}(\w)\n\1 begins\n.*✔ meets(.|\n)*- may not$/);
   });
 
-  it('tells a failure with its file and message, and a file that cannot be loaded', async () => {
+  it('reports a failure with its file and message, and a file that cannot be loaded', async () => {
     const paths = [
       file('wrong', `describe('what', () => it('is', () => assert.equal(1, 2, 'one is not two')));`),
       file('broken', `throw new Error('does not parse');`),
@@ -93,7 +91,7 @@ describe('a pool of workers', function () {
     assert.match(said.join('\n'), /one is not two/);
   });
 
-  it('takes a process that dies for a failure of its file, and goes on', async () => {
+  it('counts a dead worker process as a failure of the file that it ran, and continues', async () => {
     const paths = [
       file('dies', `describe('d', () => it('dies', () => process.kill(process.pid, 'SIGKILL')));`),
       file('leaves', `describe('l', () => it('leaves', () => process.exit(0)));`),
@@ -110,7 +108,7 @@ describe('a pool of workers', function () {
     );
   });
 
-  it('runs a file once more when it is asked to, and says then only what that run printed', async () => {
+  it('reruns a file on request, and then prints only the second run’s output', async () => {
     const path = file(
       'second',
       `describe('s', () => it('has its mark', () => {
@@ -128,7 +126,15 @@ describe('a pool of workers', function () {
     assert.doesNotMatch(said.join('\n'), /no mark/);
   });
 
-  it('ends a file that does not end', async () => {
+  it('applies a job’s environment when it runs a file a second time, but not to the next file', async () => {
+    const body = `it('notes', () => fs.appendFileSync('seen', '[' + (process.env.SEEN ?? '') + ']'));`;
+    const job = (path: string) => ({ path, name: path, timeoutMs: 60_000 });
+    const [first, second] = [job(file('first', body)), job(file('second', body))];
+    await poolOf(1).run([first, { ...first, environment: { SEEN: 'yes' } }, second]);
+    assert.equal(readFileSync(join(root, 'seen'), 'utf8'), '[][yes][]');
+  });
+
+  it('kills a file that exceeds its time limit', async () => {
     const endless = file('endless', `describe('e', () => it('goes on', () => { for (;;); }));`);
     const { failures } = await runAll(poolOf(1, { limitMs: 3000 }), [endless]);
     assert.deepEqual(
@@ -137,7 +143,7 @@ describe('a pool of workers', function () {
     );
   });
 
-  it('ends what is under way when it is abandoned, with what that had started', async () => {
+  it('kills running files and their child processes when the pool is abandoned', async () => {
     const path = file(
       'long',
       `describe('l', () => it('is long', async () => {
@@ -155,7 +161,7 @@ describe('a pool of workers', function () {
     await ran;
     assert.deepEqual(said, []);
     await waitFor('its child to end', 20_000, () => {
-      // Whoever inherits a process that ended may leave it as a zombie.
+      // An orphaned process that has exited may remain a zombie, if its new parent doesn't reap it.
       if (!existsSync(`/proc/${child}`)) return true;
       return /^State:\s+Z/m.test(readFileSync(`/proc/${child}/status`, 'utf8'));
     });

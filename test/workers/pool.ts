@@ -1,35 +1,34 @@
 /**
- * Runs files of tests in several worker processes at once. What a file printed is passed on together when it has ended. Each
- * worker has names of its own in the lab and a temporary folder of its own; a worker that dies, or is at a file for too long,
- * is a failure of that file: what it had is taken away, and another one goes on.
+ * Runs test files in several worker processes at once, and prints the output of each file when it has ended. Each worker has
+ * its own lab names and temporary folder. If a worker dies or exceeds the time limit, its file fails and its labs are removed.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { endListedLabs } from '../lab/lab.ts';
-import type { FileQueue } from './queue.ts';
-import type { FileReports } from './repetition.ts';
-import { type Report, reportOf, sourcePath } from './report.ts';
+import { idleCoreMeter } from './processors.ts';
+import { type Job, JobQueue, nextLimit } from './queue.ts';
+import { type Report, reportOf } from './report.ts';
 import type { Answer, Order } from './worker.ts';
 
 export interface PoolOptions {
-  /** Where the built project is. */
+  /** The directory of the built project. */
   readonly root: string;
-  /** An empty folder for what the workers print and write. */
+  /** An empty folder for the workers' output and temporary files. */
   readonly folder: string;
-  readonly workers: number;
-  /** Of each test and hook. */
-  readonly timeoutMs: number;
-  /** Of each file. */
+  /** How many files run at once. By default, as many as keep the processors busy. */
+  readonly workers: number | undefined;
+  /** The time limit of each file. */
   readonly limitMs: number;
   readonly hasColor: boolean;
   readonly say: (text: string) => void;
-  /** Added to this process's own for the workers. */
-  readonly environment?: NodeJS.ProcessEnv | undefined;
 }
 
 const program = join(dirname(fileURLToPath(import.meta.url)), 'worker.js');
+const loadIntervalMs = 3_000;
 
 class Worker {
   readonly name: string;
@@ -37,6 +36,7 @@ class Worker {
   readonly #folder: string;
   #process: ChildProcess | undefined;
   #printed = 0;
+  #wasQuick = false;
 
   constructor(name: string, options: PoolOptions) {
     this.name = name;
@@ -45,53 +45,62 @@ class Worker {
     mkdirSync(join(this.#folder, 'tmp'), { recursive: true });
   }
 
-  /** Runs a file to its end. Never rejects: a process that dies is a failure in the report. */
-  async run(path: string): Promise<{ report: Report; printed: string }> {
-    const { timeoutMs, limitMs, hasColor } = this.#options;
-    const running = this.#process ?? this.#start();
-    const order: Order = { path, timeoutMs, hasColor };
+  /** Runs a file to completion. Never rejects, because a process that dies is reported as a failure. */
+  async run({
+    path,
+    name,
+    timeoutMs,
+    environment,
+    isQuick = false,
+  }: Job): Promise<Answer & { printed: string }> {
+    const { limitMs, hasColor } = this.#options;
+    // A client left over from an earlier file may still reconnect, and the guard would blame the quick file for that socket.
+    if (environment || (isQuick && !this.#wasQuick)) await this.end();
+    this.#wasQuick = isQuick;
+    const running = this.#process ?? this.#start(environment);
+    const order: Order = { path, timeoutMs, hasColor, isQuick };
     let death = '';
-    const report = await new Promise<Report>((resolve) => {
+    const answer = await new Promise<Answer>((resolve) => {
       let why = '';
       const limit = setTimeout(() => {
         why = `it had not ended after ${limitMs / 1000} s`;
         this.kill();
       }, limitMs);
-      const onMessage = (answer: Answer): void => finish(answer.report);
       const onExit = (status: number | null, signal: string | null): void => {
         this.#process = undefined;
         this.#takeAway();
         const end = why || `its process ended by ${signal ?? `itself, with status ${status}`}`;
         death = `\n  ✖ is run to its end: ${end}`;
-        finish(reportOf(sourcePath(path), 'is run to its end', end));
+        finish({ report: reportOf(name, 'is run to its end', end), cpuMs: 0 });
       };
-      const finish = (outcome: Report): void => {
+      const finish = (outcome: Answer): void => {
         clearTimeout(limit);
-        running.off('message', onMessage).off('exit', onExit);
+        running.off('message', finish).off('exit', onExit);
         resolve(outcome);
       };
-      running.on('message', onMessage).on('exit', onExit);
+      running.on('message', finish).on('exit', onExit);
       if (running.exitCode !== null || running.signalCode !== null)
         onExit(running.exitCode, running.signalCode);
       else running.send(order, () => {});
     });
-    return { report, printed: `${this.#read()}${death}` };
+    if (environment) await this.end();
+    return { ...answer, printed: `${this.#read()}${death}` };
   }
 
-  #start(): ChildProcess {
+  #start(environment?: NodeJS.ProcessEnv): ChildProcess {
     const output = openSync(this.#outputPath, 'a');
     const started = spawn(process.execPath, [program], {
       cwd: this.#options.root,
       env: {
         ...process.env,
-        ...this.#options.environment,
+        ...environment,
         SHOAL_LAB_SUFFIX: `${process.env.SHOAL_LAB_SUFFIX ?? ''}-${this.name}`,
         SHOAL_LAB_LIST: this.#labList,
         TMPDIR: join(this.#folder, 'tmp'),
       },
-      // To a file each write is complete before the next step, so that nothing printed comes after the report.
+      // Output goes to a file because file writes are synchronous, so no output can arrive after the report.
       stdio: ['ignore', output, output, 'ipc'],
-      // A group of its own, which is ended as a whole.
+      // The worker gets its own process group, so that it can be killed with its children.
       detached: true,
     });
     closeSync(output);
@@ -107,7 +116,7 @@ class Worker {
     return join(this.#folder, 'labs');
   }
 
-  /** What was printed since the last call. */
+  /** Returns the output since the last call. */
   #read(): string {
     const all = readFileSync(this.#outputPath);
     const text = all.toString('utf8', this.#printed);
@@ -115,23 +124,23 @@ class Worker {
     return text;
   }
 
-  /** Ends it and its children at once. */
+  /** Kills the worker and its children immediately. */
   kill(): void {
     const pid = this.#process?.pid;
     if (pid === undefined) return;
     try {
       process.kill(-pid, 'SIGKILL');
     } catch {
-      // It has ended.
+      // The process has already exited.
     }
   }
 
-  /** Takes away what a process that died left in the lab. */
+  /** Removes the labs that a dead process left behind. */
   #takeAway(): void {
     endListedLabs(this.#labList);
   }
 
-  /** Lets its process end, as there is nothing more for now; resolves when it has. The next file has another one. */
+  /** Lets the idle worker's process exit, and resolves when it has. The next file gets a new process. */
   async end(): Promise<void> {
     const running = this.#process;
     if (running !== undefined && running.exitCode === null && running.signalCode === null) {
@@ -142,7 +151,7 @@ class Worker {
     this.#process = undefined;
   }
 
-  /** Ends it at once, with what it has in the lab. */
+  /** Kills the worker immediately, and removes its labs. */
   abandon(): void {
     this.kill();
     this.#takeAway();
@@ -151,54 +160,65 @@ class Worker {
 
 export class Pool {
   readonly #options: PoolOptions;
-  readonly #workers: Worker[];
+  readonly #workers: Worker[] = [];
   #isAbandoned = false;
 
   constructor(options: PoolOptions) {
     this.#options = options;
-    // The additional one is for files that mostly wait.
-    this.#workers = Array.from({ length: options.workers + 1 }, (_, at) => new Worker(`w${at + 1}`, options));
   }
 
-  /** Runs what the queue has. May be called again when that is done. */
-  async run(queue: FileQueue): Promise<FileReports> {
-    const reports = new Map<string, Report>();
-    const idle = [...this.#workers];
-    const underWay = new Set<Promise<void>>();
+  /** Runs the jobs, and returns each job's report. It may be called again afterwards. */
+  async run(jobs: readonly Job[]): Promise<Map<Job, Report>> {
+    const queue = new JobQueue(jobs);
+    const reports = new Map<Job, Report>();
+    const free = [...this.#workers];
+    const running = new Set<Promise<void>>();
+    const cores = availableParallelism();
+    const idleCores = idleCoreMeter();
+    let limit = nextLimit(0, { cores, idleCores: 0, running: 0 });
+    const nextInterval = () => sleep(loadIntervalMs, 'interval', { ref: false });
+    let interval = nextInterval();
     while (!queue.isDone && !this.#isAbandoned) {
-      const path = idle.length > 0 ? queue.take(this.#options.workers) : undefined;
-      if (path === undefined) {
-        await Promise.race(underWay);
-        continue;
+      const job = queue.take(this.#options.workers ?? limit);
+      if (job) {
+        const worker = free.pop() ?? this.#addWorker();
+        const turn: Promise<void> = this.#runOn(worker, job).then((report) => {
+          reports.set(job, report);
+          queue.end(job);
+          free.push(worker);
+          running.delete(turn);
+        });
+        running.add(turn);
+      } else if (await Promise.race([interval, ...running])) {
+        limit = nextLimit(limit, { cores, idleCores: idleCores(), running: running.size });
+        interval = nextInterval();
       }
-      const worker = idle.shift()!;
-      const turn: Promise<void> = this.#runOn(worker, path).then((report) => {
-        reports.set(path, report);
-        queue.end(path);
-        idle.push(worker);
-        underWay.delete(turn);
-      });
-      underWay.add(turn);
     }
     await Promise.all(this.#workers.map((worker) => worker.end()));
     return reports;
   }
 
-  async #runOn(worker: Worker, path: string): Promise<Report> {
+  #addWorker(): Worker {
+    const worker = new Worker(`w${this.#workers.length + 1}`, this.#options);
+    this.#workers.push(worker);
+    return worker;
+  }
+
+  async #runOn(worker: Worker, job: Job): Promise<Report> {
     const began = performance.now();
-    const { report, printed } = await worker.run(path);
+    const { report, cpuMs, printed } = await worker.run(job);
     const tookMs = performance.now() - began;
-    if (!this.#isAbandoned) this.#tell(path, printed, tookMs);
-    return { ...report, tookMs: { [path]: tookMs } };
+    if (!this.#isAbandoned) {
+      this.#options.say(
+        `\n-- ${job.name} (${(tookMs / 1000).toFixed(1)} s, ${(cpuMs / 1000).toFixed(1)} s of CPU)`,
+      );
+      if (printed.trim() !== '') this.#options.say(printed.replace(/^\n+|\s+$/g, ''));
+    }
+    const failures = report.failures.map((failure) => ({ ...failure, where: job.name }));
+    return { ...report, failures, times: [{ name: job.name, tookMs, cpuMs }] };
   }
 
-  #tell(path: string, printed: string, tookMs: number): void {
-    const seconds = (tookMs / 1000).toFixed(tookMs < 10_000 ? 1 : 0);
-    this.#options.say(`\n-- ${sourcePath(path)} (${seconds} s)`);
-    if (printed.trim() !== '') this.#options.say(printed.replace(/^\n+|\s+$/g, ''));
-  }
-
-  /** Ends all workers at once, and what they have in the lab. */
+  /** Kills all workers immediately, and removes their labs. */
   abandon(): void {
     this.#isAbandoned = true;
     for (const worker of this.#workers) worker.abandon();

@@ -1,63 +1,64 @@
-/** Which file of tests a free worker takes next. */
+/** Decides which test file starts next, and how many files run at once. */
 
-/** Durations are estimates, so the files that mostly wait begin this much earlier than they would have to. */
-const lightMargin = 1.15;
+/** One run of a test file. */
+export interface Job {
+  /** Path of the compiled file, relative to the repository's root. */
+  readonly path: string;
+  /** The name in reports. It differs between two runs of one file. */
+  readonly name: string;
+  /** The time limit of each test and hook. */
+  readonly timeoutMs: number;
+  /** Whether the file must run alone. */
+  readonly needsQuiet?: boolean;
+  /** Whether the file must fail if it starts a process or opens a socket. */
+  readonly isQuick?: boolean;
+  /** The job gets a new process with these additional variables. */
+  readonly environment?: NodeJS.ProcessEnv;
+}
 
-/** The files of a stage, the longest first, so that no long one is left for the end; those that need quiet come last, one by one. */
-export class FileQueue {
-  readonly #shared: string[];
-  readonly #alone: string[];
-  readonly #light: string[];
-  readonly #isLight: (path: string) => boolean;
-  readonly #secondsOf: (path: string) => number;
-  readonly #running = new Set<string>();
+/** Hands out jobs in their order. Jobs that need a quiet machine come last, one at a time. */
+export class JobQueue {
+  readonly #shared: Job[];
+  readonly #alone: Job[];
+  readonly #running = new Set<Job>();
 
-  /**
-   * `secondsOf`: about how long a file takes; the order of `paths` decides among equals. `isAlone`: whether nothing else
-   * may run beside it. `isLight`: whether it mostly waits. Those are given one at a time and in addition, as late as
-   * they can still end with the others: the longest files, which come first, leave no CPU time unused.
-   */
-  constructor(
-    paths: readonly string[],
-    secondsOf: (path: string) => number,
-    isAlone: (path: string) => boolean = () => false,
-    isLight: (path: string) => boolean = () => false,
-  ) {
-    const sorted = [...paths].sort((a, b) => secondsOf(b) - secondsOf(a));
-    this.#shared = sorted.filter((path) => !isAlone(path) && !isLight(path));
-    this.#light = sorted.filter((path) => !isAlone(path) && isLight(path));
-    this.#isLight = isLight;
-    this.#secondsOf = secondsOf;
-    this.#alone = sorted.filter(isAlone);
+  constructor(jobs: readonly Job[]) {
+    this.#shared = jobs.filter((job) => !job.needsQuiet);
+    this.#alone = jobs.filter((job) => job.needsQuiet);
   }
 
-  /** The next file, which is then under way; undefined when there is none that may begin now. `most` doesn't count light files. */
-  take(most = Number.POSITIVE_INFINITY): string | undefined {
-    const path = this.#listFor(most).shift();
-    if (path !== undefined) this.#running.add(path);
-    return path;
+  /** Returns the next job and counts it as running. Returns undefined if no job may start with at most `limit` jobs running. */
+  take(limit: number): Job | undefined {
+    if (this.#running.size >= limit) return undefined;
+    const job = this.#shared.shift() ?? (this.#running.size === 0 ? this.#alone.shift() : undefined);
+    if (job) this.#running.add(job);
+    return job;
   }
 
-  #listFor(most: number): string[] {
-    const light = [...this.#running].filter(this.#isLight).length;
-    const isLightDue = this.#total(this.#shared) / most <= this.#total(this.#light) * lightMargin;
-    if (this.#light.length > 0 && light === 0 && isLightDue) return this.#light;
-    if (this.#shared.length > 0) return this.#running.size - light < most ? this.#shared : [];
-    if (this.#running.size === 0) return this.#alone;
-    return this.#running.size < most ? this.#light : [];
+  end(job: Job): void {
+    this.#running.delete(job);
   }
 
-  #total(paths: readonly string[]): number {
-    return paths.reduce((sum, path) => sum + this.#secondsOf(path), 0);
-  }
-
-  /** The file has come to its end, whatever that was. */
-  end(path: string): void {
-    this.#running.delete(path);
-  }
-
-  /** Whether nothing waits and nothing is under way. */
   get isDone(): boolean {
-    return this.#shared.length + this.#light.length + this.#alone.length + this.#running.size === 0;
+    return this.#shared.length + this.#alone.length + this.#running.size === 0;
   }
 }
+
+export interface Load {
+  readonly cores: number;
+  /** The average number of idle cores since the last decision. */
+  readonly idleCores: number;
+  readonly running: number;
+}
+
+/**
+ * Returns how many files may run at once. Many tests wait for timers or hosts most of the time, so one more file starts
+ * while half a core is idle. Without idle time the limit falls, because an overloaded machine makes tests fail.
+ */
+export function nextLimit(limit: number, { cores, idleCores, running }: Load): number {
+  const wanted = idleCores >= 0.5 ? running + 1 : idleCores < 0.1 ? limit - 1 : limit;
+  return Math.min(Math.max(wanted, Math.min(cores, mostFiles)), 3 * cores, mostFiles);
+}
+
+/** A lab takes up to 2 GB of memory. */
+const mostFiles = 8;

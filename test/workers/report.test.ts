@@ -1,34 +1,45 @@
 import assert from 'node:assert/strict';
-import { closingLines, emptyReport, hasFailed, merge, type Report, reportOf, timeLines } from './report.ts';
+import {
+  closingLines,
+  emptyReport,
+  hasFailed,
+  merge,
+  type Report,
+  reportOf,
+  timeLines,
+  withRepeated,
+} from './report.ts';
 
 const one: Report = {
   ...emptyReport,
   passed: 2,
   failures: [{ where: 'test/a.test.ts', title: 'a does', message: 'Error: no\n  at b' }],
   skipped: ['a may'],
-  tests: [{ path: 'dist/test/a.test.js', titles: ['a', 'does'], state: 'failed' }],
-  tookMs: { 'dist/test/a.test.js': 12_400 },
+  times: [{ name: 'a', tookMs: 12_400, cpuMs: 3_000 }],
 };
 const other: Report = {
   ...emptyReport,
   passed: 3,
-  tookMs: { 'dist/test/b.test.js': 9_900, 'dist/test/c.test.js': 60_000 },
+  times: [
+    { name: 'b', tookMs: 9_900, cpuMs: 1 },
+    { name: 'c', tookMs: 60_000, cpuMs: 70_000 },
+  ],
 };
 
 describe('reports of tests', () => {
-  it('add up', () => {
+  it('are combined by adding their counts and lists', () => {
     const whole = merge([one, other, reportOf('traces', 'nothing is left'), reportOf('lint', 'biome', 'x')]);
     assert.equal(whole.passed, 6);
     assert.deepEqual(
       whole.failures.map(({ where }) => where),
       ['test/a.test.ts', 'lint'],
     );
-    assert.deepEqual([whole.skipped, whole.tests], [one.skipped, one.tests]);
-    assert.deepEqual(timeLines(whole.tookMs), ['   60 s  test/c.test.ts', '   12 s  test/a.test.ts']);
+    assert.deepEqual(whole.skipped, one.skipped);
+    assert.deepEqual(timeLines(whole.times), ['   60 s    70 s of CPU  c', '   12 s     3 s of CPU  a']);
     assert.deepEqual(merge([]), emptyReport);
   });
 
-  it('end with what failed, what was skipped, and one line of counts', () => {
+  it('end with the failures, the skipped tests and one line of counts', () => {
     assert.deepEqual(closingLines(merge([one, other])), [
       'failed: test/a.test.ts: a does',
       '    Error: no',
@@ -57,7 +68,12 @@ describe('reports of tests', () => {
     assert.equal(hasFailed(one, false), true);
   });
 
-  it('name what failed at first only with the whole error, and do not count it', () => {
+  it('count only the second run of a repeated file, and list tests that failed only in the first run as unsteady', () => {
+    const [a, b] = ['a', 'b'].map((title) => reportOf('file', title, 'failed')) as [Report, Report];
+    assert.deepEqual(withRepeated(merge([a, b]), b), { ...b, unsteady: a.failures });
+  });
+
+  it('show the whole error of a test that failed only in the first run, and do not count it as a failure', () => {
     const unsteady = [
       {
         where: 'test/lab/c.test.ts',

@@ -1,28 +1,32 @@
-/** What became of tests: of a file, of a stage, of a whole run. */
+/** Reports of test results for a file, a stage or a whole run. */
 import { whyNoCorpus } from '../corpus.ts';
-import type { TestOutcome } from '../never-had.ts';
 
 export interface Failure {
   /** The file, e.g. `test/lab/nodes/failover.test.ts`, or the stage. */
   readonly where: string;
   readonly title: string;
   readonly message: string;
-  /** All that is known of the error, where `message` is only its beginning. */
+  /** The full error text, when `message` has only its beginning. */
   readonly details?: string;
+}
+
+export interface FileTime {
+  readonly name: string;
+  readonly tookMs: number;
+  /** The CPU time of the file's processes and labs. */
+  readonly cpuMs: number;
 }
 
 export interface Report {
   readonly passed: number;
   readonly failures: readonly Failure[];
-  /** What failed in the first run of a file and not when the file was run once more; not among `failures`. */
+  /** Tests that failed in a file's first run but passed in its second. They are not in `failures`. */
   readonly unsteady: readonly Failure[];
-  /** Full titles. */
+  /** Full titles of the skipped tests. */
   readonly skipped: readonly string[];
-  /** Groups of tests that did not run because the corpus is absent, each with its file; not among `skipped`. */
+  /** Groups of tests that did not run because the corpus is absent, each with its file. They are not in `skipped`. */
   readonly needCorpus: readonly string[];
-  readonly tests: readonly TestOutcome[];
-  /** Milliseconds that each file took, hooks included, by its path. */
-  readonly tookMs: Readonly<Record<string, number>>;
+  readonly times: readonly FileTime[];
 }
 
 export const emptyReport: Report = {
@@ -31,11 +35,10 @@ export const emptyReport: Report = {
   unsteady: [],
   skipped: [],
   needCorpus: [],
-  tests: [],
-  tookMs: {},
+  times: [],
 };
 
-/** One test that is no file's: it passed, or failed with `message`. */
+/** Returns a report of a single check outside of any test file, which passed or failed with `message`. */
 export function reportOf(where: string, title: string, message?: string): Report {
   return message === undefined
     ? { ...emptyReport, passed: 1 }
@@ -49,25 +52,31 @@ export function merge(reports: readonly Report[]): Report {
     unsteady: reports.flatMap(({ unsteady }) => unsteady),
     skipped: reports.flatMap(({ skipped }) => skipped),
     needCorpus: reports.flatMap(({ needCorpus }) => needCorpus),
-    tests: reports.flatMap(({ tests }) => tests),
-    tookMs: Object.assign({}, ...reports.map(({ tookMs }) => tookMs)) as Report['tookMs'],
+    times: reports.flatMap(({ times }) => times),
   };
 }
 
-/** `dist/test/tidy.test.js` → `test/tidy.test.ts`: what a reader opens. */
+/** Returns the report of a file's second run. Tests that failed only in the first run are listed as unsteady. */
+export function withRepeated(first: Report, second: Report): Report {
+  const failedAgain = new Set(second.failures.map(({ title }) => title));
+  return { ...second, unsteady: first.failures.filter(({ title }) => !failedAgain.has(title)) };
+}
+
+/** Maps a compiled path to its source, such as `dist/test/tidy.test.js` to `test/tidy.test.ts`. */
 export function sourcePath(path: string): string {
   return path.replace(/^dist\//, '').replace(/\.js$/, '.ts');
 }
 
-/** Where the time went, a line each: the files that took ten seconds and more, the slowest first. */
-export function timeLines(tookMs: Report['tookMs']): string[] {
-  return Object.entries(tookMs)
-    .filter(([, ms]) => ms >= 10_000)
-    .sort((a, b) => b[1] - a[1])
-    .map(([path, ms]) => `${String(Math.round(ms / 1000)).padStart(5)} s  ${sourcePath(path)}`);
+/** Returns a line for each file that took at least ten seconds, the slowest first. */
+export function timeLines(times: readonly FileTime[]): string[] {
+  const seconds = (ms: number) => String(Math.round(ms / 1000)).padStart(5);
+  return times
+    .filter(({ tookMs }) => tookMs >= 10_000)
+    .sort((a, b) => b.tookMs - a.tookMs)
+    .map(({ name, tookMs, cpuMs }) => `${seconds(tookMs)} s ${seconds(cpuMs)} s of CPU  ${name}`);
 }
 
-/** What a run ends with: what failed, at first only or in the end, the names of what was skipped, and one line of counts. */
+/** Returns a run's summary: the failed and unsteady tests, the names of skipped tests, and one line of counts. */
 export function closingLines({ passed, failures, unsteady, skipped, needCorpus }: Report): string[] {
   const notRun = needCorpus.length === 0 ? '' : `; groups not run without the corpus: ${needCorpus.length}`;
   return [
@@ -93,7 +102,7 @@ function corpusLines(groups: readonly string[]): string[] {
   ];
 }
 
-/** With the whole errors: nobody sees such a failure again by running the file. */
+/** Prints the whole errors, because running the file again is unlikely to reproduce them. */
 function unsteadyLines(unsteady: readonly Failure[]): string[] {
   if (unsteady.length === 0) return [];
   const files = [...new Set(unsteady.map(({ where }) => where))];

@@ -1,51 +1,74 @@
 import assert from 'node:assert/strict';
-import { expectedSeconds, timedFiles } from './durations.ts';
-import { labFiles } from './lab-files.ts';
-import { hasTwoEngines, longUnitFiles, needsQuiet, type Selection, select } from './selection.ts';
+import { existsSync } from 'node:fs';
+import { type Selection, selectJobs } from './selection.ts';
+import { testFiles } from './test-files.ts';
 
-const failover = 'dist/test/lab/nodes/failover.test.js';
-const faults = 'dist/test/lab/nodes/faults.test.js';
-const unnamed = 'dist/test/lab/new.test.js';
-const unit = 'dist/test/manager/manager.test.js';
-const longUnit = `dist/test/${longUnitFiles[0]}.test.js`;
-const paths = [failover, faults, unnamed, unit, longUnit];
-const nothingNamed: Selection = { stages: [], only: [], all: false };
+const names = [
+  'lab/new',
+  'lab/nodes/failover',
+  'lab/nodes/fault-run',
+  'manager/manager',
+  'cli/clusters/clocks',
+];
+const jobsFor = (selection: Partial<Selection>) =>
+  selectJobs(
+    names.map((name) => `dist/test/${name}.test.js`),
+    { stages: [], only: [], all: false, ...selection },
+  );
+const chosen = (selection: Partial<Selection>) =>
+  jobsFor(selection).map(({ name }) => name.replace(/^test\/|\.test\.ts/g, ''));
 
-describe('the files of a run', () => {
-  it('are those of the short run when nothing is named, and all with --all', () => {
-    assert.deepEqual(select(paths, nothingNamed), { chosen: [failover, unit], leftOut: 3 });
-    assert.deepEqual(select(paths, { ...nothingNamed, all: true }), { chosen: paths, leftOut: 0 });
+describe('the selection of test files for a run', () => {
+  it('includes the short unit tests and the lab files of the main features when there are no arguments', () => {
+    assert.deepEqual(chosen({}), ['manager/manager', 'lab/nodes/failover']);
   });
 
-  it('are all of a stage that is named, and all that --only finds', () => {
-    assert.deepEqual(select(paths, { ...nothingNamed, stages: ['lab'] }), { chosen: paths, leftOut: 0 });
-    const only = ['lab/nodes/faults', 'new'];
-    assert.deepEqual(select(paths, { ...nothingNamed, only }), { chosen: [faults, unnamed], leftOut: 0 });
+  it('includes all files with --all, with unit tests first and long files before short files', () => {
+    const all = chosen({ all: true });
+    assert.deepEqual(all.slice(0, 2), ['cli/clusters/clocks', 'manager/manager']);
+    assert.equal(all.at(-1), 'lab/new');
+    assert.deepEqual(all.sort(), [...names, 'lab/nodes/failover (installed-engine)'].sort());
   });
 
-  it('have one file of the lab for each feature of the short run', () => {
-    const features = Object.values(labFiles).flatMap(({ feature }) => feature ?? []);
+  it('includes all files of a named stage, or the files that --only matches', () => {
+    assert.deepEqual(chosen({ stages: ['unit'] }), ['cli/clusters/clocks', 'manager/manager']);
+    assert.deepEqual(chosen({ stages: ['lab'], only: ['failover', 'new'] }), [
+      'lab/nodes/failover',
+      'lab/new',
+    ]);
+  });
+
+  it('runs a file alone only if it needs a quiet machine', () => {
+    const alone = jobsFor({ all: true }).filter(({ needsQuiet }) => needsQuiet);
+    assert.deepEqual(
+      alone.map(({ name }) => name),
+      ['test/lab/nodes/fault-run.test.ts'],
+    );
+  });
+});
+
+describe('the list of test files', () => {
+  const files = Object.values(testFiles);
+
+  it('names only files that exist', () => {
+    const exists = (name: string) => existsSync(new URL(`../${name}.test.js`, import.meta.url));
+    assert.deepEqual(
+      Object.keys(testFiles).filter((name) => !exists(name)),
+      [],
+    );
+  });
+
+  it('has one lab file for each main feature', () => {
+    const features = files.flatMap(({ feature }) => feature ?? []);
     assert.equal(new Set(features).size, features.length);
     assert.ok(features.length >= 7);
   });
 
-  it('have a few files of the lab that are run with a second engine', () => {
-    const seconds = Object.entries(labFiles).flatMap(([name, { seconds: took }]) =>
-      hasTwoEngines(`dist/test/${name}.test.js`) ? took : [],
-    );
-    assert.ok(seconds.length >= 3);
-    assert.ok(seconds.reduce((sum, one) => sum + one, 0) < 300);
+  it('runs at least three files with the installed engine', () => {
+    assert.ok(files.filter(({ hasTwoEngines }) => hasTwoEngines).length >= 3);
   });
 
-  it('are without the unit tests that take longest', () => {
-    const missing = longUnitFiles.filter((name) => !timedFiles.includes(name));
-    assert.deepEqual(missing, []);
-    assert.ok(expectedSeconds(longUnit) >= 60);
-  });
-
-  it('run beside others, but for those that need quiet', () => {
-    assert.equal(needsQuiet('dist/test/lab/services/rollout-load.test.js'), true);
-    assert.equal(needsQuiet(failover), false);
-    assert.equal(needsQuiet(unit), false);
+  it('allows at most six files to be rerun after a failure', () => {
+    assert.ok(files.filter(({ repeatedBecause }) => repeatedBecause).length <= 6);
   });
 });

@@ -1,69 +1,80 @@
-/** Which files a run has: those that the command line names, all of them, or for `npm test` alone those of the short run. */
-import { labFiles } from './lab-files.ts';
-
-/**
- * Unit tests that take a minute and more, by their path from `test`, without `.test.ts`: the short run goes without them. What they
- * are about is in the lab as well, or is about clocks and kills that few changes touch.
- */
-export const longUnitFiles: readonly string[] = [
-  'agent/network/data-plane',
-  'cli/clusters/clocks',
-  'cli/clusters/cluster',
-  'cli/clusters/leaving',
-  'manager/raft/killed-leader',
-];
+/** Decides which test files a run includes, and in which order they start. */
+import { isQuick } from '../quick/selection.ts';
+import type { Job } from './queue.ts';
+import { sourcePath } from './report.ts';
+import { type TestFile, testFiles } from './test-files.ts';
 
 export interface Selection {
-  /** Names of stages; all but those on demand when empty. */
+  /** The stages that the command line names. */
   readonly stages: readonly string[];
-  /** Parts of paths; all files when empty. */
+  /** Substrings of the paths to run. An empty list selects all files. */
   readonly only: readonly string[];
-  /** Whether every file is asked for. */
   readonly all: boolean;
 }
 
-/** Whether nothing was named or asked for: then a run has what tells most in ten minutes. */
+/** Whether this is the run of `npm test` without arguments. */
 export function isShort({ stages, only, all }: Selection): boolean {
   return !all && stages.length === 0 && only.length === 0;
 }
 
-/** `dist/test/lab/failover.test.js` → `lab/nodes/failover`. */
-export function nameOf(path: string): string {
+/** Returns a test file's short name, such as `lab/nodes/failover` for `dist/test/lab/nodes/failover.test.js`. */
+function shortName(path: string): string {
   return path.replace(/^dist\/test\//, '').replace(/\.test\.js$/, '');
 }
 
-export function isLab(path: string): boolean {
-  const name = nameOf(path);
-  return name.startsWith('lab/') || name.startsWith('conformance/clients/');
+const listed = (path: string): TestFile | undefined => testFiles[shortName(path)];
+const isLab = (path: string) => /^(lab|conformance\/clients)\//.test(shortName(path));
+const isSimulation = (path: string) => shortName(path).startsWith('simulation/');
+const expectedSeconds = (path: string) =>
+  listed(path)?.seconds ?? (isLab(path) ? 30 : isQuick(shortName(path)) ? 1 : 2);
+
+interface Stage extends Pick<Job, 'timeoutMs' | 'environment'> {
+  readonly includes: (path: string) => boolean;
+  readonly isInShortRun: (file: TestFile | undefined) => boolean;
 }
 
-/** Whether it must run when no other file does. */
-export function needsQuiet(path: string): boolean {
-  return labFiles[nameOf(path)]?.needsQuiet ?? false;
-}
+const stages: Readonly<Record<string, Stage>> = {
+  unit: {
+    includes: (path) => !isLab(path) && !isSimulation(path),
+    isInShortRun: (file) => !file?.isLong,
+    timeoutMs: 60_000,
+  },
+  simulation: { includes: isSimulation, isInShortRun: (file) => !file?.isLong, timeoutMs: 600_000 },
+  lab: { includes: isLab, isInShortRun: (file) => file?.feature !== undefined, timeoutMs: 300_000 },
+  'installed-engine': {
+    includes: (path) => listed(path)?.hasTwoEngines ?? false,
+    isInShortRun: () => false,
+    timeoutMs: 300_000,
+    environment: { LAB_ENGINE_BIN: '' },
+  },
+};
 
-/** Whether it may run in addition to the files that keep the processors busy. */
-export function mostlyWaits(path: string): boolean {
-  return labFiles[nameOf(path)]?.mostlyWaits ?? false;
-}
+export const fileStages: readonly string[] = Object.keys(stages);
 
-/** Whether it is run with the installed engine, too. */
-export function hasTwoEngines(path: string): boolean {
-  return labFiles[nameOf(path)]?.hasTwoEngines ?? false;
-}
-
-/** The files that are run, and how many a run with `--all` has besides. */
-export function select(
-  paths: readonly string[],
-  selection: Selection,
-): { chosen: string[]; leftOut: number } {
+/**
+ * Returns the jobs of a run. Files without a lab start first, because they find most mistakes sooner. Within both
+ * groups the longest file starts first, so that no core is idle at the end.
+ */
+export function selectJobs(paths: readonly string[], selection: Selection): Job[] {
   const { only } = selection;
   const asked = paths.filter((path) => only.length === 0 || only.some((part) => path.includes(part)));
-  const chosen = isShort(selection) ? asked.filter(isInShortRun) : asked;
-  return { chosen, leftOut: asked.length - chosen.length };
+  return Object.entries(stages)
+    .filter(([name]) => selection.stages.length === 0 || selection.stages.includes(name))
+    .flatMap(([stage, { includes, isInShortRun, ...settings }]) =>
+      asked
+        .filter((path) => includes(path) && (!isShort(selection) || isInShortRun(listed(path))))
+        .map((path): Job => {
+          const name = settings.environment ? `${sourcePath(path)} (${stage})` : sourcePath(path);
+          const needsQuiet = listed(path)?.needsQuiet ?? false;
+          return { path, name, needsQuiet, isQuick: isQuick(shortName(path)), ...settings };
+        }),
+    )
+    .sort(
+      (a, b) =>
+        Number(isLab(a.path)) - Number(isLab(b.path)) || expectedSeconds(b.path) - expectedSeconds(a.path),
+    );
 }
 
-function isInShortRun(path: string): boolean {
-  const name = nameOf(path);
-  return isLab(path) ? labFiles[name]?.feature !== undefined : !longUnitFiles.includes(name);
+export function mayBeRepeated({ path }: Job): boolean {
+  return listed(path)?.repeatedBecause !== undefined;
 }

@@ -1,12 +1,14 @@
 /**
- * A process that runs files of tests, one after the other, as it is told by the pool that started it: `{path, timeoutMs,
- * hasColor}` in, `{path, report}` out. What the tests print goes to its standard output. It ends when the pool lets go of it.
+ * A process that runs the test files that the pool sends it, one after the other, and answers each with a report.
+ * The tests print to its standard output. It exits when the pool disconnects.
  */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import Mocha from 'mocha';
-import { endListedLabs } from '../lab/lab.ts';
+import { endListedLabs, Lab } from '../lab/lab.ts';
 import { recentErrors } from '../lab/recent-errors.ts';
+import { mochaHooks } from '../quick/guard.ts';
+import { ownCpuMs } from './processors.ts';
 import { type Report, reportOf, sourcePath } from './report.ts';
 import { FileReporter, type ReporterOptions } from './reporter.ts';
 
@@ -14,20 +16,22 @@ export interface Order {
   readonly path: string;
   readonly timeoutMs: number;
   readonly hasColor: boolean;
+  readonly isQuick: boolean;
 }
 
 export interface Answer {
-  readonly path: string;
   readonly report: Report;
+  readonly cpuMs: number;
 }
 
-async function runFile({ path, timeoutMs, hasColor }: Order): Promise<Report> {
+async function runFile({ path, timeoutMs, hasColor, isQuick }: Order): Promise<Report> {
   const reports: Report[] = [];
   const reporterOptions: ReporterOptions = { done: (report) => reports.push(report) };
   const mocha = new Mocha({ timeout: timeoutMs, color: hasColor, reporter: FileReporter, reporterOptions });
   const file = join(process.cwd(), path);
   try {
-    // Not by mocha, which requires modules: what such a module imports of CommonJS was empty once, in a process at work.
+    // Imports the file directly. Mocha would load it with require(), and a CommonJS import of such a module was once empty in a
+    // running worker.
     mocha.suite.emit('pre-require', globalThis, file, mocha);
     await import(pathToFileURL(file).href);
     mocha.suite.emit('post-require', globalThis, file, mocha);
@@ -35,6 +39,7 @@ async function runFile({ path, timeoutMs, hasColor }: Order): Promise<Report> {
     console.error(error);
     return reportOf(sourcePath(path), 'is loaded', String(error));
   }
+  if (isQuick) mocha.rootHooks(mochaHooks);
   await new Promise<void>((resolve) => {
     const runner = mocha.run(() => resolve());
     runner.on('fail', () => console.log(recentErrors()));
@@ -44,14 +49,16 @@ async function runFile({ path, timeoutMs, hasColor }: Order): Promise<Report> {
 }
 
 process.on('message', (order: Order) => {
+  const usedMs = () => ownCpuMs() + Lab.usedCpuMs;
+  const beforeMs = usedMs();
   void runFile(order).then((report) => {
-    const answer: Answer = { path: order.path, report };
+    const answer: Answer = { report, cpuMs: usedMs() - beforeMs };
     process.send?.(answer);
   });
 });
-// The pool has no more for it, or is no more; then nobody else ends what it has in the lab.
+// The pool has no more files for this worker, or has died. If it has died, only this worker can remove its labs.
 process.on('disconnect', () => {
   endListedLabs();
-  // A handle that a test left open must not keep it from ending; processes left behind are looked for.
+  // A handle that a test left open must not keep the worker alive. The runner checks for leftover processes separately.
   process.exit(0);
 });

@@ -1,7 +1,7 @@
 /**
- * Opens connections to the engine. An engine may close the connection while it still receives
- * data, e.g. a build's context, after it has sent a response. As with plain sockets, a failed write must not
- * discard data that was received: the reader still gets all of it, then the end.
+ * Opens connections to the engine. After sending a response, an engine may close the connection while the client is still
+ * sending, for example a build context. As with plain sockets, a failed write must not discard received data: the reader still
+ * gets all of it, followed by EOF.
  */
 import net from 'node:net';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';

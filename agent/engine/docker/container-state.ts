@@ -52,7 +52,7 @@ const phaseOfStatus: Readonly<Record<string, ContainerState['phase']>> = {
   dead: 'dead',
 };
 
-export function stateOf(answer: InspectAnswer): ContainerState {
+export function parseContainerState(answer: InspectAnswer): ContainerState {
   const { State } = answer;
   const lastCheck = State.Health?.Log?.at(-1);
   const healthCheck = healthCheckOf(answer.Config);
@@ -83,8 +83,7 @@ export function stateOf(answer: InspectAnswer): ContainerState {
 function healthOf({ State, Config }: InspectAnswer): ContainerState['health'] {
   const { Status, FailingStreak = 0 } = State.Health ?? {};
   if (Status !== 'unhealthy') return Status === 'starting' || Status === 'healthy' ? Status : 'none';
-  // The engine calls every container with a health check unhealthy once it has ended, and from a pause until the next
-  // check that passes.
+  // Check the failure count, because the engine also says "unhealthy" after an exit, and after a pause until a check passes.
   if (FailingStreak >= (Config.Healthcheck?.Retries || defaultRetries)) return 'unhealthy';
   return phaseOfStatus[State.Status] === 'running' ? 'paused' : 'ended';
 }
@@ -102,7 +101,7 @@ function networkOf({
   };
 }
 
-/** Published ports; one that is bound for both IPv4 and IPv6 is listed once. */
+/** Returns the published ports. A port that is bound for both IPv4 and IPv6 is listed once. */
 function portsOf(
   ports: Readonly<Record<string, readonly { HostPort: string }[] | null>>,
 ): ContainerState['ports'] {

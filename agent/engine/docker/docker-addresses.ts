@@ -1,6 +1,6 @@
-/** Reads the addresses of the engine's containers: those that they have, and those that they get again when they start. */
+/** Reads the addresses of the engine's containers, including the addresses that stopped containers get back when they start. */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
-import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { AddressedContainer } from '../engine.ts';
 
 interface Endpoint {
@@ -39,17 +39,13 @@ function list(api: EngineClient): Promise<ListedContainer[]> {
   return api.get('/containers/json', { all: true });
 }
 
-/** Empty for a container that has been removed meanwhile. */
+/** Returns an empty list if the container has been removed in the meantime. */
 async function inspect(api: EngineClient, id: string): Promise<AddressedContainer[]> {
-  try {
-    const container = await api.get<InspectedContainer>(`/containers/${id}/json`);
-    const { Name, Config, HostConfig } = container;
-    const names = { name: Name.replace(/^\//, ''), hostname: Config.Hostname ?? '' };
-    return [{ id, ...names, nameservers: HostConfig?.Dns ?? [], endpoints: endpointsOf(container) }];
-  } catch (error) {
-    if (isShoalError(error, 'not-found')) return [];
-    throw error;
-  }
+  const container = await api.get<InspectedContainer>(`/containers/${id}/json`).catch(ignoring('not-found'));
+  if (!container) return [];
+  const { Name, Config, HostConfig } = container;
+  const names = { name: Name.replace(/^\//, ''), hostname: Config.Hostname ?? '' };
+  return [{ id, ...names, nameservers: HostConfig?.Dns ?? [], endpoints: endpointsOf(container) }];
 }
 
 function endpointsOf({ NetworkSettings }: ListedContainer): AddressedContainer['endpoints'] {

@@ -1,12 +1,12 @@
 /**
- * The implementation for Docker Engine (API 1.41 or newer; also Podman's Docker-compatible socket), and the
- * only user of the engine's socket. Requests contain no API version: engines drop old ones, and every field
- * used here has kept its meaning since 1.41. It keeps no state of containers.
+ * Implements the Engine interface for Docker Engine (API 1.41 or newer) and Podman's Docker-compatible socket. No other code uses
+ * the engine's socket. Requests specify no API version, because engines drop old versions and every field used here has kept its
+ * meaning since 1.41. No container state is cached.
  */
 import type { Duplex } from 'node:stream';
 import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { GenericResource } from '../../../proto/objects/objects.ts';
-import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, silentLog } from '../../../proto/runtime/runtime.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import type {
@@ -18,6 +18,7 @@ import type {
   EngineEvent,
   EngineLogLine,
   EngineNetworkRequest,
+  EngineStats,
   FileOwner,
   LogOptions,
   PullOccasion,
@@ -26,22 +27,20 @@ import type {
 import { ImagePuller } from '../image-puller.ts';
 import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
-import { type InspectAnswer, stateOf } from './container-state.ts';
+import { type InspectAnswer, parseContainerState } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
-import { directoriesOf, type StorageInfo } from './docker-directories.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
-import { DockerHost } from './docker-host.ts';
+import { DockerHost, findEngineDirectories, type StorageInfo } from './docker-host.ts';
 import { DockerImages } from './docker-images.ts';
 import { DockerPauses } from './docker-pauses.ts';
-import { DockerStats } from './docker-stats.ts';
 import { DockerStorage } from './docker-storage.ts';
 import { DockerVolumes } from './docker-volumes.ts';
 
 const networkRetryMs = [25, 50, 100, 200, 400, 800];
-/** The engine may record that memory ran out this much later than the container's end. */
-const outOfMemoryRetryMs = [50, 250];
-/** After this time the recorded state of a container that ended is complete. */
+/** A busy engine may take up to a second after a container exits to record that the container ran out of memory. */
+const outOfMemoryRetryMs = [50, 250, 700];
+/** The time after a container's exit by which the engine has recorded the container's complete state. */
 const recentEndMs = 2_000;
 /** The exit code after SIGKILL. */
 const killedExitCode = 137;
@@ -54,12 +53,12 @@ interface NetworkAnswer {
 }
 
 export interface DockerEngineOptions {
-  /** e.g. /var/run/docker.sock, unix:///…, tcp://host:2375 */
+  /** The engine's address, such as /var/run/docker.sock, unix:///… or tcp://host:2375. */
   readonly address: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log?: Log;
-  /** The command line of shoal-pause; absent: containers can't be paused. */
+  /** The command line of shoal-pause. Without it, containers can't be paused. */
   readonly pauseProgram?: readonly string[];
 }
 
@@ -127,8 +126,8 @@ export class DockerEngine implements Engine {
       labels: Object.fromEntries((info.Labels ?? []).map(splitLabel)),
       plugins,
       genericResources: info.GenericResources ?? [],
-      directories: await directoriesOf(info),
-      // With firewalld it is "nftables+firewalld".
+      directories: await findEngineDirectories(info),
+      // Match the prefix, because with firewalld the driver is named "nftables+firewalld".
       usesNftables: info.FirewallBackend?.Driver?.startsWith('nftables') === true,
       usesSelinux: info.SecurityOptions?.includes('name=selinux') === true,
       remappedRoot: remappedRootOf(info.SecurityOptions ?? [], info.DockerRootDir ?? ''),
@@ -153,8 +152,8 @@ export class DockerEngine implements Engine {
   }
 
   /**
-   * Engines before API 1.44 accept only one network at creation, so the others are connected one by one; when
-   * that fails the incomplete container is removed again.
+   * Engines before API 1.44 accept only one network at creation, so the other networks are connected afterwards. If that fails,
+   * the incomplete container is removed.
    */
   async create(request: ContainerRequest): Promise<{ readonly id: string }> {
     const networking = request.config.NetworkingConfig as
@@ -202,14 +201,14 @@ export class DockerEngine implements Engine {
   }
 
   async remove(containerId: string): Promise<void> {
-    const query = { v: true, force: true };
-    try {
-      await this.#api.delete(containerPath(containerId), query);
-    } catch (error) {
-      // Another client is already removing it, which is as good.
-      if (!isShoalError(error, 'already-exists') || !/already in progress/.test(messageOf(error)))
-        throw error;
-    }
+    await this.#api
+      .delete(containerPath(containerId), { v: true, force: true })
+      .catch((error: unknown) => {
+        if (!isShoalError(error, 'already-exists') || !/already in progress/.test(messageOf(error)))
+          throw error;
+        return this.#api.post(containerPath(containerId, '/wait'), undefined, { condition: 'removed' });
+      })
+      .catch(ignoring('not-found'));
   }
 
   async inspect(containerId: string): Promise<ContainerState> {
@@ -219,10 +218,10 @@ export class DockerEngine implements Engine {
       await delay(this.#clock, waitMs);
       answer = await this.#inspect(containerId);
     }
-    return stateOf(answer);
+    return parseContainerState(answer);
   }
 
-  /** The engine does not report when it started, but it creates its default network again at each start. */
+  /** The engine does not report its start time, so this uses the age of the default network, which it recreates at each start. */
   async endedWithEngine(containerId: string): Promise<boolean | undefined> {
     const { LiveRestoreEnabled } = await this.#api.get<{ LiveRestoreEnabled?: boolean }>('/info');
     if (LiveRestoreEnabled) return false;
@@ -232,7 +231,7 @@ export class DockerEngine implements Engine {
     return Date.parse(FinishedAt) <= Date.parse(bridge.Created);
   }
 
-  /** Whether its memory limit may have killed it, although the engine has not recorded that yet. */
+  /** Whether the container may have been killed for exceeding its memory limit, although the engine has not recorded that yet. */
   #mayBeOutOfMemory({ State, HostConfig }: InspectAnswer): boolean {
     const { ExitCode, OOMKilled, FinishedAt = '' } = State;
     if (ExitCode !== killedExitCode || OOMKilled === true || !HostConfig?.Memory) return false;
@@ -242,14 +241,7 @@ export class DockerEngine implements Engine {
   async list(labels: Readonly<Record<string, string>>): Promise<readonly ContainerState[]> {
     const filters = JSON.stringify({ label: labelFilters(labels) });
     const found = await this.#api.get<{ Id: string }[]>('/containers/json', { all: true, filters });
-    const states = await Promise.all(
-      found.map(({ Id }) =>
-        this.inspect(Id).catch((error: unknown) => {
-          if (isShoalError(error, 'not-found')) return undefined;
-          throw error;
-        }),
-      ),
-    );
+    const states = await Promise.all(found.map(({ Id }) => this.inspect(Id).catch(ignoring('not-found'))));
     return states.filter((state) => state !== undefined);
   }
 
@@ -280,8 +272,8 @@ export class DockerEngine implements Engine {
   }
 
   /**
-   * Two daemons may create the same network at once: the engine rejects the second one (then the first one is
-   * used), or creates both (then all keep the one with the smallest id).
+   * Two daemons may create the same network at once. If the engine rejects the second request, both daemons use the first
+   * network. If it creates both networks, both daemons keep the network with the smallest id.
    */
   async ensureNetwork(request: EngineNetworkRequest): Promise<string> {
     const existing = await this.#networkLike(request);
@@ -299,7 +291,7 @@ export class DockerEngine implements Engine {
   }
 
   async removeNetwork(name: string, endedLabel?: string): Promise<boolean> {
-    // An engine would remove a network that only stopped containers use, and these could then not be started.
+    // Check for containers first: the engine would remove a network that only stopped containers use, and they could not restart.
     const users = await this.#api.get<{ State?: string; Labels?: Record<string, string> | null }[]>(
       '/containers/json',
       { all: true, filters: JSON.stringify({ network: [name] }) },
@@ -354,9 +346,7 @@ export class DockerEngine implements Engine {
     return this.#api.get<NetworkAnswer[]>('/networks', { filters: JSON.stringify(filters) });
   }
 
-  /**
-   * The network with this name and these labels; of several all but the one with the smallest id are removed.
-   */
+  /** Finds the network with the request's name and labels. Of several matches, only the network with the smallest id is kept. */
   async #networkLike(request: EngineNetworkRequest): Promise<NetworkAnswer | undefined> {
     const labels = labelFilters(request.labels);
     const found = (await this.#networks({ label: labels })).filter(({ Name }) => Name === request.name);
@@ -365,7 +355,7 @@ export class DockerEngine implements Engine {
     return found[0];
   }
 
-  /** Waits for a network that another client is creating: the engine lists it only when it is complete. */
+  /** Waits for a network that another client is creating, because the engine lists a network only once it is complete. */
   async #awaitNetwork(request: EngineNetworkRequest): Promise<NetworkAnswer | undefined> {
     for (const waitMs of networkRetryMs) {
       const found = await this.#networkLike(request);
@@ -394,13 +384,13 @@ export class DockerEngine implements Engine {
   }
 }
 
-/** An engine with `userns-remap` shows the ids only in the name of its directory: /var/lib/docker/UID.GID. */
+/** Parses the remapped root's ids. With `userns-remap`, the engine reveals them only in its path: /var/lib/docker/UID.GID. */
 function remappedRootOf(securityOptions: readonly string[], directory: string): FileOwner | undefined {
   const ids = securityOptions.includes('name=userns') && /\/(\d+)\.(\d+)$/.exec(directory);
   return ids ? { uid: Number(ids[1]), gid: Number(ids[2]) } : undefined;
 }
 
-/** Whether a network was rejected because another one has its name or subnet. */
+/** Whether the engine rejected a network because another network has the same name or subnet. */
 function isTaken(error: unknown): boolean {
   return isShoalError(error) && error.code !== 'unavailable' && /overlap|already exists/.test(error.message);
 }
@@ -416,4 +406,42 @@ function labelFilters(labels: Readonly<Record<string, string>>): string[] {
 /** Whether the log driver adds attributes to each line. */
 function addsDetails(options: Record<string, string> | null | undefined): boolean {
   return Object.keys(options ?? {}).some((name) => /^(labels|env|tag)/.test(name));
+}
+
+interface StatsAnswer {
+  cpu_stats?: { cpu_usage?: { total_usage?: number } };
+  memory_stats?: { usage?: number; stats?: Record<string, number> };
+}
+
+/** Reads the resource usage of a Docker Engine's containers through its API. It keeps no state. */
+class DockerStats implements EngineStats {
+  readonly #api: EngineClient;
+
+  constructor(api: EngineClient) {
+    this.#api = api;
+  }
+
+  async measure(containerId: string): Promise<{ cpuNanos: number; memoryBytes: number }> {
+    const { cpu_stats: cpu, memory_stats: memory } = await this.#api.get<StatsAnswer>(
+      `/containers/${encodeURIComponent(containerId)}/stats`,
+      { stream: false, 'one-shot': true },
+    );
+    // As in `docker stats`, reclaimable file cache does not count as used memory.
+    const { inactive_file: second, total_inactive_file: first } = memory?.stats ?? {};
+    const cached = second ?? first ?? 0;
+    return {
+      cpuNanos: cpu?.cpu_usage?.total_usage ?? 0,
+      memoryBytes: Math.max(0, (memory?.usage ?? 0) - cached),
+    };
+  }
+
+  async address(containerId: string): Promise<string | undefined> {
+    const { HostConfig, NetworkSettings } = await this.#api.get<{
+      HostConfig?: { NetworkMode?: string };
+      NetworkSettings?: { Networks?: Record<string, { IPAddress?: string }> | null };
+    }>(`/containers/${encodeURIComponent(containerId)}/json`);
+    if (HostConfig?.NetworkMode === 'host') return '127.0.0.1';
+    const networks = Object.values(NetworkSettings?.Networks ?? {});
+    return networks.map(({ IPAddress }) => IPAddress).find((address) => address);
+  }
 }

@@ -1,8 +1,9 @@
 /**
- * Follows the Docker Engine's events, reconnecting for ever. In: the engine's API. Out: events of containers and
- * volumes, and whether the engine answers. A process that hangs keeps its connections open, so it is pinged regularly.
+ * Follows the Docker Engine's events, and reconnects indefinitely. In: the engine's API. Out: events of containers and volumes,
+ * and whether the engine answers. The engine is pinged regularly, because a hung process keeps its connections open.
  */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, type Random, type Timer } from '../../../proto/runtime/runtime.ts';
 import type { ContainerAction, EngineEvent } from '../engine.ts';
@@ -12,7 +13,7 @@ import { isAnonymousVolume } from './docker-volumes.ts';
 const firstReconnectMs = 100;
 const lastReconnectMs = 2_000;
 const pingEveryMs = 5_000;
-/** Longer than a busy engine needs on a machine with few processors. */
+/** The timeout is long enough for a busy engine on a machine with few CPUs. */
 const pingTimeoutMs = 10_000;
 const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'unpause', 'connect'] as const;
 
@@ -22,25 +23,25 @@ export interface EventSource {
   readonly random: Random;
 }
 
-/** Calls `listener` with every event until `signal`; reconnects whenever the connection ends. */
+/** Calls `listener` with every event until `signal` aborts. Reconnects whenever the connection closes. */
 export async function followEvents(
   source: EventSource,
   listener: (event: EngineEvent) => void,
   signal: AbortSignal,
 ): Promise<void> {
   const { api, random } = source;
-  let waitMs = firstReconnectMs;
+  let waits = 0;
   let isLost = false;
   while (!signal.aborted) {
     const reason = await readEvents(source, signal, listener, () => {
-      waitMs = firstReconnectMs;
+      waits = 0;
       isLost = false;
     });
     if (signal.aborted) return;
     if (!isLost) listener({ kind: 'engine-lost', reason });
     isLost = true;
+    const waitMs = backoffMs(waits++, firstReconnectMs, lastReconnectMs);
     await delay(api.clock, waitMs * (0.5 + random.float() / 2));
-    waitMs = Math.min(waitMs * 2, lastReconnectMs);
   }
 }
 
@@ -83,7 +84,7 @@ async function readEvents(
   }
 }
 
-/** Aborts `connection` when the engine does not answer a ping. The function returned stops the pings. */
+/** Aborts `connection` when the engine does not answer a ping. Returns a function that stops the pings. */
 function startPings({ api, address }: EventSource, connection: AbortController): () => void {
   const { signal } = connection;
   const silence = `the container engine at ${address} has not answered for ${pingTimeoutMs / 1000} s`;
@@ -96,7 +97,7 @@ function startPings({ api, address }: EventSource, connection: AbortController):
       ping.abort(new ShoalError('unavailable', silence));
       connection.abort(new ShoalError('unavailable', silence));
     });
-    // An error response is an answer, too; the event stream itself shows when the engine can't be reached.
+    // An error response counts as an answer too. The event stream already detects an unreachable engine.
     const answered = (): void => {
       timer?.cancel();
       if (!isStopped && !signal.aborted) timer = api.clock.after(pingEveryMs, sendPing);
@@ -107,7 +108,7 @@ function startPings({ api, address }: EventSource, connection: AbortController):
   return () => {
     isStopped = true;
     timer?.cancel();
-    ping.abort(new ShoalError('unavailable', 'no longer asked for'));
+    ping.abort(new ShoalError('unavailable', 'the ping was cancelled'));
   };
 }
 

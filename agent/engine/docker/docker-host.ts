@@ -1,7 +1,8 @@
-/** What a Docker Engine shows of its host: containers with their mounts, and whether this process sees the same files. */
+/** Reads information about a Docker Engine's host: its containers with their mounts, and whether this process sees the same files. */
 import { readFile, stat } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import type { EngineDirectories } from '../engine.ts';
 import type { EngineHost, HostContainer } from '../engine-volumes.ts';
 import { isAnonymousVolume } from './docker-volumes.ts';
 
@@ -38,9 +39,38 @@ export class DockerHost implements EngineHost {
     const { DockerRootDir } = await this.#api.get<{ DockerRootDir?: string }>('/info');
     if (!DockerRootDir) return false;
     const exists = (...parts: string[]) => stat(join(DockerRootDir, ...parts)).then(Boolean, () => false);
-    // A container may mount the engine's directory. The origin of its /etc/hostname gives it away.
+    // This process may run in a container that mounts the engine's directory. The mount source of /etc/hostname reveals that.
     const mounts = await readFile('/proc/self/mountinfo', 'utf8').catch(() => '');
     const container = /\/containers\/([0-9a-f]{64})\/hostname \/etc\/hostname /.exec(mounts)?.[1];
     return (await exists('containers')) && !(container && (await exists('containers', container)));
   }
+}
+
+export interface StorageInfo {
+  readonly DockerRootDir?: string;
+  readonly DriverStatus?: readonly (readonly string[])[] | null;
+  /** Engines report this field since version 27. */
+  readonly Containerd?: { readonly Address?: string } | null;
+}
+
+const readText = (path: string) => readFile(path, 'utf8').catch(() => undefined);
+
+/** Finds the directories that a Docker Engine fills. With the containerd image store, its images are under containerd's root. */
+export async function findEngineDirectories(
+  info: StorageInfo,
+  read = readText,
+): Promise<EngineDirectories | undefined> {
+  const { DockerRootDir: root, DriverStatus, Containerd } = info;
+  if (!root) return undefined;
+  if (!DriverStatus?.some(([, value]) => value?.startsWith('io.containerd.snapshotter.')))
+    return { root, images: root };
+  // The API does not report containerd's root. An engine that starts its own containerd writes the config beside the socket.
+  const socket = Containerd?.Address || '/run/docker/containerd/containerd.sock';
+  const settings =
+    (await read(join(dirname(socket), 'containerd.toml'))) ??
+    (await read('/etc/containerd/config.toml')) ??
+    '';
+  // Read only the top-level TOML keys, because plugin sections have keys with the same names.
+  const [topLevel = ''] = settings.split(/^\s*\[/m);
+  return { root, images: /^\s*root\s*=\s*(["'])(.+?)\1/m.exec(topLevel)?.[2] ?? '/var/lib/containerd' };
 }

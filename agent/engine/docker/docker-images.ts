@@ -2,7 +2,7 @@
 
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { paddedRegistryAuth } from '../../../proto/images/references.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineCopies } from '../engine.ts';
 import type { ImageStore } from '../image-puller.ts';
 import type { PresentImage } from '../pull-failures.ts';
@@ -12,7 +12,7 @@ interface ImageAnswer {
   Id: string;
   RepoDigests?: string[] | null;
   Config?: { Volumes?: Record<string, unknown> | null } | null;
-  /** Only with the containerd image store, from API 1.48 on. */
+  /** Present only with the containerd image store, from API 1.48 on. */
   Descriptor?: { annotations?: Record<string, string> | null } | null;
 }
 
@@ -35,8 +35,9 @@ export class DockerImages implements ImageStore, EngineCopies {
   }
 
   /**
-   * The containerd store forgets an image's digests, or the whole image, when its tag moves to another image. There the
-   * id is the digest. In the classic store an id never equals a digest, so reporting it is harmless.
+   * The containerd store forgets an image's digests, or the whole image, when its tag moves to another image. In that store the
+   * image's id is its digest, so the id is reported too. In the classic store an id never equals a digest, so reporting it is
+   * harmless.
    */
   async digestsOf(imageId: string): Promise<readonly string[]> {
     const names = (await this.find(imageId))?.digests ?? [];
@@ -45,13 +46,9 @@ export class DockerImages implements ImageStore, EngineCopies {
   }
 
   async volumesOf(image: string): Promise<string[] | undefined> {
-    try {
-      const { Config } = await this.#api.get<ImageAnswer>(`/images/${encodeURIComponent(image)}/json`);
-      return Object.keys(Config?.Volumes ?? {});
-    } catch (error) {
-      if (isShoalError(error, 'not-found')) return undefined;
-      throw error;
-    }
+    const path = `/images/${encodeURIComponent(image)}/json`;
+    const answer = await this.#api.get<ImageAnswer>(path).catch(ignoring('not-found'));
+    return answer && Object.keys(answer.Config?.Volumes ?? {});
   }
 
   async fetch(
@@ -69,7 +66,7 @@ export class DockerImages implements ImageStore, EngineCopies {
     });
     for await (const step of jsonLines(source)) {
       onProgress();
-      // `error` is the older field, which later releases leave out.
+      // Older engines send `error`. Newer engines send only `errorDetail`.
       const { errorDetail, error } = step as { errorDetail?: { message?: string }; error?: string };
       const message = errorDetail?.message || error;
       if (message) throw new ShoalError('not-found', message);
@@ -92,7 +89,7 @@ export class DockerImages implements ImageStore, EngineCopies {
       repo: name.slice(0, colon),
       tag: name.slice(colon + 1),
     });
-    // The image has another name by now, so this removes only the name. Nothing depends on its removal.
+    // The image already has its final name, so this removes only the name under which it was pulled. A failure is harmless.
     await this.#api.delete(path, { noprune: true }).catch(() => {});
   }
 

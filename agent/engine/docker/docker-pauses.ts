@@ -1,6 +1,6 @@
 /**
- * Pauses containers of a Docker Engine for a limited time. The pause is held by a process of its own, shoal-pause, which
- * resumes the containers at the deadline and when its input ends. So the pause also ends when shoald is killed or hangs.
+ * Pauses containers of a Docker Engine for a limited time. A separate process, shoal-pause, holds the pause and resumes the
+ * containers at the deadline or when its input closes. So the containers also resume when shoald is killed or hangs.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -14,7 +14,7 @@ import type { EnginePauses, Pause } from '../engine.ts';
 const resumeRetryMs = 1_000;
 const resumeAttempts = 600;
 
-/** The lines that shoal-pause prints, as JSON. `isInTime`: the containers were paused until its input ended. */
+/** The JSON lines that shoal-pause prints. `isInTime` means that the containers stayed paused until its input was closed. */
 type Report =
   | { readonly event: 'paused' }
   | { readonly event: 'failed'; readonly reason: string }
@@ -52,7 +52,7 @@ export class DockerPauses implements EnginePauses {
     const first = await next();
     const ended = next().then(async (last) => {
       if (last?.event === 'resumed') return last;
-      // The process was killed.
+      // shoal-pause was killed, so the containers must be resumed here.
       await this.resume(containerIds);
       return { isInTime: false, pausedMs: 0 };
     });
@@ -69,7 +69,7 @@ export class DockerPauses implements EnginePauses {
   }
 }
 
-/** The work of shoal-pause. */
+/** The main function of shoal-pause. */
 export async function holdPause(
   api: EngineClient,
   containerIds: readonly string[],
@@ -91,7 +91,7 @@ export async function holdPause(
   const isInTime = failure === undefined && (await within(clock, leftMs, inputEnded)) === true;
   await resumeAll(api, containerIds);
   if (!results) {
-    // A request that the engine has not answered may still pause its container.
+    // Wait for pending pause requests, because an unanswered request may still pause its container.
     await pausing;
     await resumeAll(api, containerIds);
   }
@@ -106,7 +106,7 @@ async function resumeAll(api: EngineClient, containerIds: readonly string[]): Pr
         await api.post(`/containers/${id}/unpause`);
         return;
       } catch (error) {
-        // The engine also refuses for a container that is not paused or is gone.
+        // The engine also returns an error when the container is not paused or no longer exists.
         if (!isShoalError(error, 'unavailable')) return;
       }
       await delay(api.clock, resumeRetryMs);

@@ -1,4 +1,7 @@
-/** Lists and removes what takes room on a Docker Engine's disk. Nothing is forced, so the engine refuses what is in use. */
+/**
+ * Lists and removes the objects that use a Docker Engine's disk space. Removals are never forced, so the engine refuses to remove
+ * objects that are in use.
+ */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineStorage, StoredContainer, StoredContainerDetails, StoredImage } from '../engine.ts';
@@ -35,7 +38,7 @@ export class DockerStorage implements EngineStorage {
 
   async images(): Promise<StoredImage[]> {
     const listed = await this.#api.get<ListedImage[]>('/images/json', { all: true });
-    // Older engines list placeholders.
+    // Older engines list placeholders such as <none> for missing names.
     const real = (names?: string[] | null) => (names ?? []).filter((name) => !name.startsWith('<none>'));
     return listed.map((image) => ({
       id: image.Id,
@@ -73,13 +76,13 @@ export class DockerStorage implements EngineStorage {
   }
 
   async removeImage({ id, tags, digests }: StoredImage): Promise<void> {
-    // Without force an image with several names is only removed name by name. Removing one may remove others too.
+    // Without force, an image with several names must be removed name by name. Removing one name may remove other names too.
     for (const name of [...tags, ...digests, id]) {
       const path = `/images/${encodeURIComponent(name)}`;
       try {
         // A pull may have moved the tag to a newer image.
         if ((await this.#api.get<{ Id: string }>(`${path}/json`)).Id !== id) continue;
-        // Its parent may be needed.
+        // `noprune` keeps the parent image, which may still be needed.
         await this.#api.delete(path, { noprune: true });
       } catch (error) {
         if (!isShoalError(error, 'not-found')) throw error;

@@ -1,18 +1,18 @@
-/** The named volumes of a Docker Engine: its API, and their directories where this process sees them. */
+/** Manages the named volumes of a Docker Engine through its API, and through their directories when this process can see them. */
 
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
-import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, isShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
 import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
 import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './volume-directory.ts';
 
 /**
- * Engines connect a stopped container to a network that doesn't exist, and then refuse to start it. The name is all
- * that their error shows.
+ * Engines allow connecting a stopped container to a nonexistent network, and then refuse to start the container. Their error
+ * shows only the network's name, so the name explains the reason.
  */
 const missingNetwork = 'shoal-task-has-ended-and-must-not-write-to-its-volumes-again';
 
@@ -44,7 +44,7 @@ const phaseOfState: Readonly<Record<string, VolumeContainer['phase']>> = {
   dead: 'ended',
 };
 
-/** Engines before 23.0 have no label for anonymous volumes, but all give them such names. */
+/** Recognizes an anonymous volume by the form of its name, because engines before 23.0 don't label anonymous volumes. */
 export function isAnonymousVolume(name: string): boolean {
   return /^[0-9a-f]{64}$/.test(name);
 }
@@ -53,7 +53,7 @@ export class DockerVolumes implements EngineVolumes {
   readonly #api: EngineClient;
   readonly #isOnThisHost: boolean;
 
-  /** `isOnThisHost`: whether the engine's paths may be those of this process. */
+  /** `isOnThisHost` says whether this process may be able to access the paths that the engine reports. */
   constructor(api: EngineClient, isOnThisHost: boolean) {
     this.#api = api;
     this.#isOnThisHost = isOnThisHost;
@@ -62,7 +62,7 @@ export class DockerVolumes implements EngineVolumes {
   async list(): Promise<EngineVolume[]> {
     const { Volumes } = await this.#api.get<{ Volumes?: ListedVolume[] | null }>('/volumes');
     const volumes: EngineVolume[] = [];
-    // One at a time, so that thousands of them don't hold up the process's other file operations.
+    // Volumes are read one at a time, so that thousands of them don't block the process's other file operations.
     for (const listed of Volumes ?? []) {
       if (!isAnonymousVolume(listed.Name)) volumes.push(await this.#withMarker(listed));
     }
@@ -70,12 +70,8 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async inspect(name: string): Promise<EngineVolume | undefined> {
-    try {
-      return await this.#withMarker(await this.#api.get<ListedVolume>(volumePath(name)));
-    } catch (error) {
-      if (isShoalError(error, 'not-found')) return undefined;
-      throw error;
-    }
+    const listed = await this.#api.get<ListedVolume>(volumePath(name)).catch(ignoring('not-found'));
+    return listed && this.#withMarker(listed);
   }
 
   async create(Name: string, Labels: Labels, DriverOpts?: Labels): Promise<EngineVolume> {
@@ -102,7 +98,8 @@ export class DockerVolumes implements EngineVolumes {
       return showsData ? all.filter((container) => mountsOf(container).length > 0) : all;
     };
     let listed = await list();
-    // A task's container is removed right after it has ended, which is when moves and removals of volumes go on.
+    // Wait for container removals in progress. They often overlap with a volume's move or removal, since both follow a task's
+    // exit.
     for (const waitMs of removalWaitsMs) {
       if (!listed.some(({ State }) => State === 'removing')) break;
       await delay(this.#api.clock, waitMs);
@@ -112,7 +109,7 @@ export class DockerVolumes implements EngineVolumes {
       id: Id,
       name: Names?.[0]?.slice(1) ?? Id,
       labels: Labels ?? {},
-      // A container that is being removed by force may still run.
+      // A container that is being force-removed may still be running.
       phase: phaseOfState[State] ?? 'running',
       isBeingRemoved: State === 'removing',
       isWriter: mountsOf(listed[at]!).some(({ isWritable }) => isWritable),

@@ -22,13 +22,13 @@ function markerPath(dataDirectory: string): string {
   return join(dirname(dataDirectory), 'shoal-volume.json');
 }
 
-/** False for a process in a container, or without the rights of the engine. */
+/** Returns false when this process runs in a container or lacks the engine's permissions. */
 export async function isDataDirectory(path: string): Promise<boolean> {
   if (!isAbsolute(path) || basename(path) !== '_data') return false;
   return (await stat(path).catch(() => undefined))?.isDirectory() === true;
 }
 
-/** A marker that can't be read counts as absent: tasks that expect it are then rejected. */
+/** Treats an unreadable marker as absent, so tasks that expect the marker are rejected. */
 export async function readMarker(dataDirectory: string): Promise<VolumeMarker | undefined> {
   const stored = await readJsonFile<Partial<VolumeMarker> | null>(markerPath(dataDirectory), '').catch(
     () => undefined,
@@ -38,7 +38,7 @@ export async function readMarker(dataDirectory: string): Promise<VolumeMarker | 
   return isValid ? { ID, Generation } : undefined;
 }
 
-/** Resolves with false where this process may not write, or the volume is gone. */
+/** Resolves with false when this process lacks write permission, or the volume is gone. */
 export async function writeMarker(dataDirectory: string, marker: VolumeMarker | undefined): Promise<boolean> {
   const path = markerPath(dataDirectory);
   try {
@@ -58,8 +58,8 @@ export async function writeMarker(dataDirectory: string, marker: VolumeMarker | 
 }
 
 /**
- * Uses `find`, which keeps the work out of this process and follows no link, even one that a task puts in the place of
- * a directory meanwhile.
+ * Uses `find`, which keeps the work out of this process and never follows symlinks, even if a task replaces a directory with a
+ * symlink during the scan.
  */
 export async function measureDirectory(directory: string, signal?: AbortSignal): Promise<VolumeSize> {
   const format = '%y %n %i %s %b %T@\\n';
@@ -88,7 +88,7 @@ export async function measureDirectory(directory: string, signal?: AbortSignal):
     const message = `${directory} can't be measured with find (${failure}): install the package findutils on the node`;
     throw new ShoalError('failed-precondition', message);
   }
-  // A task can give its files any time.
+  // The time is capped, because a task can set any modification time on its files.
   const changedMs = Math.min(changedSeconds * 1000, Date.UTC(9999, 0));
   return { ...size, changedAt: new Date(changedMs).toISOString() };
 }
@@ -97,6 +97,6 @@ function lowerPriority(pid: number): void {
   try {
     setPriority(pid, lowPriority);
   } catch {
-    // It has ended already.
+    // The process has already exited.
   }
 }

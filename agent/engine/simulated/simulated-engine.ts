@@ -4,7 +4,7 @@
  * simulated-requests.ts lists the images and labels that define a container's behaviour.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Clock, delay, type Random } from '../../../proto/runtime/runtime.ts';
+import { type Clock, delay, type Random, type Runtime } from '../../../proto/runtime/runtime.ts';
 import { createdContainer } from '../created-container.ts';
 import type {
   ContainerRequest,
@@ -14,42 +14,39 @@ import type {
   EngineEvent,
   EngineLogLine,
   EngineNetworkRequest,
+  EngineStats,
   Health,
   LogOptions,
   PullResult,
 } from '../engine.ts';
 import { SimulatedExecs } from './simulated-execs.ts';
-import { SimulatedLogs } from './simulated-logs.ts';
 import {
+  assignPorts,
   behaviourOf,
   builtInNetworks,
   hasHealthCheck,
   healthCheckIn,
   namedVolumesOf,
   networksOf,
-  portsOf,
 } from './simulated-requests.ts';
-import { SimulatedStats } from './simulated-stats.ts';
 import { type SimulatedVolume, SimulatedVolumes } from './simulated-volumes.ts';
 
 const firstEphemeralPort = 32768;
 
-export interface SimulatedEngineOptions {
-  readonly clock: Clock;
-  readonly random: Random;
+export interface SimulatedEngineOptions extends Omit<Runtime, 'log'> {
   readonly engineId?: string;
   readonly hostname?: string;
   readonly nanoCpus?: number;
   readonly memoryBytes?: number;
   readonly labels?: Readonly<Record<string, string>>;
   readonly genericResources?: EngineDescription['genericResources'];
-  /** Whether it supports `start_interval` of health checks, as Docker Engine does since 25.0. */
+  /** Whether the engine supports `start_interval` in health checks, as Docker Engine does since 25.0. */
   readonly knowsStartInterval?: boolean;
-  /** How long pulls, starts and stops take, [least, most) in milliseconds. */
+  /** How long pulls, starts and stops take, as a range [min, max) in milliseconds. */
   readonly pullMs?: readonly [number, number];
   readonly startMs?: readonly [number, number];
   readonly stopMs?: readonly [number, number];
-  /** The saved state of a previous engine, whose containers continue. */
+  /** The saved state of a previous simulated engine, whose containers keep running in this engine. */
   readonly from?: string | undefined;
   /** Called with the state to save whenever it changes. */
   readonly remember?: (memory: string) => void;
@@ -60,7 +57,7 @@ export interface Running {
   readonly request: ContainerRequest;
   readonly lines: EngineLogLine[];
   readonly networks: readonly string[];
-  /** Incremented at every start, so that events planned for an earlier run don't affect a later one. */
+  /** Incremented at every start, so that events scheduled for an earlier run don't affect a later run. */
   run: number;
   isStartPrevented?: boolean | undefined;
   endedWithEngine?: boolean;
@@ -76,7 +73,7 @@ export class SimulatedEngine implements Engine {
   readonly execs = new SimulatedExecs(async (id) => (await this.inspect(id)).phase === 'running');
   readonly meter = new SimulatedStats();
   readonly volumes: SimulatedVolumes;
-  /** Counts of requests, for tests that check that the agent sends no unnecessary ones. */
+  /** Request counts. Tests use them to check that the agent sends no unnecessary requests. */
   readonly calls = { pull: 0, create: 0, start: 0, stop: 0, remove: 0, inspect: 0, list: 0 };
   /** Signals sent to containers, oldest first. */
   readonly signals: { readonly containerId: string; readonly signal: string }[] = [];
@@ -87,10 +84,10 @@ export class SimulatedEngine implements Engine {
   readonly #networks = new Map<string, EngineNetworkRequest & { id: string }>();
   protected readonly watchers = new Set<(event: EngineEvent) => void>();
   protected readonly readers = new SimulatedLogs();
-  /** Tests make the engine fail: see test/agent/engine/controlled-engine.ts. */
+  /** The number of crashes that tests have caused (see test/agent/engine/controlled-engine.ts). */
   protected crashes = 0;
   protected crashReason: string | undefined;
-  /** The images with a volume that have been pulled. */
+  /** The pulled images that declare a volume. */
   readonly #stateful = new Set<string>();
   #nextPid = 1000;
   #nextPort = firstEphemeralPort;
@@ -227,7 +224,7 @@ export class SimulatedEngine implements Engine {
       oomKilled: false,
       health: hasHealthCheck(container.request) ? 'starting' : 'none',
       ...healthCheckIn(container.request, this.#options.knowsStartInterval !== false),
-      ports: portsOf(container.request, () => this.#nextPort++),
+      ports: assignPorts(container.request, () => this.#nextPort++),
     };
     for (const { name } of namedVolumesOf(container.request)) {
       this.emit({ kind: 'volume', name, action: 'mount', containerId: container.state.id });
@@ -260,7 +257,8 @@ export class SimulatedEngine implements Engine {
   async remove(containerId: string): Promise<void> {
     this.#requireRunning();
     this.calls.remove += 1;
-    const container = this.container(containerId);
+    const container = this.containers.get(containerId);
+    if (!container) return;
     if (container.state.phase === 'running') this.end(container, 137);
     this.vanish(container.state.id);
   }
@@ -344,17 +342,17 @@ export class SimulatedEngine implements Engine {
     };
   }
 
-  /** The container's health check now says `health`. */
+  /** Sets the result of the container's health check. */
   setHealth(containerId: string, health: Health, output = ''): void {
     const container = this.container(containerId);
     container.state = { ...container.state, health, healthOutput: output };
     this.emit({ kind: 'container', containerId: container.state.id, action: 'health_status' });
   }
 
-  /** The container is removed, as by `docker rm -f`. */
+  /** Removes the container, as `docker rm -f` would. */
   vanish(containerId: string): void {
     const container = this.container(containerId);
-    // Cancels the events that were planned for it.
+    // This cancels the events that were scheduled for the container.
     container.run += 1;
     this.containers.delete(container.state.id);
     this.execs.forget(container.state.id);
@@ -362,7 +360,7 @@ export class SimulatedEngine implements Engine {
     this.readers.notify();
   }
 
-  /** Plans the events that the image and labels define for a container that has just been started. */
+  /** Schedules the events that a container's image and labels define. Called right after the container starts. */
   #plan(container: Running): void {
     const { run } = container;
     const later = (delayMs: number, action: () => void): void => {
@@ -411,11 +409,12 @@ export class SimulatedEngine implements Engine {
     return range === undefined ? 0 : range[0] + this.#random.float() * (range[1] - range[0]);
   }
 
-  /** Throws when the engine has crashed meanwhile: a restarted one does not continue its requests. */
+  /** Throws if the engine crashed during the wait, because a restarted engine does not continue earlier requests. */
   protected async take(range: readonly [number, number] | undefined): Promise<void> {
     const crashes = this.crashes;
     await delay(this.clock, this.#draw(range));
-    if (this.crashes !== crashes) throw new ShoalError('unavailable', 'the engine ended while it worked');
+    if (this.crashes !== crashes)
+      throw new ShoalError('unavailable', 'the engine crashed during the request');
   }
 }
 
@@ -425,4 +424,59 @@ function carries(all: Readonly<Record<string, string>>, some: Readonly<Record<st
 
 function hexadecimal(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('hex');
+}
+
+/** Reads and follows the logs of simulated containers. */
+class SimulatedLogs {
+  readonly #listeners = new Set<() => void>();
+
+  async *read(
+    lines: readonly EngineLogLine[],
+    options: LogOptions,
+    signal: AbortSignal,
+    isRunning: () => boolean,
+  ): AsyncIterable<EngineLogLine> {
+    const wanted = (line: EngineLogLine): boolean =>
+      options[line.stream] &&
+      (options.since === undefined || Date.parse(line.timestamp) >= Number(options.since) * 1000);
+    const past = lines.filter(wanted);
+    let next = lines.length;
+    yield* options.tail === undefined ? past : past.slice(Math.max(0, past.length - options.tail));
+    while (options.follow && !signal.aborted) {
+      for (; next < lines.length; next += 1) if (wanted(lines[next]!)) yield lines[next]!;
+      if (!isRunning()) return;
+      await this.#nextLine(signal);
+    }
+  }
+
+  /** To be called when a container has written a line or has ended. */
+  notify(): void {
+    for (const listener of [...this.#listeners]) listener();
+  }
+
+  #nextLine(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const done = (): void => {
+        this.#listeners.delete(done);
+        signal.removeEventListener('abort', done);
+        resolve();
+      };
+      this.#listeners.add(done);
+      signal.addEventListener('abort', done, { once: true });
+    });
+  }
+}
+
+/** Resource usage of simulated containers, which tests set. */
+export class SimulatedStats implements EngineStats {
+  /** Usage by container id. A container without an entry uses nothing. */
+  readonly used = new Map<string, { cpuNanos: number; memoryBytes: number }>();
+
+  async measure(containerId: string): Promise<{ cpuNanos: number; memoryBytes: number }> {
+    return this.used.get(containerId) ?? { cpuNanos: 0, memoryBytes: 0 };
+  }
+
+  async address(): Promise<string> {
+    return '127.0.0.1';
+  }
 }

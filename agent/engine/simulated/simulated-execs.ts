@@ -1,6 +1,6 @@
 /**
- * Runs commands in simulated containers: `echo WORDS` prints them, `cat` prints its input until that ends,
- * `exit N` exits with N, all others are not found (127). It never writes to a disk.
+ * Runs commands in simulated containers. `echo WORDS` prints its arguments, `cat` copies its input until EOF, and `exit N` exits
+ * with N. Any other command is not found (exit code 127). Nothing is written to disk.
  */
 import { Duplex } from 'node:stream';
 import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
@@ -23,12 +23,12 @@ export class SimulatedExecs implements EngineExecs {
   /** The number of commands created. */
   count = 0;
 
-  /** `isRunning` throws for a container that does not exist. */
+  /** `isRunning` must throw for a container that does not exist. */
   constructor(isRunning: (containerId: string) => Promise<boolean>) {
     this.#isRunning = isRunning;
   }
 
-  /** An engine forgets the commands of a container that it removes. */
+  /** Deletes the commands of a removed container, as a real engine does. */
   forget(containerId: string): void {
     for (const [id, exec] of this.#execs) if (exec.containerId === containerId) this.#execs.delete(id);
   }
@@ -71,7 +71,7 @@ export class SimulatedExecs implements EngineExecs {
   }
 }
 
-/** A command's input and output. Without a terminal its output is in Docker's frames. */
+/** A command's input and output. Without a terminal, the output uses Docker's multiplexed stream format. */
 class Command extends Duplex {
   readonly #request: ExecCommand;
   readonly #onEnd: (exitCode: number) => void;

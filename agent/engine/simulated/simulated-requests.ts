@@ -20,7 +20,6 @@ import { type HealthConfig, healthCheckOf } from '../health-check.ts';
 /** Networks that every engine has. */
 export const builtInNetworks = new Set(['host', 'none', 'bridge', 'default']);
 
-/** The names of a container's networks. */
 export function networksOf(request: ContainerRequest): string[] {
   const networking = request.config.NetworkingConfig as
     | { EndpointsConfig?: Record<string, unknown> }
@@ -28,15 +27,12 @@ export function networksOf(request: ContainerRequest): string[] {
   return Object.keys(networking?.EndpointsConfig ?? {});
 }
 
-/** Whether a container has a health check. */
 export function hasHealthCheck(request: ContainerRequest): boolean {
   const check = request.config.Healthcheck as { Test?: string[] } | undefined;
   return check?.Test !== undefined && check.Test.length > 0 && check.Test[0] !== 'NONE';
 }
 
-/**
- * The container's health check as an engine reports it; one that does not support start intervals drops them.
- */
+/** Returns the container's health check as an engine reports it. An engine without support for start intervals omits them. */
 export function healthCheckIn(
   request: ContainerRequest,
   knowsStartInterval: boolean,
@@ -54,7 +50,7 @@ function numberOf(text: string | undefined): number | undefined {
   return Number.isFinite(number) ? number : undefined;
 }
 
-/** What a container does once it has started. */
+/** Returns how the simulated container behaves once it has started. */
 export function behaviourOf(request: ContainerRequest) {
   const label = (name: string) => request.labels[`${labelPrefix}${name}`];
   const byImage = /^(?:fail|job):exit-(\d+)/.exec(request.image);
@@ -68,7 +64,7 @@ export function behaviourOf(request: ContainerRequest) {
 }
 
 /** The ports that a container publishes. */
-export function portsOf(request: ContainerRequest, nextFreePort: () => number): ContainerState['ports'] {
+export function assignPorts(request: ContainerRequest, nextFreePort: () => number): ContainerState['ports'] {
   const host = request.config.HostConfig as
     | { PortBindings?: Record<string, { HostPort?: string }[]> }
     | undefined;
@@ -89,7 +85,6 @@ interface RequestedMount {
   VolumeOptions?: { Labels?: Labels; DriverConfig?: { Name?: string; Options?: Labels } };
 }
 
-/** The named volumes that a container mounts. */
 export function namedVolumesOf(request: ContainerRequest) {
   const host = request.config.HostConfig as { Mounts?: RequestedMount[] } | undefined;
   return (host?.Mounts ?? []).flatMap(({ Type, Source, ReadOnly, VolumeOptions }) => {

@@ -10,7 +10,7 @@ import { namedVolumesOf } from './simulated-requests.ts';
 
 export interface SimulatedVolume extends EngineVolume {
   readonly options?: Labels;
-  /** Contents by name. Simulated containers write nothing by themselves. */
+  /** File contents by name. Simulated containers write nothing by themselves. */
   readonly files: Readonly<Record<string, string>>;
   readonly changedAtMs: number;
 }
@@ -21,7 +21,7 @@ export interface MountingContainer {
   isStartPrevented?: boolean | undefined;
 }
 
-/** What the volumes need from their engine. */
+/** The part of the simulated engine that its volumes need. */
 export interface VolumesHost {
   readonly clock: Clock;
   readonly containers: ReadonlyMap<string, MountingContainer>;
@@ -31,9 +31,9 @@ export interface VolumesHost {
 }
 
 export class SimulatedVolumes implements EngineVolumes {
-  /** By name. It can be read while the engine does not answer. */
+  /** The volumes by name. This map can be read even while the engine is down. */
   readonly stored = new Map<string, SimulatedVolume>();
-  /** False: as for an agent that can't see the engine's directories. */
+  /** Set this to false to simulate an agent that can't see the engine's directories. */
   areVisible = true;
   readonly #host: VolumesHost;
 
@@ -106,7 +106,7 @@ export class SimulatedVolumes implements EngineVolumes {
     this.#host.onChange();
   }
 
-  /** Engines silently create the volumes that a new container mounts. */
+  /** Creates the missing volumes that a new container mounts, as real engines do. */
   createMissing(request: ContainerRequest): void {
     for (const { name, labels, isExternal } of namedVolumesOf(request))
       this.#ensure({ name, labels, isExternal });

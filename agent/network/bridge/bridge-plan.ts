@@ -29,19 +29,19 @@ export interface ExistingNetwork {
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** What a task's spec asks to be attached to. */
+/** The networks or the network mode that a task's spec requests. */
 export type WantedAttachment =
   | { readonly kind: 'mode'; readonly mode: string }
   | { readonly kind: 'networks'; readonly attachments: readonly WireAttachment[] };
 
-/** The engine's own mode (host, none, bridge) when the task asks for one, else its cluster networks. */
+/** Returns the engine's network mode (host, none or bridge) if the task requests one, and otherwise the task's cluster networks. */
 export function wantedAttachment(task: WireTask): WantedAttachment {
   const attachments = (task.networks ?? []).filter(({ network }) => network !== undefined);
   for (const { network } of attachments) {
     const mode = modeOf(network);
     if (mode !== undefined) return { kind: 'mode', mode };
   }
-  // The engine's own networks need no addresses, so managers may name them in the spec alone.
+  // The engine's predefined networks need no addresses, so they may appear only in the spec, without an attachment.
   for (const { target } of task.spec?.networks ?? []) {
     if (target !== undefined && Object.hasOwn(modes, target)) return { kind: 'mode', mode: modes[target]! };
   }
@@ -56,8 +56,8 @@ function modeOf(network: WireNetwork | undefined): string | undefined {
 }
 
 /**
- * Throws 'not-supported' for a task that needs an overlay network of Docker Engines, ingress included: only
- * Docker Engines can join those (gossip, IPVS). The message says what its service can use instead.
+ * Throws 'not-supported' for a task that needs a Docker Swarm overlay network, including ingress. Only Docker Engines can join
+ * such networks, which rely on gossip and IPVS. The message suggests alternatives for the service.
  */
 export function rejectDockerOverlay(task: WireTask): void {
   for (const { network } of task.networks ?? []) {
@@ -67,24 +67,20 @@ export function rejectDockerOverlay(task: WireTask): void {
     throw new ShoalError(
       'not-supported',
       network.spec?.ingress === true
-        ? 'this node runs shoald in a Docker Swarm and does not support its ingress mesh: publish the port with mode=host, or keep the service on Docker Engines with a constraint'
-        : `this node runs shoald in a Docker Swarm and does not support its overlay networks: network ${name} can't be used here; use the network host or bridge, or keep the service on Docker Engines with a constraint`,
+        ? 'this node runs shoald in a Docker Swarm and does not support its ingress mesh: publish the port with mode=host, or add a constraint that keeps the service on Docker Engine nodes'
+        : `this node runs shoald in a Docker Swarm and does not support its overlay networks: network ${name} can't be used here; use the host or bridge network, or add a constraint that keeps the service on Docker Engine nodes`,
     );
   }
 }
 
-/**
- * Whether the cluster assigned the network a subnet; one without belongs to the engine and was created by its
- * administrator.
- */
+/** Whether the cluster assigned the network a subnet. A network without a subnet was created on the engine by its administrator. */
 export function isClusterNetwork(network: WireNetwork): boolean {
   return (network.ipam?.configs ?? []).some(({ subnet }) => subnet !== undefined && subnet !== '');
 }
 
 /**
- * The engine's name for a network of the cluster. An existing network with its id keeps its name. A new one gets the
- * cluster network's name, followed by the id when another network has that name, or will have it as soon as the engine
- * joins a Docker Swarm.
+ * Returns the engine's name for a cluster network. An existing network keeps its name. A new network gets the cluster network's
+ * name. The id is appended if another network has that name, or would get it when the engine joins a Docker Swarm.
  */
 function engineName(id: string, name: string, existing: readonly ExistingNetwork[]): string {
   const own = existing.find(({ labels }) => labels[networkIdLabel] === id);
@@ -92,7 +88,7 @@ function engineName(id: string, name: string, existing: readonly ExistingNetwork
   return own?.name ?? (isTaken ? `${name}.${id.slice(0, shortIdLength)}` : name);
 }
 
-/** The request for the engine's network for `network`. */
+/** Returns the request that creates the engine's network for `network`. */
 export function engineNetwork(
   network: WireNetwork,
   existing: readonly ExistingNetwork[],
@@ -119,7 +115,7 @@ export function engineNetwork(
   };
 }
 
-/** The options that apply to a bridge network; the overlay driver's own don't. */
+/** Returns the options that apply to a bridge network, without the options of the overlay driver. */
 function bridgeOptions(network: WireNetwork): Record<string, string> {
   const options: Record<string, string> = {};
   for (const [key, value] of Object.entries(network.spec?.driver_config?.options ?? {})) {
@@ -131,8 +127,8 @@ function bridgeOptions(network: WireNetwork): Record<string, string> {
 }
 
 /**
- * The task's attachment to a network. The engine's DNS answers the service's name, `tasks.<service>` and the
- * aliases with the addresses of all containers that have them.
+ * Returns the task's attachment to a bridge network. The engine's DNS resolves the service's name, `tasks.<service>` and each
+ * alias to the addresses of all containers with that name.
  */
 export function attachedNetwork(task: WireTask, attachment: WireAttachment, name: string): AttachedNetwork {
   const service = task.service_annotations?.name;
@@ -147,7 +143,7 @@ export function attachedNetwork(task: WireTask, attachment: WireAttachment, name
   };
 }
 
-/** The task's attachment to an overlay network: only the data plane's DNS server answers names there. */
+/** Returns the task's attachment to an overlay network, where only the data plane's DNS server resolves names. */
 export function overlayAttachment(attachment: WireAttachment, ready: ReadyNetwork): AttachedNetwork {
   return {
     name: ready.name,
@@ -158,27 +154,22 @@ export function overlayAttachment(attachment: WireAttachment, ready: ReadyNetwor
   };
 }
 
-/** Whether it is a network between hosts, which the data plane creates. */
+/** Whether the network spans hosts and is created by the data plane. */
 export function isOverlay(network: WireNetwork): boolean {
   return network.driver_state?.name === 'overlay';
 }
 
-/**
- * Labels of the engine's network for an overlay. They record settings that can't be changed after its
- * creation.
- */
+/** Labels on the engine network that backs an overlay. They record settings that can't be changed after creation. */
 const bridgeLabel = 'shoal.network.bridge';
 const gatewayLabel = 'shoal.network.gateway';
 const gatewayModeLabel = 'shoal.network.gateway-mode';
-/**
- * The engine's rules accept all packets to the network's containers. Those of our tables still isolate it.
- */
+/** In this gateway mode, the engine's rules accept all packets to the network's containers. Shoal's tables still isolate the network. */
 const unprotected = 'nat-unprotected';
 
 /**
- * The request for the engine's network for an overlay. `usesNftables`: the engine
- * writes its rules with nftables. They drop packets from outside to ports that the engine did not publish itself,
- * and no rule of another table can prevent that. Packets from outside reach only the ingress network.
+ * Returns the request that creates the engine's network for an overlay. `usesNftables` means that the engine writes its rules
+ * with nftables. Those rules drop external packets to ports that the engine did not publish itself, and no other table can
+ * override that. External packets reach only the ingress network.
  */
 export function overlayEngineNetwork(
   network: DesiredNetwork,
@@ -217,10 +208,7 @@ export function overlayEngineNetwork(
   };
 }
 
-/**
- * Names of the engine's networks for `network` that differ from `request`: this node had other addresses when
- * they were created.
- */
+/** Returns the names of the engine networks for `network` that differ from `request`, because this node's addresses have changed. */
 export function outdatedNetworks(
   network: DesiredNetwork,
   request: EngineNetworkRequest,
@@ -237,8 +225,8 @@ export function outdatedNetworks(
 }
 
 /**
- * The name of the engine's network for `request` that lacks only its gateway mode: it was created before the
- * engine used nftables. Undefined: there is none.
+ * Returns the name of an engine network that matches `request` except for the gateway mode, if there is one. Such a network was
+ * created before the engine used nftables.
  */
 export function networkWithoutGatewayMode(
   request: EngineNetworkRequest,
@@ -254,17 +242,17 @@ export function networkWithoutGatewayMode(
   )?.name;
 }
 
-/** Bridges of the networks between hosts that the engine has. */
+/** Returns the bridge names of the engine networks that back overlay networks. */
 export function bridgesOf(existing: readonly ExistingNetwork[]): Set<string> {
   return new Set(existing.flatMap(({ labels }) => labels[bridgeLabel] ?? []));
 }
 
-/** The key of an error's details with the bridge that `staleNetworkIn` found. */
+/** The key under which an error's details hold the bridge that `staleNetworkIn` found. */
 export const staleNetworkDetail = 'remnant';
 
 /**
- * The stale bridge that `message`, an engine's rejection of a network, names: it belongs to a network that
- * the engine does not list. Bridges of `existing` networks are not stale.
+ * Returns the stale bridge that the engine's error `message` names. A bridge is stale when it belongs to none of the `existing`
+ * networks that the engine lists.
  */
 export function staleNetworkIn(message: string, existing: readonly ExistingNetwork[]): string | undefined {
   const bridge = conflictingBridgeIn(message);
@@ -280,7 +268,7 @@ export function networkIdsOf(task: WireTask): string[] {
   );
 }
 
-/** Names of the engine's networks for cluster networks that are not among `usedIds`. */
+/** Returns the names of the engine networks whose cluster network is not in `usedIds`. */
 export function unusedNetworks(existing: readonly ExistingNetwork[], usedIds: ReadonlySet<string>): string[] {
   return existing
     .filter(({ labels }) => labels[networkIdLabel] !== undefined && !usedIds.has(labels[networkIdLabel]))

@@ -1,7 +1,8 @@
+import pLimit from 'p-limit';
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import { isErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Random, Timer } from '../../../proto/runtime/runtime.ts';
+import type { Runtime, Timer } from '../../../proto/runtime/runtime.ts';
 import { contains, hostOf, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedContainer } from '../../engine/engine.ts';
 import type { DesiredDataPlane, ReadyNetwork } from '../desired-state.ts';
@@ -14,26 +15,23 @@ const creationTimeoutMs = 120_000;
 const idBytes = 12;
 const shortIdLength = 12;
 
-export interface AttachmentsOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  /** The network on this node, once it is ready. Errors: 'unavailable'. */
+export interface AttachmentsOptions extends Runtime {
+  /** Resolves with the network once it is ready on this node. Throws 'unavailable'. */
   readonly ready: (networkId: string) => Promise<Omit<ReadyNetwork, 'gateways'>>;
-  /** The list of requests has changed. */
+  /** Called when the list of requests has changed. */
   readonly onChange: () => void;
-  /** Addresses that the engine's containers have, or get again when they start, without prefix. */
+  /** Returns the addresses, without prefix length, that the engine's containers have or will get back when they start. */
   readonly addressesInUse: () => Promise<ReadonlySet<string>>;
   readonly containersAt: (addresses: ReadonlySet<string>) => Promise<readonly AddressedContainer[]>;
-  /** Tells the DNS server of all attached containers. */
+  /** Sends the list of attached containers to the DNS server. */
   readonly onContainers: (containers: readonly LocalContainer[]) => Promise<void>;
 }
 
-/** A network for one container. */
+/** A network attachment for one standalone container. */
 export interface ContainerNetwork extends Omit<ReadyNetwork, 'gateways'> {
-  /** CIDR form. */
+  /** The container's addresses, in CIDR form. */
   readonly addresses: readonly string[];
-  /** To be called when the container exists: it has the addresses until it is removed. Resolves when it can look up names. */
+  /** To be called once the container exists, so that it keeps its addresses until its removal. Resolves when its DNS works. */
   made(): Promise<void>;
   /** To be called when the container was not created. */
   release(): void;
@@ -52,9 +50,9 @@ export class AttachmentRequests {
   readonly #options: AttachmentsOptions;
   readonly #pending = new Map<string, Pending>();
   #isRestored = false;
-  /** Whether containers were attached or removed since their names were read. */
+  /** Whether containers were attached or removed since the container names were last read. */
   #areNamesStale = false;
-  #namesRead: Promise<void> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
   #timer: Timer | undefined;
 
   constructor(options: AttachmentsOptions) {
@@ -77,15 +75,14 @@ export class AttachmentRequests {
     this.#timer = undefined;
   }
 
-  /** The requests for the managers; undefined until their first response after a start. */
+  /** Returns the requests to send to the managers. After a start, it returns undefined until the managers have responded once. */
   requests(): AttachmentRequest[] | undefined {
     return this.#isRestored ? [...this.#pending.values()].map(({ request }) => request) : undefined;
   }
 
   /**
-   * Requests addresses on a network (id or name) for a container with the DNS names `names`. Errors:
-   * 'not-found' when there is no such network, 'permission-denied' when it does not allow it, 'unavailable'
-   * without managers, and the managers' own.
+   * Requests addresses on a network (id or name) for a container with the DNS names `names`. Throws 'not-found' when the network
+   * doesn't exist, 'permission-denied' when it is not attachable, 'unavailable' when no manager answers, or the managers' error.
    */
   async attach(network: string, names: readonly string[]): Promise<ContainerNetwork> {
     const { clock, random, ready, onChange } = this.#options;
@@ -96,7 +93,7 @@ export class AttachmentRequests {
         reject(
           new ShoalError(
             'unavailable',
-            `no manager assigned a container an address on network ${network} within ${answerTimeoutMs / 1000} s`,
+            `no manager assigned an address to the container on network ${network} within ${answerTimeoutMs / 1000} s`,
           ),
         );
       });
@@ -128,7 +125,7 @@ export class AttachmentRequests {
     }
   }
 
-  /** Handles the managers' responses, which cover all requests that they have. */
+  /** Handles the managers' responses. The list covers every request that the managers know of. */
   answered(responses: readonly Attachment[]): void {
     for (const response of responses) {
       const { id = '', network_id: network = '', addresses = [], problem = '' } = response;
@@ -159,12 +156,12 @@ export class AttachmentRequests {
     void this.#readNames();
   }
 
-  /** Drops requests whose addresses no container has. Without an answer of the engine all of them stay. */
+  /** Drops requests whose addresses no container uses. If the engine doesn't answer, all requests are kept. */
   async look(): Promise<void> {
     const { clock, log, addressesInUse } = this.#options;
     if (this.#pending.size === 0) return;
     try {
-      // The engine's list may lack a container that is created meanwhile.
+      // Take this snapshot first, because the engine's list may miss a container that is created during the listing.
       const seen = new Set([...this.#pending.values()].filter(({ isSeen }) => isSeen));
       const used = await addressesInUse();
       for (const [id, pending] of this.#pending) {
@@ -191,7 +188,7 @@ export class AttachmentRequests {
 
   /** After a failure the next periodic check tries again. */
   #readNames(): Promise<void> {
-    this.#namesRead = this.#namesRead.then(async () => {
+    return this.#inTurn(async () => {
       if (!this.#areNamesStale) return;
       this.#areNamesStale = false;
       await this.#updateNames().catch((error: unknown) => {
@@ -202,7 +199,6 @@ export class AttachmentRequests {
         );
       });
     });
-    return this.#namesRead;
   }
 
   /** Only the engine knows a container's id and host name, and which attachments belong to one container. */
@@ -235,10 +231,7 @@ export class AttachmentRequests {
   }
 }
 
-/**
- * Whether one of the engine's containers, a task's or another, has an address on one of the networks; true
- * when the engine does not answer.
- */
+/** Whether any container, task or standalone, has an address on one of the networks. Returns true when the engine does not answer. */
 export async function holdsContainers(
   { networks }: DesiredDataPlane,
   addressesInUse: AttachmentsOptions['addressesInUse'],

@@ -17,7 +17,7 @@ const missingPattern = /No chain\/target\/match|does not exist|Couldn't load tar
 const command = /(ip6?tables) (?:--wait |-w )?(?:-t (\S+) )?-[A-Z] (\S+)(.*)/;
 const target = / -[jg] (\S+?)(?=[\s:]|$)/;
 
-/** The engine's chains that `message` reports as missing; none for other errors. */
+/** Returns the engine's chains that `message` reports as missing, or an empty list for other errors. */
 export function missingChainsIn(message: string): EngineChain[] {
   if (!missingPattern.test(message)) return [];
   const [, tool, table = 'filter', chain = '', rest = ''] = command.exec(message) ?? [];
@@ -27,8 +27,8 @@ export function missingChainsIn(message: string): EngineChain[] {
 }
 
 /**
- * Creates the chains that `message` reports as missing. Whether it created any, so that the engine's request
- * can be retried.
+ * Creates the chains that `message` reports as missing. Returns true if it created any, in which case the engine's request can be
+ * retried.
  */
 export async function restoreEngineChains(kernel: Kernel, message: string, log: Log): Promise<boolean> {
   let isRestored = false;
@@ -41,7 +41,7 @@ export async function restoreEngineChains(kernel: Kernel, message: string, log: 
         'an iptables chain that the engine needs was missing: it has been created again, empty',
       );
     } catch {
-      // The chain exists, so the cause is another one, which the engine's message describes.
+      // The chain exists, so the error has a different cause, which the engine's message describes.
     }
   }
   return isRestored;

@@ -1,52 +1,46 @@
 /**
- * Works around stale networks: when an engine is killed while it creates a network, it keeps the bridge in
- * its files but not the network. It then lists the network nowhere, can't remove it, and rejects every
- * network with that bridge or its subnet. At each start the engine creates such bridges again, except where
- * an interface of the bridge's name exists that is no bridge. So a placeholder interface takes the name until
- * the engine has been restarted; then it is removed, and the network can be created. The entry in the
- * engine's files can't be removed, so it is recorded on disk and reported when the node leaves. In: the
- * engine's rejections. It never touches a bridge of a network that the engine lists.
+ * Works around stale networks. In: the engine's errors. When an engine is killed while it creates a network, its files keep the
+ * bridge but not the network. The engine then can't list or remove the network, and rejects every network with that bridge or
+ * subnet.
+ *
+ * The engine recreates such a bridge at each start, unless another kind of interface has the bridge's name. So a placeholder
+ * interface holds the name until the engine has restarted. The placeholder is then removed, and the network can be created. The
+ * entry in the engine's files can't be removed, so it is recorded on disk and reported when the node leaves. Bridges of networks
+ * that the engine lists are never touched.
  */
 
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
-import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
+import type { Clock, ClockAndLog, Log } from '../../../proto/runtime/runtime.ts';
 import { placeholderIn } from '../../engine/network-refusals.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { holderAlias } from '../overlay/vxlan-links.ts';
 import { staleNetworkDetail } from './bridge-plan.ts';
 import { restoreEngineChains } from './iptables-chains.ts';
-import { removeStaleVeths } from './stale-veths.ts';
 
-/**
- * No event reports that the engine was restarted; finding out costs an interface that is created and removed.
- */
+/** How long a veth pair must be unattached to count as stale. Creating a container leaves a pair unattached only briefly. */
+const settleMs = 2_000;
+const engineVeth = /^\d+: (veth[0-9a-f]{7})@(?:if\d+|(veth[0-9a-f]{7})): (?!.* master )/;
+
+/** How often to test whether the engine has restarted. No event reports a restart, and each test creates and removes an interface. */
 const retryMs = 30_000;
-/**
- * The placeholder is a vxlan interface, which such a node supports in any case. It is never up, and nobody
- * listens on its port.
- */
+/** The placeholder is a vxlan interface, which every node with a data plane supports. It is never up, and nothing listens on its port. */
 const unusedPort = '9';
 
 export class StaleNetworks {
   readonly #kernel: Kernel;
   readonly #clock: Clock;
   readonly #log: Log;
-  /** Bridge → when its placeholder was created; without those of earlier processes. */
+  /** Bridge → when its placeholder was created. Placeholders from earlier processes have no entry. */
   readonly #placeholderSinceMs = new Map<string, number>();
   /** Stale bridges found since the node joined. */
   #staleBridges: readonly string[] = [];
   readonly #file: string;
 
-  /** `folder`: the directory of the file with their names, <data-dir>/agent. */
-  constructor(options: {
-    readonly kernel: Kernel;
-    readonly clock: Clock;
-    readonly log: Log;
-    readonly folder: string;
-  }) {
+  /** `folder` is the directory of the file that lists the stale bridges: <data-dir>/agent. */
+  constructor(options: ClockAndLog & { readonly kernel: Kernel; readonly folder: string }) {
     this.#kernel = options.kernel;
     this.#clock = options.clock;
     this.#log = options.log;
@@ -54,24 +48,24 @@ export class StaleNetworks {
   }
 
   async load(): Promise<void> {
-    const consequence = 'stale bridges of the engine are recorded again when they are found';
+    const consequence = 'stale bridges of the engine will be recorded again when they are next found';
     this.#staleBridges = (await readRebuildableJsonFile<string[]>(this.#file, this.#log, consequence)) ?? [];
   }
 
   /**
-   * To be called when the node leaves: deletes the file, removes stale veth interfaces, and resolves with
-   * what can't be removed from the host, in words.
+   * To be called when the node leaves. Deletes the file, removes stale veth interfaces, and resolves with messages about anything
+   * that can't be removed from the host.
    */
   async leave(): Promise<string[]> {
     await removeStaleVeths(this.#kernel, this.#clock).catch((error: unknown) =>
       this.#log.warn(
         { reason: messageOf(error) },
-        'stale interfaces of a killed engine could not be removed',
+        'could not remove the stale interfaces that a killed engine left behind',
       ),
     );
     const left = this.#staleBridges.map(
       (bridge) =>
-        `the engine was once killed while it created a network, and creates its bridge ${bridge} again at each start; "ip link delete ${bridge}" removes it until then`,
+        `the engine was once killed while it created a network, and creates its bridge ${bridge} again at each start; "ip link delete ${bridge}" removes the bridge until the next start`,
     );
     this.#staleBridges = [];
     await rm(this.#file, { force: true });
@@ -79,8 +73,8 @@ export class StaleNetworks {
   }
 
   /**
-   * Handles the engine's rejection of a network, caused by a stale network or a missing iptables chain.
-   * Whether the request can be retried at once.
+   * Recovers from an engine error that was caused by a stale network or a missing iptables chain. Returns whether the request can
+   * be retried immediately.
    */
   async recover(error: unknown): Promise<boolean> {
     const staleBridge = isShoalError(error) ? error.details?.[staleNetworkDetail] : undefined;
@@ -108,7 +102,7 @@ export class StaleNetworks {
     await this.#kernel.run('ip', ['link', 'set', bridge, 'alias', holderAlias]);
     this.#log.warn(
       { bridge },
-      'the engine has the bridge of a network that it does not list: a placeholder interface keeps it from creating the bridge at its next start',
+      'the engine has a stale bridge that belongs to none of its networks: a placeholder interface will keep the engine from recreating the bridge at its next start',
     );
   }
 
@@ -122,11 +116,42 @@ export class StaleNetworks {
   }
 }
 
-/** The message for administrators about `error`, the engine's rejection of network `name`. */
+/** Returns a message for administrators that explains why the engine rejected network `name` with `error`. */
 export function refusalMessage(name: string, error: unknown): string {
   const message = messageOf(error);
   const isStale = isShoalError(error) && error.details?.[staleNetworkDetail] !== undefined;
   return isStale || placeholderIn(message) !== undefined
-    ? `network ${name}: the engine was killed while it created a network and still has that network's bridge: restart the engine, then the network is created (${message})`
+    ? `network ${name}: the engine was killed while creating a network and still has that network's bridge: restart the engine so that the network can be created (${message})`
     : `network ${name}: ${message}`;
+}
+
+/**
+ * Finds the stale veth interfaces in the output of `ip -o link`. If both ends of a pair are on the host, only one end is
+ * returned. An engine leaves such interfaces behind when it is killed while it creates or removes a container. They have an
+ * engine-generated name, no bridge and no address, and their peer is on the host or in a deleted namespace.
+ */
+function staleVeths(listing: string): string[] {
+  const peers = new Map<string, string | undefined>();
+  for (const line of listing.split('\n')) {
+    const [, name, peer] = engineVeth.exec(line) ?? [];
+    if (name !== undefined) peers.set(name, peer);
+  }
+  return [...peers]
+    .filter(([name, peer]) => peer === undefined || (name < peer && peers.get(peer) === name))
+    .map(([name]) => name);
+}
+
+/** Removes veth interfaces that stay stale for `settleMs`. Returns immediately when there are none. */
+async function removeStaleVeths(kernel: Kernel, clock: Clock): Promise<void> {
+  const findStale = async () => {
+    const names = staleVeths(await kernel.run('ip', ['-o', 'link']));
+    if (names.length === 0) return [];
+    const addresses = await kernel.run('ip', ['-o', 'address', 'show', 'scope', 'global']);
+    return names.filter((name) => !addresses.includes(` ${name} `));
+  };
+  const before = await findStale();
+  if (before.length === 0) return;
+  await new Promise<void>((resolve) => void clock.after(settleMs, resolve));
+  const remaining = (await findStale()).filter((name) => before.includes(name));
+  await kernel.ip(remaining.map((name) => `link delete ${name}`));
 }

@@ -34,8 +34,8 @@ import {
 import { udpReplyCommands } from './udp-replies.ts';
 
 /**
- * A network is kept for this time after its last task: the next task of the service often follows within
- * seconds, and creating a network takes a tenth of a second.
+ * How long a network is kept after its last task is gone. The service's next task often follows within seconds, and creating a
+ * network takes a tenth of a second.
  */
 const lingerMs = 5_000;
 const cacheMs = 60_000;
@@ -44,11 +44,11 @@ const maxNameAttempts = 3;
 /** The part of the data plane that attaching tasks needs. */
 export interface OverlayNetworks {
   network(id: string, serviceId?: string): Promise<ReadyNetwork>;
-  /** The engine lacks a network that was ready. */
+  /** Called when the engine lacks a network that was ready before. */
   onMissingNetwork(): void;
   /**
-   * Restores the iptables chains that `message`, an error of the engine, names as missing. Whether it
-   * restored any: then the request can be retried.
+   * Restores the iptables chains that the engine's error `message` reports as missing. Returns true if it restored any, in which
+   * case the request can be retried.
    */
   restoreEngineChains(message: string): Promise<boolean>;
   /**
@@ -71,7 +71,7 @@ export class TaskNetworks {
   readonly #uses = new Map<string, readonly string[]>();
   #resolvers: TaskResolvers | undefined;
   #namespaces: ContainerNamespaces | undefined;
-  /** By task id, the commands to run in the task's network namespace when its container has started. */
+  /** Task id → the commands to run in the task's network namespace once its container has started. */
   readonly #replyCommands = new Map<string, readonly string[]>();
   readonly #cache = new Map<string, CachedNetwork>();
   readonly #creating = new Map<string, Promise<string>>();
@@ -88,7 +88,7 @@ export class TaskNetworks {
     this.#log = log;
   }
 
-  /** From now on `dataPlane` provides the networks between hosts, and `resolvers` their names. */
+  /** Makes `dataPlane` provide the overlay networks, and `resolvers` provide name resolution on them. */
   useDataPlane(
     dataPlane: OverlayNetworks,
     resolvers?: TaskResolvers,
@@ -99,7 +99,7 @@ export class TaskNetworks {
     this.#dataPlane = dataPlane;
   }
 
-  /** Which kind of managers sends the tasks from now on. */
+  /** Sets whether the tasks come from Shoal managers or from Docker managers. */
   managersAre(kind: ManagerKind): void {
     this.#managers = kind;
   }
@@ -157,24 +157,23 @@ export class TaskNetworks {
     if (used !== undefined && used.length > 0) this.pruneSoon();
   }
 
-  /** Clears the cache of the engine's networks, because one turned out to be missing. */
+  /** Clears the cache of the engine's networks. To be called when a cached network turns out to be missing. */
   forget(): void {
     this.#cache.clear();
     this.#dataPlane?.onMissingNetwork();
   }
 
   /**
-   * Restores what `message`, the engine's error about a container that did not start, names as missing.
-   * Whether the start can be retried.
+   * Restores whatever the engine's error `message` about a failed container start reports as missing. Returns whether the start
+   * can be retried.
    */
   async restoreMissing(message: string): Promise<boolean> {
     return (await this.#dataPlane?.restoreEngineChains(message)) ?? false;
   }
 
   /**
-   * For a task of process `pid` that is to stop and gets no new connections: resolves once it has accepted
-   * the pending ones, or on a timeout. Resolves at once where this node has no networks between hosts, or the
-   * task uses none.
+   * Waits until a stopping task (process `pid`) has accepted its pending connections, or until a timeout. The task must already
+   * be drained. Resolves immediately when the node has no overlay networks or the task uses none.
    */
   async waitForEmptyBacklog(taskId: string, pid: number): Promise<void> {
     if (pid > 0 && (this.#uses.get(taskId)?.length ?? 0) > 0) await this.#dataPlane?.waitForEmptyBacklog(pid);
@@ -190,8 +189,8 @@ export class TaskNetworks {
   }
 
   /**
-   * Removes the networks that no task here uses; the engine keeps those that other containers use. Failures
-   * are logged: the next release is a retry.
+   * Removes the networks that no task on this node uses. The engine keeps networks that other containers use. Failures are
+   * logged, and retried at the next release.
    */
   async prune(): Promise<void> {
     try {
@@ -210,11 +209,12 @@ export class TaskNetworks {
   }
 
   /**
-   * Creates the engine's network for an overlay unless it exists; resolves with its name. Throws 'conflict'
-   * while containers use one that was created when this node had other addresses, and when the engine still
-   * has the bridge of a network that it no longer lists; then the error's details name that bridge. `onProblem`
-   * is called when published ports can't work because of how the network was created, `beforeCreation` when the engine
-   * is about to create it.
+   * Creates the engine's network for an overlay unless it exists, and resolves with its name. Throws 'conflict' while containers
+   * use a network that was created when this node had other addresses. Also throws 'conflict' when the engine still has the
+   * bridge of a network that it no longer lists; the error's details then name that bridge.
+   *
+   * `onProblem` is called when published ports can't work because of how the network was created. `beforeCreation` is called just
+   * before the engine creates the network.
    */
   async ensureOverlay(
     network: DesiredNetwork,
@@ -223,7 +223,7 @@ export class TaskNetworks {
   ): Promise<string> {
     const [existing, usesNftables] = await Promise.all([
       this.#engine.listNetworks({}),
-      // Only the ingress network depends on it.
+      // The engine's firewall backend matters only for the ingress network.
       network.isIngress && this.#engine.describe().then((engine) => engine.usesNftables),
     ]);
     const request = overlayEngineNetwork(network, existing, usesNftables);
@@ -251,10 +251,7 @@ export class TaskNetworks {
     return request.name;
   }
 
-  /**
-   * Sets the overlays that are in use and removes the engine's networks for all others unless a container
-   * uses them. Resolves with the bridges that are left.
-   */
+  /** Removes the engine networks of overlays that are not in `ids` and have no containers. Resolves with the remaining bridges. */
   async pruneOverlays(ids: ReadonlySet<string>): Promise<ReadonlySet<string>> {
     const hasRemovals = [...this.#overlays].some((id) => !ids.has(id));
     this.#overlays = ids;
@@ -262,7 +259,7 @@ export class TaskNetworks {
     return bridgesOf(await this.#engine.listNetworks({}));
   }
 
-  /** Stops pruning; the networks stay. */
+  /** Stops pruning, and leaves the networks in place. */
   stop(): void {
     this.#isStopped = true;
     this.#pruneTimer?.cancel();
@@ -294,7 +291,8 @@ export class TaskNetworks {
         this.#cache.set(network.id ?? '', { name: request.name, atMs: this.#clock.monotonicMs() });
         return request.name;
       } catch (error) {
-        // Another network got the name in the meantime: with a new listing the name is extended by the id.
+        // Another network took the name in the meantime. The next attempt lists the networks again and appends the id to the
+        // name.
         if (attempt >= maxNameAttempts || !isShoalError(error, 'already-exists')) throw error;
       }
     }

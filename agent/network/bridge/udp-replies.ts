@@ -8,7 +8,7 @@ import type { WireTask } from '../../message-conversion.ts';
 
 const table = 5700;
 
-/** `gateways`: this node's addresses on the ingress network. None for a task that needs no such routes. */
+/** `gateways` are this node's addresses on the ingress network. Returns no commands when the task needs no such routes. */
 export function udpReplyCommands(
   { networks = [], endpoint }: WireTask,
   gateways: readonly string[],
@@ -24,7 +24,7 @@ export function udpReplyCommands(
     const ip = isIpv6(address) ? 'ip -6' : 'ip';
     return [
       `${ip} route add default via ${hostOf(gateway)} src ${hostOf(address)} table ${table}`,
-      // Replies to containers of the task's other networks keep their routes.
+      // Replies to containers on the task's other networks keep using their normal routes.
       `${ip} rule add priority ${table} lookup main suppress_prefixlength 0`,
       ...[...new Set(ports.map((port) => port.target_port))].map(
         (port) => `${ip} rule add priority ${table + 1} ipproto 17 sport ${port} lookup ${table}`,

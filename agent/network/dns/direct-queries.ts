@@ -1,11 +1,11 @@
 /**
- * The commands that send a running container's DNS queries straight to the node's server. Pure. The engine's resolver
- * would forward them there, but opens a socket for each, which takes several times as long as the answer. Before the
- * commands have run in the container's network namespace, and when they fail, the engine's resolver forwards.
+ * Builds the commands that send a running container's DNS queries straight to the node's DNS server. Pure. The engine's resolver
+ * would forward the queries too, but it opens a socket for each query, which takes several times as long as answering. That
+ * resolver is still used until the commands have run in the container's network namespace, and if they fail.
  */
 import { engineResolver } from './resolver-settings.ts';
 
-/** `source`, `server`: IPv4 addresses of the container and of the node's server on one network. */
+/** `source` is the container's IPv4 address, and `server` is the address of the node's DNS server on the same network. */
 export function enableDirectQueries(source: string, server: string): string[] {
   const rules = [
     'add table ip shoal',
@@ -15,12 +15,12 @@ export function enableDirectQueries(source: string, server: string): string[] {
   return [`ip route add ${routeOf(source)}`, `nft "${rules.join('; ')}"`];
 }
 
-/** Without the route, queries come from 127.0.0.1 again, and the rule does not match. */
+/** Removes only the route. Queries then come from 127.0.0.1 again, so the redirect rule no longer matches them. */
 export function disableDirectQueries(source: string): string[] {
   return [`ip route delete ${routeOf(source)}`];
 }
 
-/** Gives queries the container's own address as their source, because packets from 127.0.0.1 can't leave it. */
+/** Gives queries the container's own address as their source, because packets from 127.0.0.1 can't leave the container. */
 function routeOf(source: string): string {
   return `local ${engineResolver} dev lo src ${source} table local`;
 }

@@ -1,6 +1,6 @@
 /**
- * The protocol between the agent and the DNS process: lines of JSON over a local socket. `hello` and `end`
- * must stay the same in all versions, because a process of another version is replaced by means of them.
+ * The protocol between the agent and the DNS process: lines of JSON over a local socket. `hello` and `end` must stay the same in
+ * all versions, because the agent uses them to replace a process of another version.
  */
 import type { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
@@ -9,32 +9,32 @@ import type { DesiredDataPlane } from '../desired-state.ts';
 import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
 /**
- * The last release that changed the DNS process, its code or its messages. Set it with each such change. An agent
- * replaces only a process of another version, because queries fail for a moment meanwhile.
+ * The last release that changed the code or the messages of the DNS process. Update it with each such change. An agent replaces
+ * the process only when its version differs, because queries fail briefly during the replacement.
  */
 export const dnsProcessVersion = '0.3.0';
 
-/** What the agent sends. Each message but `end` gets the response `done` with the same id. */
+/** The messages that the agent sends. Each message except `end` gets a `done` response with the same id. */
 export type SupervisorMessage =
-  /** Answer from this state from now on. */
+  /** Replace the state that is used to answer queries. */
   | { readonly kind: 'state'; readonly id: number; readonly desired: DesiredDataPlane }
-  /** As `state`: the previous state with this update applied. */
+  /** Apply this update to the previous state, and answer from the result. */
   | { readonly kind: 'update'; readonly id: number; readonly update: EndpointsUpdate }
-  /** Replace this node's containers of one kind. */
+  /** Replace the list of this node's containers of the given kind. */
   | {
       readonly kind: 'containers';
       readonly id: number;
       readonly of: ContainerKind;
       readonly containers: readonly LocalContainer[];
     }
-  /** Listen on the addresses of these networks, whose bridges should exist; `done` lists those that can't be opened. */
+  /** Listen on the addresses of these networks, whose bridges should exist. `done` lists the addresses that can't be opened. */
   | { readonly kind: 'listen'; readonly id: number; readonly networks: DesiredDataPlane['networks'] }
-  /** Close everything and exit; the connection closes when that is done. */
+  /** Close all sockets and exit. The control connection closes last. */
   | { readonly kind: 'end' };
 
-/** What the DNS process sends. */
+/** The messages that the DNS process sends. */
 export type ProcessMessage =
-  /** The first message. */
+  /** The first message on each connection. */
   | { readonly kind: 'hello'; readonly version: string; readonly pid: number }
   | { readonly kind: 'done'; readonly id: number; readonly problems: readonly string[] }
   | { readonly kind: 'warn'; readonly fields: Record<string, unknown>; readonly message: string };
@@ -49,8 +49,7 @@ export function onLines<Message extends SupervisorMessage | ProcessMessage>(
   onMessage: (message: Message) => void,
 ): void {
   const lines = createInterface({ input: socket });
-  // The interface repeats its input's errors. They close the connection; without a listener they would end
-  // the program.
+  // readline re-emits the socket's errors. Without a listener they would crash the program.
   lines.on('error', () => socket.destroy());
   lines.on('line', (line) => {
     let message: Message;

@@ -2,7 +2,7 @@
 import packet from 'dns-packet';
 import type { NameRecord, QuestionType } from './dns-zone.ts';
 
-/** Short, because the addresses of a name change with each task. */
+/** The TTL is short, because a name's addresses change whenever a task starts or stops. */
 const ttlSeconds = 5;
 const plainUdpBytes = 512;
 const maxTcpBytes = 65_535;
@@ -10,7 +10,7 @@ const headerBytes = 12;
 const answerCountOffset = 6;
 const codeServerFailure = 2;
 const codeRefused = 5;
-/** A compressed name that refers to the name of the question, which follows the header. */
+/** A DNS compression pointer to the question's name, which comes right after the header. */
 const nameOfQuestion = Buffer.from([0xc0, headerBytes]);
 
 export function typeOf(type: string): QuestionType {
@@ -20,8 +20,8 @@ export function typeOf(type: string): QuestionType {
 }
 
 /**
- * The response with `records`. Most clients use the first one, so the query's random id chooses it. A truncated
- * response has as many as fit, because some clients never repeat a query over TCP.
+ * Encodes a response with `records`. Most clients use the first record, so the query's random id selects which record comes
+ * first. A truncated response has as many records as fit, because some clients never retry over TCP.
  */
 export function encodeAnswer(
   query: packet.Packet,
@@ -42,7 +42,7 @@ export function encodeAnswer(
   return Buffer.concat([head, ...answers]);
 }
 
-/** The response when no upstream server answers. */
+/** Encodes the response that is sent when no upstream server answers. */
 export function encodeFailure(query: packet.Packet): Buffer {
   return withoutRecords(query, codeServerFailure);
 }
@@ -57,13 +57,13 @@ function withoutRecords({ id = 0, flags = 0, questions = [] }: packet.Packet, mo
   return packet.encode({ type: 'response', id, flags: recursion | more, questions: questions.slice(0, 1) });
 }
 
-/** The library doesn't compress names, so the record is encoded with the root's name, which is then replaced. */
+/** The library doesn't compress names, so the record is encoded with the name ".", which is then replaced with a pointer. */
 function encodeRecord(record: NameRecord): Buffer {
   const encoded = packet.encode({ answers: [toPacket(record)] });
   return Buffer.concat([nameOfQuestion, encoded.subarray(headerBytes + 1)]);
 }
 
-/** The longest response over UDP: what the client announced (EDNS), else 512 bytes. */
+/** Returns the maximum size of a UDP response: the size that the client announced with EDNS, or else 512 bytes. */
 function udpLimit(query: packet.Packet): number {
   const option = query.additionals?.find(({ type }) => type === 'OPT') as packet.OptAnswer | undefined;
   return Math.max(plainUdpBytes, option?.udpPayloadSize ?? 0);

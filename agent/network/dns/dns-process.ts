@@ -14,22 +14,22 @@ import { type DesiredDataPlane, emptyDataPlane, withUpdate } from '../desired-st
 import { onLines, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
 import { DnsServer } from './dns-server.ts';
 
-/** How often it checks whether queries can reach it while no agent is connected. */
+/** How often the process checks whether queries can still reach it while no agent is connected. */
 const checkEveryMs = 10_000;
-/** Checks in a row that must fail before it exits: an engine that restarts creates its bridges again. */
+/** How many consecutive checks must fail before the process exits. One is not enough, because a restarting engine recreates its bridges. */
 const maxFailedChecks = 3;
 
 export interface DnsProcessOptions {
   /** Path of the socket. */
   readonly path: string;
-  /** Sent to the agent, which replaces a process of another version. */
+  /** The version that is sent to the agent. The agent replaces a DNS process whose version differs from its own. */
   readonly version: string;
   readonly clock: Clock;
-  /** Called when it ends: sockets are closed and the socket's file is gone. */
+  /** Called when the DNS process has shut down, after its sockets are closed and the socket file is removed. */
   readonly onEnd: () => void;
   /** The time between checks. */
   readonly checkEveryMs?: number;
-  /** Addresses of this host; absent: read from the system. */
+  /** Returns the addresses of this host. By default they are read from the system. */
   readonly addresses?: () => readonly string[];
 }
 

@@ -19,35 +19,32 @@ import { HostResolver } from './host-resolver.ts';
 
 const dnsPort = 53;
 const upstreamTimeoutMs = 2_000;
-/** Clients send their queries at once, so a connection is closed after this time. */
+/** TCP connections are closed after this time, which is safe because clients send their queries immediately. */
 const tcpTimeoutMs = 10_000;
 
 export interface DnsOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** The port to listen on; absent: dnsServerPort. */
+  /** The port to listen on. Defaults to dnsServerPort. */
   readonly port?: number;
-  /** Addresses of the default upstream servers; absent: those of the engine or the host. */
+  /** Returns the default upstream servers. When absent, the servers of the engine or the host are used. */
   readonly upstreams?: () => Promise<readonly string[]>;
 }
 
-/** What answers DNS queries: this process, or a separate one. */
+/** A DNS server that runs either in this process or in a separate process. */
 export interface DnsResponder {
   /**
-   * Answers from `desired` from now on. `update`: what leads to it from the previous state; absent when that
-   * is not known. Resolves when it is in use, or on a timeout.
+   * Makes the server answer from `desired`. `update` is the change from the previous state, if that is known. Resolves when the
+   * new state is in use, or on a timeout.
    */
   setState(desired: DesiredDataPlane, update?: EndpointsUpdate): Promise<void>;
-  /**
-   * Listens on the node's own addresses of the networks of `desired`; resolves with the addresses that can't
-   * be opened, in words.
-   */
+  /** Listens on the node's own address on each network of `desired`. Resolves with a message for each address that can't be opened. */
   listen(desired: DesiredDataPlane): Promise<readonly string[]>;
-  /** Replaces this node's containers of one kind. Resolves when they are in use, or on a timeout. */
+  /** Replaces the list of this node's containers of one kind. Resolves when the server uses the new list, or on a timeout. */
   setContainers(kind: ContainerKind, containers: readonly LocalContainer[]): Promise<void>;
-  /** To be called when this process ends; a separate DNS process keeps running. */
+  /** To be called when the daemon exits. A separate DNS process keeps running. */
   stop(): void;
-  /** Stops answering queries, in a separate process too. */
+  /** Stops answering queries. A separate DNS process exits too. */
   end(): Promise<void>;
 }
 
@@ -82,14 +79,14 @@ export class DnsServer implements DnsResponder {
     return Promise.resolve();
   }
 
-  /** The addresses that it listens on. */
+  /** The addresses that the server listens on. */
   addresses(): string[] {
     return [...this.#listeners.keys()];
   }
 
   /**
-   * Listens on the node's own addresses of the networks of `desired`. An address that can't be opened yet,
-   * because its bridge does not exist, is retried at the next call. Resolves with those, in words.
+   * Listens on the node's own address on each network of `desired`. Resolves with a message for each address that can't be opened
+   * yet because its bridge does not exist. The next call retries those addresses.
    */
   async listen(desired: DesiredDataPlane): Promise<string[]> {
     const expected = new Map(
@@ -210,10 +207,7 @@ export class DnsServer implements DnsResponder {
     reply((await this.#forward(servers, message, transport)) ?? encodeFailure(query));
   }
 
-  /**
-   * The first response of `servers`, which are tried in order with a timeout each; undefined when all
-   * of them fail.
-   */
+  /** Tries `servers` in order, each with a timeout. Resolves with the first response, or undefined when all servers fail. */
   async #forward(
     servers: readonly string[],
     message: Buffer,
@@ -249,7 +243,7 @@ function askOverUdp(
   const socket = createSocket(isIpv6(server) ? 'udp6' : 'udp4');
   let isOpen = true;
   socket.on('error', () => finish(undefined));
-  // Responses with another id are ignored: the socket sends only one query.
+  // This socket sends only one query, so responses with any other id are ignored.
   socket.on('message', (answer) => {
     if (answer.length >= 2 && answer.readUInt16BE(0) === message.readUInt16BE(0)) finish(answer);
   });

@@ -1,8 +1,10 @@
 /**
- * The agent's side of the DNS process (dns-process.ts). In: states of the data plane. Out: a DNS process that
- * has the newest state. It keeps using a process that a previous agent started. One of another version is
- * replaced: the new one is ready to listen before the old one exits, so that DNS queries fail only for a
- * moment. That of 0.2.0 listens on another port, and exits once the rules lead to the new one. One that has ended is started again.
+ * The agent's side of the DNS process (dns-process.ts). In: states of the data plane. Out: a DNS process that has the newest
+ * state.
+ *
+ * A process that a previous agent started is reused, and a process that has exited is restarted. A process of another version is
+ * replaced. Its successor is ready to listen before it exits, so that queries fail only briefly. The process of 0.2.0 listens on
+ * another port, and exits once the rules point to its successor.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
@@ -10,28 +12,26 @@ import { join } from 'node:path';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { connected, startDetached } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Clock, type Log, within } from '../../../proto/runtime/runtime.ts';
+import { type Clock, type ClockAndLog, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
 import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
 import type { DnsResponder } from './dns-server.ts';
 import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
-/** Programming rules waits no longer than this for the DNS process. */
+/** The longest time that a rule update waits for the DNS process. */
 const stateTimeoutMs = 1_000;
 const listenTimeoutMs = 10_000;
 const helloTimeoutMs = 3_000;
 const endTimeoutMs = 3_000;
 const socketName = /^names-\d+\.sock$/;
 
-export interface DnsSupervisorOptions {
+export interface DnsSupervisorOptions extends ClockAndLog {
   /** The program and its first parameters; `--socket PATH --version VERSION` is appended. */
   readonly program: readonly string[];
   /** The directory of the sockets; only this daemon uses it. */
   readonly folder: string;
   readonly version: string;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Called when it ended unexpectedly; `listen` starts another. */
+  /** Called when the DNS process exits unexpectedly. `listen` starts a new process. */
   readonly onLost: () => void;
 }
 
@@ -44,7 +44,7 @@ export class DnsSupervisor implements DnsResponder {
   #predecessors: readonly Link[] = [];
   #opening: Promise<Link> | undefined;
   #desired: DesiredDataPlane = emptyDataPlane;
-  /** A kind is missing until this process knows it; until then the DNS process keeps what it has. */
+  /** This node's containers by kind. Until the agent has listed a kind, it has no entry and the DNS process keeps its old list. */
   readonly #containers = new Map<ContainerKind, readonly LocalContainer[]>();
   #isStopped = false;
 
@@ -69,7 +69,7 @@ export class DnsSupervisor implements DnsResponder {
         await this.end();
         return [];
       }
-      // The rules have been programmed since the first call, so queries reach the new process.
+      // The rules have been programmed since the first call, so queries already reach the new process and the old ones can exit.
       await this.#endPredecessors();
       this.#opening ??= this.#open().finally(() => {
         this.#opening = undefined;
@@ -77,7 +77,7 @@ export class DnsSupervisor implements DnsResponder {
       const link = await this.#opening;
       const problems = await this.#listen(link, desired);
       if (problems.length === 0 || this.#predecessors.length === 0) return problems;
-      // A predecessor listens on the same port.
+      // The old DNS process must exit first, because it listens on the same port.
       await this.#endPredecessors();
       return await this.#listen(link, desired);
     } catch (error) {
@@ -123,17 +123,20 @@ export class DnsSupervisor implements DnsResponder {
     link.sentState = desired;
     const message =
       update === undefined ? ({ kind: 'state', desired } as const) : ({ kind: 'update', update } as const);
-    // If it has ended, `listen` sends the whole state to the next one.
+    // If the DNS process has exited, `listen` sends the whole state to its successor.
     await within(this.#options.clock, stateTimeoutMs, link.ask(message)).catch(() => {});
   }
 
   async #sendContainers(of: ContainerKind, containers: readonly LocalContainer[]): Promise<void> {
     const sent = this.#link?.ask({ kind: 'containers', of, containers });
-    // If it has ended, `listen` sends them to the next one.
+    // If the DNS process has exited, `listen` sends the containers to its successor.
     if (sent !== undefined) await within(this.#options.clock, listenTimeoutMs, sent).catch(() => {});
   }
 
-  /** A process that has the newest state: the one that is connected, one that is running, or a new one. */
+  /**
+   * Returns a link to a DNS process that has the newest state. It reuses the current link or a running process, or else starts a
+   * process.
+   */
   async #open(): Promise<Link> {
     if (this.#link !== undefined) return this.#link;
     const { version, log, onLost } = this.#options;
@@ -153,7 +156,7 @@ export class DnsSupervisor implements DnsResponder {
     return link;
   }
 
-  /** All running DNS processes; removes the socket files of those that have ended. */
+  /** Connects to all running DNS processes, and removes the socket files of processes that have exited. */
   async #runningProcesses(): Promise<Link[]> {
     const links: Link[] = [];
     for (const name of await this.#sockets()) {
@@ -187,14 +190,14 @@ export class DnsSupervisor implements DnsResponder {
     return connection;
   }
 
-  /** Undefined: no process is listening. Throws 'unavailable' when one is and does not answer. */
+  /** Resolves with undefined when no process is listening. Throws 'unavailable' when a process is listening but does not answer. */
   async #connect(path: string): Promise<Link | undefined> {
     const socket = await connected(path);
     if (socket === undefined) return undefined;
     const link = new Link(socket, this.#options.clock, this.#options.log);
     const ended = link.closed.then(() => 'ended' as const);
     const outcome = await within(this.#options.clock, helloTimeoutMs, Promise.race([link.ready, ended]));
-    // It was already ending when the connection was opened.
+    // The process was already exiting when the connection was opened.
     if (outcome === 'ended') return undefined;
     if (outcome === undefined) {
       link.close();
@@ -220,7 +223,7 @@ class Link {
   constructor(socket: Socket, clock: Clock, log: Log) {
     this.#socket = socket;
     this.#clock = clock;
-    // It must not keep this process running.
+    // The connection must not keep the daemon running.
     this.closed = new Promise((resolve) => socket.once('close', () => resolve()));
     socket.on('error', () => socket.destroy());
     void this.closed.then(() => {
@@ -250,10 +253,7 @@ class Link {
     });
   }
 
-  /**
-   * Sends a request; resolves with what failed, in words. Rejects with 'unavailable' when the process ends
-   * first.
-   */
+  /** Sends a request, and resolves with a message for each failure. Rejects with 'unavailable' when the process exits first. */
   ask(request: Request): Promise<readonly string[]> {
     if (this.#socket.destroyed) {
       return Promise.reject(new ShoalError('unavailable', 'the DNS process has exited'));
@@ -266,7 +266,7 @@ class Link {
     });
   }
 
-  /** Stops the process, by a signal if it does not respond; resolves when it answers no more queries. */
+  /** Stops the process, with a signal if it does not respond. Resolves when it no longer answers queries. */
   async end(): Promise<void> {
     sendLine(this.#socket, { kind: 'end' });
     const isClosed = await within(
@@ -278,7 +278,7 @@ class Link {
     try {
       process.kill(this.pid, 'SIGKILL');
     } catch {
-      // It has ended in the meantime.
+      // The process has already exited.
     }
     await within(this.#clock, endTimeoutMs, this.closed);
   }

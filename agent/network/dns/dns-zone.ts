@@ -11,9 +11,9 @@
  *
  *     web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode
  *     tasks.web                       the addresses of all its tasks
- *     web.3, web.3.<task id>          one task's; web.<host name>: those on that node
- *     _80._tcp.web, _<port name>…     SRV: port and task of each of them
- *     a container's id or host name   its address; the same for name and aliases of a container that is no task
+ *     web.3, web.3.<task id>          one task's addresses; web.<host name>: the tasks on that node
+ *     _80._tcp.web, _<port name>…     SRV: the port and name of each task
+ *     a container's id or host name   its address; also a standalone container's name and aliases
  *     10.2.0.192.in-addr.arpa         PTR: the task or service of an address
  */
 import { formatAddress, isIpv6 } from '../../../proto/syntax/ip-address.ts';
@@ -37,10 +37,7 @@ export type NameRecord =
   | { readonly type: 'SRV'; readonly target: string; readonly port: number }
   | { readonly type: 'PTR'; readonly target: string };
 
-/**
- * `none`: the cluster has the name, but no record of this type. `foreign`: the cluster does not have the
- * name.
- */
+/** `none` means that the name exists in the cluster but has no record of this type. `foreign` means that it does not exist there. */
 export type Answer =
   | { readonly kind: 'records'; readonly records: readonly NameRecord[] }
   | { readonly kind: 'none' }
@@ -52,56 +49,56 @@ export interface DnsClient {
   readonly address: string;
 }
 
-/** A container of this node, from before its start. The managers only tell of tasks that are running and healthy. */
+/** A container on this node, known even before it starts. The managers report only tasks that are running and healthy. */
 export interface LocalContainer {
-  /** Network id → its addresses there, without prefix. */
+  /** Network id → the container's addresses on that network, without prefix length. */
   readonly addresses: Readonly<Record<string, readonly string[]>>;
-  /** The DNS servers that it has for other names (`--dns`). */
+  /** The container's own upstream DNS servers (`--dns`). */
   readonly nameservers: readonly string[];
-  /** Those that the engine's resolver has for it, also while it starts or stops. */
+  /** The container's names in the engine's resolver. They also resolve while the container starts or stops. */
   readonly names?: readonly string[];
-  /** The id of its service, if it is a task with a health check. */
+  /** The id of the container's service, if the container is a task with a health check. */
   readonly checkedServiceId?: string;
-  /** Absent outside of stacks. */
+  /** The container's stack. Absent when it is not part of a stack. */
   readonly stack?: string;
 }
 
-/** Each kind of local containers is known, and replaced, separately. */
+/** Task containers and other containers are listed and replaced separately. */
 export type ContainerKind = 'tasks' | 'others';
 
-/** Where a name is looked up: on one network, among the services with a name there and the stacks that count. */
+/** The scope of a lookup: one network, its services by name, and a filter for stacks. */
 interface Place {
   readonly networkId: string;
   services(name: string): readonly DesiredService[];
   includes(stack: string | undefined): boolean;
 }
 
-/** What one place has of a name; undefined: nothing. */
+/** Looks up a name in one scope. Returns undefined when the name doesn't exist there. */
 type Lookup<T> = (name: string, place: Place) => readonly T[] | undefined;
 
 const foreign: Answer = { kind: 'foreign' };
 
-/** Indexes of a desired state's names and addresses; updating them costs only what has changed. */
+/** Indexes the names and addresses of a desired state. The cost of an update is proportional to the change. */
 export class DnsZone {
-  /** By network id and lower-case name or alias. */
+  /** Services by network id and lower-case name or alias. */
   readonly #services = new Multimap<DesiredService>();
-  /** By network id and lower-case container id or host name. */
+  /** Tasks by network id and lower-case container id or host name. */
   readonly #tasks = new Multimap<Endpoint>();
-  /** By network id and address. */
+  /** Tasks by network id and address. */
   readonly #taskAt = new Multimap<Endpoint>();
   readonly #serviceAt = new Multimap<DesiredService>();
   readonly #stackOfTask = new WeakMap<Endpoint, string>();
-  /** Containers that are no tasks: their addresses by lower-case name, and their names by address. */
+  /** The addresses of standalone containers by lower-case name, and their names by address. */
   #containers = new Multimap<string>();
   #containerAt = new Multimap<string>();
-  /** By network id, and by address as well as by lower-case name. */
+  /** This node's containers by network id, and then by address and by lower-case name. */
   readonly #local = { tasks: new Multimap<LocalContainer>(), others: new Multimap<LocalContainer>() };
-  /** In the order in which they answer. */
+  /** The networks in lookup order. */
   #networks: readonly DesiredNetwork[] = [];
   #followed: ReadonlySet<DesiredService> = new Set();
   #state: DesiredDataPlane | undefined;
 
-  /** Answers from `desired` from now on. */
+  /** Replaces the state that is used to answer queries. */
   follow(desired: DesiredDataPlane): void {
     if (this.#state === desired) return;
     if (this.#state?.networks !== desired.networks) this.#followNetworks(desired.networks);
@@ -113,7 +110,7 @@ export class DnsZone {
     for (const service of after) if (!before.has(service)) this.#index(service, 'add');
   }
 
-  /** Replaces this node's containers of one kind. */
+  /** Replaces the list of this node's containers of one kind. */
   setContainers(kind: ContainerKind, containers: readonly LocalContainer[]): void {
     const index = new Multimap<LocalContainer>();
     for (const container of containers) {
@@ -156,39 +153,39 @@ export class DnsZone {
     }
   }
 
-  /** The newest one, because the address of a task that was rejected may be used again. */
+  /** Returns the newest container with the client's address, because the address of a rejected task may be reused. */
   #containerOf({ networkId, address }: DnsClient): LocalContainer | undefined {
     return this.#local.others.get(networkId, address)[0] ?? this.#local.tasks.get(networkId, address).at(-1);
   }
 
-  /** A client that is not known is taken to be only on the network that it asks on. */
+  /** An unknown client is assumed to be attached only to the network on which its query arrived. */
   #networksOf(client: DnsClient): DesiredNetwork[] {
     const known = this.#containerOf(client) ?? this.#taskAt.get(client.networkId, client.address)[0];
     return this.#networks.filter(({ id }) => id === client.networkId || id in (known?.addresses ?? {}));
   }
 
-  /** Empty outside of stacks. A task's container is known before the managers tell of the task. */
+  /** Returns the client's stack, or '' if it has none. A task's container is known before the managers report the task. */
   #stackOf(client: DnsClient): string {
     const container = this.#containerOf(client);
     const [task] = this.#taskAt.get(client.networkId, client.address);
     return (container ? container.stack : task && this.#stackOfTask.get(task)) ?? '';
   }
 
-  /** Where foreign names of `client` are looked up: nowhere when all of its networks are internal. */
+  /** Returns the upstream servers for the client's external names. There are none when all of its networks are internal. */
   upstreamsOf(client: DnsClient): 'host' | readonly string[] {
     if (this.#networksOf(client).every(({ isInternal }) => isInternal)) return [];
     const ours = this.#networks.flatMap(nameserversOf);
     const own = (this.#containerOf(client)?.nameservers ?? []).filter((server) => !ours.includes(server));
-    // The engine's resolver asks a server on the container's loopback address itself when we give no answer.
+    // Servers on the container's loopback address are skipped. The engine's resolver queries them itself when we give no answer.
     return own.length === 0 ? 'host' : own.filter((server) => !/^(?:127\.|::1$)/.test(server));
   }
 
-  /** The answer for `client`. */
+  /** Answers a question with the records that `client` may see. */
   answer({ name: asked, type }: Question, client: DnsClient): Answer {
     const networks = this.#networksOf(client).filter(({ isIngress }) => !isIngress);
     const stack = this.#stackOf(client);
     const name = asked.toLowerCase().replace(/\.$/, '');
-    // An alias may be a public name, whose other records only the upstream servers have.
+    // Forward other record types, because an alias may also be a public name whose records only the upstream servers have.
     if (type === 'other') return foreign;
     if (type === 'PTR') return this.#reverseAnswer(name, networks);
     if (type === 'SRV') return this.#serviceAnswer(name, networks, stack);
@@ -204,8 +201,8 @@ export class DnsZone {
   }
 
   /**
-   * What `networks` have of `name`, else of its front part where the rest names a network. Empty when the name exists
-   * without records; undefined when it doesn't exist.
+   * Looks up `name` on `networks`, or else as NAME.NETWORK. Returns an empty list when the name exists without records, and
+   * undefined when it doesn't exist.
    */
   #find<T>(
     name: string,
@@ -224,7 +221,7 @@ export class DnsZone {
             this.#servicesNamed(wanted, networkId, among, stack).filter((service) => includes(service.stack));
           return lookup(one, { networkId, services, includes });
         });
-      // Also when the own stack's service has no task, its clients must not reach another stack's.
+      // A service in the client's own stack hides other stacks' services of that name, even when it has no task.
       const own = stack === '' ? undefined : search((other) => other === stack);
       found = own ?? search(() => true) ?? found;
       if (found?.length) break;
@@ -232,7 +229,7 @@ export class DnsZone {
     return found;
   }
 
-  /** The services that `name` means on one of `networks`, for a client of `stack`. */
+  /** Returns the services on `networks` that `name` refers to, as seen by a client in `stack`. */
   #servicesNamed(
     name: string,
     networkId: string,
@@ -244,7 +241,7 @@ export class DnsZone {
     const all = networks.flatMap(({ id }) => this.#services.get(id, name));
     if (stack !== '' && all.some((one) => one.stack === stack))
       return here.filter((one) => one.stack === stack);
-    // Compose files give every service an alias, which must not take the name of a service outside of their stack.
+    // Compose gives every service an alias, but an alias must not hide the real name of a service outside its stack.
     const named = all.find((one) => one.name.toLowerCase() === name);
     return named ? here.filter((one) => one.stack === '' || one.stack === named.stack) : here;
   }
@@ -282,14 +279,14 @@ export class DnsZone {
     return records.length === 0 ? { kind: 'none' } : { kind: 'records', records };
   }
 
-  /** Undefined when the name belongs to nothing on the network. */
+  /** Returns the addresses for `name`, or undefined when the name does not exist on the network. */
   #addressesOf(name: string, place: Place, client: LocalContainer | undefined): string[] | undefined {
     const { networkId, includes } = place;
     const services = place.services(name);
     if (services.length > 0) return services.flatMap((one) => addressesOfService(one, networkId, client));
     const ofTasks = name.startsWith('tasks.') ? place.services(name.slice('tasks.'.length)) : [];
     if (ofTasks.length > 0) return ofTasks.flatMap((one) => addressesOn(serving(one, networkId), networkId));
-    // web.3, web.3.<task id>, web.<host name>: the service's name may hold dots of its own.
+    // Matches web.3, web.3.<task id> and web.<host name>. The service's name may itself contain dots.
     const tasks = splits(name).flatMap(([service, rest]) =>
       place.services(service).flatMap((one) => serving(one, networkId).filter((task) => isNamed(task, rest))),
     );
@@ -308,7 +305,7 @@ export class DnsZone {
   }
 }
 
-/** Lists by network id and key. */
+/** A map from network id and key to a list of values. */
 class Multimap<T> {
   readonly #lists = new Map<string, readonly T[]>();
 
@@ -327,7 +324,7 @@ class Multimap<T> {
   }
 }
 
-/** The first result with records; else an empty one, if there is one. */
+/** Returns the first result that has records. Failing that, returns an empty result if there is one. */
 function firstFound<T>(
   networks: readonly DesiredNetwork[],
   lookup: (network: DesiredNetwork) => readonly T[] | undefined,
@@ -340,20 +337,20 @@ function firstFound<T>(
   return found;
 }
 
-/** `name` split at each of its dots, from the last to the first. */
+/** Returns every way to split `name` in two at a dot, starting with the last dot. */
 function splits(name: string): (readonly [front: string, rest: string])[] {
   const dots = [...name.matchAll(/\./g)].map(({ index }) => index).reverse();
   return dots.map((dot) => [name.slice(0, dot), name.slice(dot + 1)]);
 }
 
-/** The port that `wanted`, a name or a number, means for a service's tasks. */
+/** Resolves `wanted`, a port name or number, to the port on the service's tasks. */
 function targetPortOf(service: DesiredService, wanted: string, protocol = ''): number | undefined {
   const named = service.ports.find((port) => port.protocol === protocol && port.name === wanted);
   const port = named?.targetPort ?? Number(wanted);
   return Number.isInteger(port) && port >= 1 && port <= 65_535 ? port : undefined;
 }
 
-/** Endpoints that take new connections on a network. */
+/** Returns the service's endpoints that accept new connections on a network. */
 function serving(service: DesiredService, networkId: string): Endpoint[] {
   return service.endpoints.filter(({ isDraining, addresses }) => !isDraining && networkId in addresses);
 }
@@ -364,7 +361,7 @@ function addressesOfService(
   client: LocalContainer | undefined,
 ): readonly string[] {
   const tasks = serving(service, networkId);
-  // Otherwise a health check that uses the service's name could never pass for its first task.
+  // Resolve to the asking task itself. Otherwise the first task could never pass a health check that uses the service's name.
   if (tasks.length === 0 && client?.checkedServiceId === service.id) return client.addresses[networkId] ?? [];
   const virtual = service.networks.find((one) => one.networkId === networkId)?.virtualAddresses ?? [];
   return virtual.length > 0 ? virtual : addressesOn(tasks, networkId);
@@ -394,7 +391,7 @@ function unique(list: readonly string[]): string[] {
   return [...new Set(list)];
 }
 
-/** The address that a name under in-addr.arpa or ip6.arpa stands for; IPv6 in its short form. */
+/** Returns the address that a name under in-addr.arpa or ip6.arpa stands for. IPv6 addresses are in compressed form. */
 function addressOfReverse(name: string): string | undefined {
   const four = /^(\d+)\.(\d+)\.(\d+)\.(\d+)\.in-addr\.arpa$/.exec(name);
   if (four !== null) return four.slice(1).reverse().join('.');

@@ -18,16 +18,16 @@ const cacheMs = 2_000;
 export class HostResolver {
   readonly #clock: Clock;
   #cached: { readonly settings: Promise<ResolverSettings>; readonly atMs: number } | undefined;
-  /** Where the engine's process was found last. */
+  /** The pid under which the engine's process was last found. */
   #enginePid = '';
-  /** Kept while the engine restarts, because containers may keep running. */
+  /** The engine's resolver settings. They are kept while the engine restarts, because containers may keep running. */
   #ofEngine: Partial<ResolverSettings> = {};
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Never rejects: what can't be read is left out. */
+  /** Resolves with the settings that can be read, and never rejects. */
   settings(): Promise<ResolverSettings> {
     const atMs = this.#clock.monotonicMs();
     if (this.#cached === undefined || atMs - this.#cached.atMs >= cacheMs) {
@@ -39,7 +39,7 @@ export class HostResolver {
   async #read(): Promise<ResolverSettings> {
     if (await this.#findEngine()) {
       const commandLine = (await textOf(`/proc/${this.#enginePid}/cmdline`)).split('\0');
-      // By way of its root directory, because this daemon may run in a container.
+      // The file is read through the engine's root directory, because this daemon may run in a container.
       const config = await textOf(`/proc/${this.#enginePid}/root/${engineConfigPath(commandLine)}`);
       this.#ofEngine = engineSettings(commandLine, config);
     }
@@ -58,7 +58,7 @@ export class HostResolver {
   }
 }
 
-/** Engines that run in containers are in other network namespaces. */
+/** Whether `pid` is this host's engine. An engine that runs in a container is recognized by its different network namespace. */
 async function isEngine(pid: string): Promise<boolean> {
   if ((await textOf(`/proc/${pid}/comm`)) !== 'dockerd\n') return false;
   const [its, own] = await Promise.all(

@@ -26,7 +26,7 @@ export function parseResolvConf(text: string): ResolverSettings {
   };
 }
 
-/** `base` with each list that `own` has in place of its own. */
+/** Returns `base` with each list replaced by the corresponding list from `own`, if `own` defines that list. */
 export function overridden(base: ResolverSettings, own: Partial<ResolverSettings>): ResolverSettings {
   const chosen = (key: keyof ResolverSettings) => (own[key]?.length ? own[key] : base[key]);
   return { nameservers: chosen('nameservers'), search: chosen('search'), options: chosen('options') };
@@ -60,7 +60,7 @@ function flagValues(commandLine: readonly string[], flag: string): string[] {
     .flatMap((value) => value.split(','));
 }
 
-/** Empty for a file that is missing or is being edited. */
+/** Returns an empty object when the file is missing or is being edited. */
 function parsedObject(text: string): Readonly<Record<string, unknown>> {
   try {
     return { ...JSON.parse(text.replace(/^\uFEFF/, '')) };
@@ -70,9 +70,9 @@ function parsedObject(text: string): Readonly<Record<string, unknown>> {
 }
 
 /**
- * When the engine knows of the option `ndots`, its resolver forwards no name without a dot, so services would not be
- * found. Such a container gets the file that the engine would have written from the agent. Undefined: the engine's file
- * will do.
+ * Builds a resolv.conf for a container with the option `ndots`. If the engine saw that option, its resolver would not forward
+ * names without a dot, so services would not be found. The agent therefore writes the file that the engine would have written.
+ * Returns undefined when the engine's own file works.
  */
 export function ownResolvConf({ search, options }: ResolverSettings): OwnResolvConf | undefined {
   if (!options.some((option) => option.startsWith('ndots:'))) return undefined;
@@ -82,6 +82,6 @@ export function ownResolvConf({ search, options }: ResolverSettings): OwnResolvC
     ...(domains.length > 0 ? [`search ${domains.join(' ')}`] : []),
     `options ${options.join(' ')}`,
   ];
-  // Any option will do that keeps the engine from using those of the host; the container never sees it.
+  // Pass a dummy option, which the container never sees, so that the engine does not fall back to the host's options.
   return { target: resolvConfPath, text: `${lines.join('\n')}\n`, engineOptions: ['edns0'] };
 }

@@ -1,13 +1,16 @@
 /**
- * Prepares name resolution for the tasks of this node. In: tasks before their containers start, and when they are gone.
- * Out: their list for the DNS server, which must know a task's networks before its first query, the resolv.conf of
- * those that can't use the engine's, and a direct path for the queries of those that don't need the engine's resolver.
+ * Prepares name resolution for this node's tasks. In: tasks before their containers start, and after they are gone. Out:
+ *
+ * - the list of tasks for the DNS server, which must know a task's networks before its first query
+ * - a resolv.conf for tasks that can't use the engine's file
+ * - a direct path to the DNS server for tasks that don't need the engine's resolver
  */
 import { isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { SharedRequest } from '../../../proto/runtime/shared-request.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
-import type { AttachedNetwork, OwnResolvConf } from '../../engine/container-spec.ts';
+import { type AttachedNetwork, hasOwnFileAt, type OwnResolvConf } from '../../engine/container-spec.ts';
 import type { ContainerState } from '../../engine/engine.ts';
 import type { WireTask } from '../../message-conversion.ts';
 import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
@@ -24,11 +27,13 @@ export class TaskResolvers {
   readonly #host: Pick<HostResolver, 'settings'>;
   readonly #namespaces: Pick<ContainerNamespaces, 'run'>;
   readonly #containers = new Map<string, LocalContainer>();
-  /** Their commands by task id, until its container runs. Containers that an earlier process started are left as they are. */
+  /**
+   * Task id → the commands that enable direct queries, kept until the container runs. Containers that an earlier process started
+   * are not changed.
+   */
   readonly #directPaths = new Map<string, readonly string[]>();
-  /** The next list for the DNS server, until it is sent. */
-  #next: Promise<void> | undefined;
-  #last: Promise<void> = Promise.resolve();
+  /** Sends the list of containers to the DNS server. */
+  readonly #list = new SharedRequest(() => this.#dns.setContainers('tasks', [...this.#containers.values()]));
 
   constructor(
     dns: Pick<DnsResponder, 'setContainers'>,
@@ -49,56 +54,42 @@ export class TaskResolvers {
 
   onContainer(task: WireTask, container: ContainerState): void {
     const { phase, pid, network } = container;
-    // Its addresses may be used again.
+    // The addresses of an exited container may be reused.
     if (phase === 'exited' || phase === 'dead') this.remove(task.id ?? '');
     else void this.#set(task, container);
     if (phase !== 'running' || network === undefined) return;
     const path = this.#directPaths.get(task.id ?? '');
     this.#directPaths.delete(task.id ?? '');
-    // Only the engine's resolver has the names of a network that `docker network connect` added.
+    // Only the engine's resolver knows the names on a network that was added with `docker network connect`.
     if (network.count > (task.networks?.length ?? 0)) this.#disableDirectPath(task, pid);
-    // The firewall of a container may allow queries to the engine's resolver and nothing else.
+    // A container that manages its own firewall may allow DNS queries only to the engine's resolver.
     else if (path !== undefined && !network.isAdmin)
-      void this.#last.then(() => this.#namespaces.run(pid, path));
+      void this.#list.idle().then(() => this.#namespaces.run(pid, path));
   }
 
   remove(taskId: string): void {
     this.#directPaths.delete(taskId);
-    if (this.#containers.delete(taskId)) void this.#send();
+    if (this.#containers.delete(taskId)) void this.#list.get();
   }
 
   #disableDirectPath(task: WireTask, pid: number): void {
     const source = ipv4Of(task.networks?.[0]?.addresses);
     if (source !== undefined)
-      void this.#last.then(() => this.#namespaces.run(pid, disableDirectQueries(source)));
+      void this.#list.idle().then(() => this.#namespaces.run(pid, disableDirectQueries(source)));
   }
 
   #set(task: WireTask, state?: ContainerState): Promise<void> {
     const container = localContainerOf(task, state);
-    if (isDeepStrictEqual(container, this.#containers.get(task.id ?? ''))) return this.#last;
+    if (isDeepStrictEqual(container, this.#containers.get(task.id ?? ''))) return this.#list.idle();
     this.#containers.set(task.id ?? '', container);
-    return this.#send();
+    return this.#list.get();
   }
 
-  /** Undefined: the task gets the engine's file, or mounts one of its own. */
+  /** Returns undefined when the task uses the engine's resolv.conf or mounts its own. */
   async resolvConfOf(task: WireTask): Promise<OwnResolvConf | undefined> {
-    const { dns_config: own = {}, mounts = [], configs = [], secrets = [] } = task.spec?.container ?? {};
-    const targets = [
-      ...mounts.map(({ target }) => target),
-      ...[...configs, ...secrets].map(({ file }) => file?.name),
-    ];
-    if (targets.some((target) => `/${target}`.replace(/\/+/g, '/') === resolvConfPath)) return undefined;
+    const { dns_config: own = {} } = task.spec?.container ?? {};
+    if (hasOwnFileAt(task, resolvConfPath)) return undefined;
     return ownResolvConf(overridden(await this.#host.settings(), own as Parameters<typeof overridden>[1]));
-  }
-
-  /** Changes that come while a list is being sent share the next one. */
-  #send(): Promise<void> {
-    this.#next ??= this.#last.then(() => {
-      this.#next = undefined;
-      return this.#dns.setContainers('tasks', [...this.#containers.values()]);
-    });
-    this.#last = this.#next;
-    return this.#last;
   }
 }
 
@@ -108,7 +99,7 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
     network?.id ?? '',
     addresses.map(hostOf),
   ]);
-  // The health check may be the image's, which is known once the container runs.
+  // The health check may come from the image, which is only known once the container runs.
   const isChecked = (state?.health ?? 'none') !== 'none' || (healthcheck?.test?.[0] ?? 'NONE') !== 'NONE';
   const stack = task.service_annotations?.labels?.[stackLabel];
   return {
@@ -121,8 +112,8 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
 }
 
 /**
- * Undefined when the task needs the engine's resolver: for the names of a network of the engine, or to ask the service's
- * own servers from within the container.
+ * Returns undefined when the task needs the engine's resolver, either for names on an engine network or to query the service's
+ * own DNS servers from inside the container.
  */
 function directPathOf(task: WireTask, networks: readonly AttachedNetwork[]): string[] | undefined {
   const needsEngine =

@@ -1,24 +1,21 @@
 /**
- * Keeps networks away from a host that they would harm. In: the state that the managers want, and the host's addresses,
- * routes and resolvers, which it reads. Out: the state without the refused networks, the reasons, and the host's
- * networks for the managers.
+ * Refuses networks that would harm this host. In: the desired state from the managers, and the host's addresses, routes and
+ * resolvers. Out: the state without the refused networks, the reasons, and the host's networks for the managers.
  */
 import type { EndpointsHostNetwork } from '../../../proto/generated/shoal/v1/EndpointsHostNetwork.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import type { DesiredDataPlane, DesiredNetwork } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import type { Problem } from '../network-readiness.ts';
 import { type HostListing, readHost } from './host-listing.ts';
-import { bridgeAddressCommands, refusalOf } from './subnet-refusal.ts';
+import { bridgeAddressCommands, subnetRefusal } from './subnet-refusal.ts';
 
-/** An interface that comes up changes several routes. */
+/** Route changes within this time are handled together, because bringing an interface up changes several routes. */
 const gatherMs = 1_000;
 
-export interface HostGuardOptions {
+export interface HostGuardOptions extends ClockAndLog {
   readonly kernel: Kernel;
-  readonly clock: Clock;
-  readonly log: Log;
   /** The managers' addresses as host:port. */
   readonly managers?: (() => readonly string[]) | undefined;
 }
@@ -26,7 +23,7 @@ export interface HostGuardOptions {
 export class HostGuard {
   readonly #options: HostGuardOptions;
   #host: HostListing | undefined;
-  /** The networks that were judged last; undefined: the host was read since then. */
+  /** The networks that were last checked. Undefined when the host's state has been read again since that check. */
   #judged: readonly DesiredNetwork[] | undefined;
   #accepted: readonly DesiredNetwork[] = [];
   /** Network id → why it is refused. */
@@ -37,7 +34,7 @@ export class HostGuard {
     this.#options = options;
   }
 
-  /** Reads the host. After a failure, which is logged, the previous listing stays. */
+  /** Reads the host's addresses and routes. A failure is logged, and the previous listing is kept. */
   async read(): Promise<void> {
     try {
       this.#host = await readHost(this.#options.kernel);
@@ -50,7 +47,7 @@ export class HostGuard {
     }
   }
 
-  /** The kernel reported a route: reads the host soon, and calls `onChange` if its networks differ. */
+  /** To be called when the kernel reports a route change. Reads the host again soon, and calls `onChange` if its networks differ. */
   onRoute(onChange: () => void): void {
     this.#timer ??= this.#options.clock.after(gatherMs, async () => {
       const before = JSON.stringify(this.#host?.networks);
@@ -64,13 +61,13 @@ export class HostGuard {
     this.#timer?.cancel();
   }
 
-  /** `wanted` without the refused networks. Its list of networks is the same object as long as it has the same items. */
+  /** Returns `wanted` without the refused networks. The same array of networks is returned as long as its items don't change. */
   accept(wanted: DesiredDataPlane): DesiredDataPlane {
     if (wanted.networks !== this.#judged) this.#judge(wanted.networks);
     return wanted.networks === this.#accepted ? wanted : { ...wanted, networks: this.#accepted };
   }
 
-  /** Removes the addresses from the bridges of refused networks, and restores those of accepted ones. */
+  /** Removes the addresses from the bridges of refused networks, and restores the addresses of accepted networks. */
   async updateBridges(): Promise<Problem[]> {
     const commands = this.#host && bridgeAddressCommands(this.#judged ?? [], this.#refusals, this.#host);
     try {
@@ -86,7 +83,7 @@ export class HostGuard {
     return [...this.#refusals].map(([networkId, message]) => ({ networkId, message, blocksTasks: true }));
   }
 
-  /** The host's networks for a report; empty until they are known. */
+  /** The host's networks to report to the managers. Empty until they have been read. */
   get reported(): EndpointsHostNetwork[] {
     return (this.#host?.networks ?? []).map(({ Kind, Address, Device = '' }) => ({
       kind: Kind,
@@ -100,7 +97,7 @@ export class HostGuard {
     const managers = (this.#options.managers?.() ?? []).map((one) => one.replace(/^\[|\]?:\d+$/g, ''));
     const refusals = new Map<string, string>();
     for (const network of networks) {
-      const reason = host && refusalOf(network, host, managers);
+      const reason = host && subnetRefusal(network, host, managers);
       if (reason === undefined) continue;
       refusals.set(network.id, reason);
       if (!this.#refusals.has(network.id))

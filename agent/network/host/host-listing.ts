@@ -15,14 +15,14 @@ import type { Kernel } from '../kernel/kernel.ts';
 export const refusedAlias = 'shoal-refused';
 
 export interface HostListing {
-  /** The most important entries first. */
+  /** The host's networks, most important first. */
   readonly networks: readonly HostNetwork[];
   /** The data plane's bridges by name. */
   readonly bridges: ReadonlyMap<string, { readonly hasAddress: boolean; readonly isRefused: boolean }>;
 }
 
 const separator = '== next ==';
-/** A router may have a million routes. With systemd-resolved, /etc/resolv.conf names only its stub. */
+/** `head` limits the output, because a router may have a million routes. With systemd-resolved, /etc/resolv.conf has only a stub. */
 const script = [
   'ip -o address show scope global || exit 1',
   "ip -o route show table all | grep -v -e ' table local ' -e '^fe80:' | head -n 2000",
@@ -32,10 +32,10 @@ const script = [
 
 const ownInterface = /^(?:shoal|vx|shwg)\d+$/;
 const localScope = /^(?:127\.|169\.254\.|0\.0\.0\.0|::1?$|fe80:)/i;
-/** VPN clients replace the default route by two routes of one bit each. */
+/** Wider routes count as default routes, because VPN clients replace the default route with two /1 routes. */
 const widestRouteBits = 8;
 
-/** Errors: 'unavailable' with the message of `ip`. */
+/** Throws 'unavailable' with the error message of `ip`. */
 export async function readHost(kernel: Kernel): Promise<HostListing> {
   return parseHost(await kernel.run('sh', ['-s'], `${script}\n`));
 }
@@ -61,7 +61,7 @@ export function parseHost(output: string): HostListing {
   return { networks: mostImportant(distinct), bridges: new Map(bridges) };
 }
 
-/** Each kind gets its share of the limit, so that hundreds of addresses don't displace the gateway. */
+/** Each kind of entry gets a share of the limit, so that hundreds of addresses don't push the gateway out of the list. */
 function mostImportant(entries: readonly HostNetwork[]): HostNetwork[] {
   const byKind = hostNetworkKinds.map((kind) =>
     entries
@@ -82,7 +82,7 @@ function routeOf(line: string): HostNetwork[] {
   const [destination = ''] = line.split(' ');
   const Device = / dev (\S+)/.exec(line)?.[1];
   const range = rangeOf({ Address: destination });
-  // Other lines start with a type, such as `blackhole`: nothing is reached through them.
+  // Skip lines that start with a route type such as `blackhole`, because those routes lead nowhere.
   if (Device === undefined || (range === undefined && destination !== 'default')) return [];
   const isDefault = range === undefined || range.prefixBits < widestRouteBits;
   const hops = [...line.matchAll(/ via (?:inet6? )?(\S+)/g)].map(

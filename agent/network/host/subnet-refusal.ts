@@ -1,4 +1,4 @@
-/** Decides which networks a node refuses because their subnets would harm its host, and what becomes of their bridges. Pure. */
+/** Decides which networks a node refuses because their subnets would harm its host, and what happens to their bridges. Pure. */
 import { overlapWithHost, type ReachedNode, subnetRemedy } from '../../../proto/networks/host-overlap.ts';
 import { ingressVxlanId } from '../../../proto/objects/host-networks.ts';
 import { parseSubnet } from '../../../proto/syntax/ip-address.ts';
@@ -6,11 +6,13 @@ import { bridgeName, type DesiredNetwork } from '../desired-state.ts';
 import { type HostListing, refusedAlias } from './host-listing.ts';
 
 /**
- * Why the node refuses `network`; undefined when it does not. `managers`: their addresses, without port. A network that
- * is in use already is refused only if it cuts the host off, because its loss would do more harm than a smaller overlap.
- * That is so when its bridge exists here, and when an earlier release created it: its nodes accepted every subnet.
+ * Returns why the node refuses `network`, or undefined if it accepts it. `managers` are addresses without ports.
+ *
+ * A network that is already in use is refused only if it cuts the host off, because losing it would do more harm than a smaller
+ * overlap. A network counts as in use when its bridge exists here, or when it was created by an earlier release, whose nodes
+ * accepted every subnet.
  */
-export function refusalOf(
+export function subnetRefusal(
   network: DesiredNetwork,
   host: HostListing,
   managers: readonly string[],
@@ -32,8 +34,8 @@ export function refusalOf(
 }
 
 /**
- * Commands for `ip -batch`. The engine keeps a network that containers use, so the bridge of a refused network loses
- * its addresses, and with them its routes. It gets them back when the network is accepted again.
+ * Returns `ip -batch` commands that remove a refused network's addresses, and thus its routes, from its bridge. This is needed
+ * because the engine keeps a network that containers use. The addresses are restored when the network is accepted again.
  */
 export function bridgeAddressCommands(
   networks: readonly DesiredNetwork[],

@@ -1,6 +1,6 @@
 /**
- * Changes routes and rules in the network namespaces of running containers, where they end with the container. In: a
- * container's process and shell commands. Failures are only logged, because the container may have ended meanwhile.
+ * Changes routes and rules in the network namespaces of running containers. The changes disappear with the container. In: a
+ * container's process and shell commands. Failures are only logged, because the container may have exited in the meantime.
  */
 import pLimit from 'p-limit';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -10,7 +10,7 @@ import type { Kernel } from './kernel.ts';
 export class ContainerNamespaces {
   readonly #kernel: Kernel;
   readonly #log: Log;
-  /** One change at a time: it keeps their order, and leaves the processors to containers that are starting. */
+  /** Changes run one at a time, which keeps their order and leaves CPU time for starting containers. */
   readonly #inTurn = pLimit(1);
 
   constructor(kernel: Kernel, log: Log) {
@@ -19,15 +19,15 @@ export class ContainerNamespaces {
   }
 
   /**
-   * Runs `commands` until one fails. The first one must fail in any other namespace, because `pid` may have been used
-   * again: the kernel rejects a route whose source is no local address.
+   * Runs `commands` until one fails. Because `pid` may have been reused, the first command must fail in any other namespace. A
+   * route does that, since the kernel rejects it when its source is not a local address.
    */
   run(pid: number, commands: readonly string[]): void {
     const enter = [`--net=/proc/${Math.trunc(pid)}/ns/net`, 'sh', '-c', commands.join(' && ')];
     this.#inTurn(() => this.#kernel.run('nsenter', enter)).catch((error: unknown) =>
       this.#log.debug(
         { pid, reason: messageOf(error) },
-        'the network namespace of a container was not changed',
+        'the network namespace of a container could not be configured',
       ),
     );
   }

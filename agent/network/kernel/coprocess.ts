@@ -1,8 +1,9 @@
 /**
- * A child process that stays running and handles one request after the other. Starting a process blocks this
- * one for 5 ms, and for 20 ms with 400 MB of memory, because its page table is copied; the new process needs
- * as long again (measured on 2026-12-19). In: requests for its standard input. Out: what it prints. It ends
- * with this process, and does not keep this process running while there is no request.
+ * A long-running child process that handles one request at a time. In: requests for its standard input. Out: what it prints.
+ *
+ * Starting a process blocks the daemon for 5 ms, or 20 ms with 400 MB of memory, because its page table is copied. The new
+ * process needs as long again (measured on 2026-12-19). The child exits with the daemon, and doesn't keep the daemon alive while
+ * idle.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
@@ -16,10 +17,10 @@ export class Coprocess {
   readonly #process: ChildProcessByStdio<Socket, Socket, Socket>;
   #fail: (error: Error) => void = () => {};
 
-  /** `onEnd` is called when it has ended or could not be started. */
+  /** `onEnd` is called when the child has exited or could not be started. */
   constructor([program = '', ...parameters]: readonly string[], onEnd: () => void) {
-    // In a session of its own: a signal from the terminal that ends this process must not end the child,
-    // which this process still needs to shut down.
+    // The child gets its own session, so that a terminal signal to the daemon doesn't kill it. The daemon still needs the child
+    // while it shuts down.
     this.#process = spawn(program, parameters, {
       stdio: ['pipe', 'pipe', 'pipe'],
       detached: true,
@@ -34,10 +35,7 @@ export class Coprocess {
     this.#process.stdin.on('error', () => {}); // It has ended; the close event handles that.
   }
 
-  /**
-   * Writes `text` and resolves with what `read` returns for the output. Rejects when the program ends before.
-   * Calls must not overlap.
-   */
+  /** Writes `text` and resolves with what `read` returns for the output. Rejects if the program exits first. Calls must not overlap. */
   async ask<T>(text: string, read: (printed: Printed) => Promise<T>): Promise<T> {
     const { stdin, stdout, stderr } = this.#process;
     const parts = [this.#process, stdin, stdout, stderr];

@@ -1,15 +1,17 @@
 /**
- * Detects changes that other programs make to the kernel's configuration of our networks: a firewall that is
- * flushed or reloaded, interfaces or routes that are removed. In: the output of `nft monitor` and `ip
- * monitor`. Out: calls of `onChange`. When changes keep coming, each call waits twice as long as the one
- * before, up to the data plane's own period, so that a host whose firewall changes all the time costs no more
- * than one without the monitor. What has no event (settings, neighbours, the iptables of old kernels) is
- * found by the periodic reconciliation.
+ * Detects when other programs change the kernel's configuration of our networks, for example by flushing or reloading the
+ * firewall or by removing interfaces or routes. In: the output of `nft monitor` and `ip monitor`. Out: calls of `onChange`.
+ *
+ * While changes keep coming, the delay before each call doubles, up to the data plane's own period. A host whose firewall changes
+ * constantly therefore costs no more than it would without the monitor. Changes without events (settings, neighbours, iptables on
+ * old kernels) are found by the periodic reconciliation.
  */
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+
+import { backoffMs } from '../../../proto/runtime/backoff.ts';
+import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import type { Kernel } from './kernel.ts';
 
-/** One command of a user causes several events. */
+/** Events within this time are handled together, because a single user command causes several events. */
 const gatherMs = 100;
 const firstWaitMs = 1_000;
 const lastWaitMs = 30_000;
@@ -24,14 +26,14 @@ const changedVxlan = /^\d+: vx\d+[:@].* <([^>]*)>(.*)$/;
 const deletedAddress = /^Deleted (?:local )?(?!fe80:|multicast|broadcast)\S+ dev shoal\d+ /;
 const hostRoute = /^(?:Deleted )?(?:local )?(?:default|\d+\.\S+) (?!.*dev shoal\d+ )/;
 
-/** The name of the program that changed rules, from a line of `nft monitor`; undefined for other lines. */
+/** Parses a line of `nft monitor`. Returns the name of the program that changed rules, or undefined for other lines. */
 export function rulesChangedBy(line: string): string | undefined {
   return generation.exec(line)?.[1];
 }
 
 /**
- * Whether `line` of `ip -o monitor link route` reports that an interface or address of ours was removed, or
- * an interface no longer works.
+ * Whether `line` of `ip -o monitor link route` reports that one of our interfaces or addresses was removed, or that an interface
+ * stopped working.
  */
 export function isLoss(line: string): boolean {
   if (deletedLink.test(line) || deletedAddress.test(line)) return true;
@@ -39,13 +41,11 @@ export function isLoss(line: string): boolean {
   return flags !== '' && (!flags.split(',').includes('UP') || !/ master shoal\d+ /.test(rest));
 }
 
-export interface KernelMonitorOptions {
+export interface KernelMonitorOptions extends ClockAndLog {
   readonly kernel: Kernel;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Another program may have changed our configuration. */
+  /** Called when another program may have changed our configuration. */
   readonly onChange: () => void;
-  /** An IPv4 route of the host's other interfaces was added or removed. */
+  /** Called when an IPv4 route of the host's other interfaces was added or removed. */
   readonly onHostRoute?: () => void;
 }
 
@@ -53,7 +53,7 @@ export class KernelMonitor {
   readonly #options: KernelMonitorOptions;
   readonly #stops = new Set<() => void>();
   readonly #retries = new Set<Timer>();
-  /** Changes of rules since the last check, by the program's name, our own included. */
+  /** Program name → the number of its rule changes since the last check, including our own changes. */
   #changes = new Map<string, number>();
   #ownBefore: ReadonlyMap<string, number> = new Map();
   #hasLost = false;
@@ -90,23 +90,22 @@ export class KernelMonitor {
 
   #follow(tool: 'nft' | 'ip', parameters: readonly string[], onLine: (line: string) => void): void {
     const { kernel, clock, log } = this.#options;
-    let retryMs = firstRetryMs;
+    let waits = 0;
     const start = (): void => {
       const startedAtMs = clock.monotonicMs();
       const stop = kernel.follow(tool, parameters, onLine, (reason) => {
         this.#stops.delete(stop);
         if (this.#isStopped) return;
         log.debug({ reason }, 'monitoring the kernel’s network was interrupted; restarting it');
-        if (clock.monotonicMs() - startedAtMs > lastRetryMs) retryMs = firstRetryMs;
-        const retry = clock.after(retryMs, () => {
+        if (clock.monotonicMs() - startedAtMs > lastRetryMs) waits = 0;
+        const retry = clock.after(backoffMs(waits++, firstRetryMs, lastRetryMs), () => {
           this.#retries.delete(retry);
           start();
-          // Events in between were lost.
+          // Any event that occurred while the monitor was not running has been missed.
           this.#hasLost = true;
           this.#schedule();
         });
         this.#retries.add(retry);
-        retryMs = Math.min(retryMs * 2, lastRetryMs);
       });
       this.#stops.add(stop);
     };
@@ -123,8 +122,8 @@ export class KernelMonitor {
   }
 
   /**
-   * Whether there were more changes than we made. Each of our runs counts once but may cause several events,
-   * which then cost an unnecessary reconciliation.
+   * Whether there were more rule changes than we made. One of our commands may cause several events, but that only triggers an
+   * unnecessary reconciliation.
    */
   #isForeign(): boolean {
     const own = new Map(
@@ -144,7 +143,7 @@ export class KernelMonitor {
   #notify(): void {
     const now = this.#options.clock.monotonicMs();
     const isRepeated = now - this.#notifiedAtMs < 2 * this.#waitMs;
-    this.#waitMs = isRepeated ? Math.min(this.#waitMs * 2, lastWaitMs) : firstWaitMs;
+    this.#waitMs = isRepeated ? backoffMs(1, this.#waitMs, lastWaitMs) : firstWaitMs;
     this.#notifiedAtMs = now;
     this.#options.onChange();
   }

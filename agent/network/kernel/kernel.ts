@@ -1,7 +1,7 @@
 /**
- * Runs the tools that configure the kernel's network. Only this file changes nftables, interfaces, routes,
- * settings and iptables of the host. In: commands that others decided on. Out: the tools' output. It decides
- * nothing and keeps no state. Errors: 'unavailable' with the tool's message and the first of the commands.
+ * Runs the tools that configure the kernel's network. Only this file changes the host's nftables, interfaces, routes, settings
+ * and iptables. In: commands. Out: the tools' output. It decides nothing and keeps no state. Failures throw 'unavailable' with
+ * the tool's message and the first command.
  */
 
 import { spawn } from 'node:child_process';
@@ -30,9 +30,9 @@ export interface KernelOptions {
 }
 
 const shownCharacters = 300;
-/** The exit code of a shell, and of programs that start others, when the program is missing. */
+/** The exit code with which shells and wrapper programs report a missing program. */
 const notFoundCode = 127;
-/** Separates files that are read by one command. */
+/** The separator between files when one command reads several files. */
 const endOfFile = '== end ==';
 
 export class Kernel {
@@ -46,15 +46,14 @@ export class Kernel {
     this.#nft = new NftSession(this.#shells, this.#prefix);
   }
 
-  /** How often each tool was run with standard input, which is how rules are changed. */
+  /** How often each tool has been run with standard input. Every rule change is such a run. */
   get changes(): ReadonlyMap<Tool, number> {
     return this.#changes;
   }
 
   /**
-   * Calls `onLine` with each line that `tool` prints, and `onEnd` once with the reason when it ends. The
-   * function returned ends the tool; nothing is called after that. If this process is killed, the tool ends
-   * when it writes its next line.
+   * Calls `onLine` with each line that `tool` prints, and `onEnd` once with the reason when it exits. Returns a function that
+   * stops the tool, after which no callback is called. If this process is killed, the tool exits when it writes its next line.
    */
   follow(
     tool: Tool,
@@ -93,10 +92,9 @@ export class Kernel {
     };
   }
 
-  /** The output of `tool`. `input`: its standard input. */
+  /** Runs `tool` with `input` as its standard input, and resolves with its output. */
   async run(tool: Tool, parameters: readonly string[], input = ''): Promise<string> {
-    // Counted before it starts: the kernel reports its changes while it runs, and they must be recognized as
-    // ours.
+    // Count the run before it starts, because the kernel reports our changes while the tool is still running.
     if (input !== '') this.#changes.set(tool, (this.#changes.get(tool) ?? 0) + 1);
     return await this.#run(tool, parameters, input);
   }
@@ -123,22 +121,21 @@ export class Kernel {
     if (errors) throw toolError('nft', withFailedCommand(errors, commands));
   }
 
-  /** Runs them in order; a failure does not stop the others and is thrown at the end. */
+  /** Runs the `ip` commands in order. A failure does not stop the remaining commands, and is thrown at the end. */
   async ip(commands: readonly string[]): Promise<void> {
     if (commands.length > 0) await this.run('ip', ['-force', '-batch', '-'], `${commands.join('\n')}\n`);
   }
 
-  /** As `ip`. */
+  /** Runs `bridge` commands in order, and handles failures as the `ip` method does. */
   async bridge(commands: readonly string[]): Promise<void> {
     if (commands.length > 0) await this.run('bridge', ['-force', '-batch', '-'], `${commands.join('\n')}\n`);
   }
 
-  /** Loads a kernel module. */
   async loadModule(name: string): Promise<void> {
     await this.run('modprobe', [name]);
   }
 
-  /** Kernel settings by their path under /proc/sys; those that don't exist are left out. */
+  /** Reads kernel settings by their path under /proc/sys. Settings that don't exist are left out. */
   async settings(paths: readonly string[]): Promise<Map<string, string>> {
     if (paths.length === 0) return new Map();
     const script = paths.map((path) => `[ -e /proc/sys/${path} ] && echo "${path} $(cat /proc/sys/${path})"`);
@@ -149,9 +146,7 @@ export class Kernel {
     );
   }
 
-  /**
-   * Files of /proc/PID/net by name; undefined when the process does not exist or is not visible from here.
-   */
+  /** Reads files in /proc/PID/net by name. Resolves with undefined when the process does not exist or is not visible. */
   async processFiles(pid: number, names: readonly string[]): Promise<Map<string, string> | undefined> {
     const folder = `/proc/${Math.trunc(pid)}/net`;
     const script = names.map((name) => `cat ${folder}/${name} 2>/dev/null; echo; echo ${endOfFile}`);

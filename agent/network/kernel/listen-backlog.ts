@@ -12,11 +12,11 @@
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { Kernel } from './kernel.ts';
 
-/** After this time clients that can reach no other task are refused again instead of waiting for nothing. */
+/** How long new connections are dropped silently. After that they are refused, so that clients with no other task don't wait in vain. */
 const silentSeconds = 5;
 /**
- * Rules for the network namespace of the task's container; they are removed with it. Connections from within
- * the container are not affected.
+ * Rules for the network namespace of the task's container, which disappear with the container. Connections from within the
+ * container are not affected.
  */
 const dropRules = `
 table inet shoal {
@@ -27,7 +27,7 @@ table inet shoal {
   }
 }`;
 
-/** The longest wait; a program that accepts nothing is stopped all the same. */
+/** The longest wait for the backlog to empty. A program that accepts no connections is stopped anyway. */
 export const backlogTimeoutMs = 2_000;
 const checkEveryMs = 50;
 /** The files of /proc/PID/net that are read. */
@@ -35,10 +35,7 @@ const files = ['tcp', 'tcp6'] as const;
 const listenState = '0A';
 const halfOpenState = '03';
 
-/**
- * The number of pending connections in these files of /proc/PID/net: each listener's backlog, and handshakes
- * that are not complete.
- */
+/** Counts the pending connections in the given /proc/PID/net files: each listener's backlog, plus incomplete handshakes. */
 export function pendingConnections(texts: Iterable<string>): number {
   let pending = 0;
   for (const line of [...texts].flatMap((text) => text.split('\n'))) {

@@ -1,7 +1,7 @@
 /**
- * Keeps one interactive `nft` running, because starting one takes 20 times as long as a change of a rule (20
- * ms against 1 ms, measured on 2026-12-19), and every node has to apply a change before it is complete. In:
- * commands. Out: a promise that they were applied as one transaction, or nft's error message.
+ * Keeps one interactive `nft` process running. Starting nft takes 20 times as long as changing a rule (20 ms against 1 ms,
+ * measured on 2026-12-19), and a change is complete only when every node has applied it. In: commands. Out: a promise that they
+ * were applied as one transaction, or nft's error message.
  */
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -9,13 +9,13 @@ import pLimit from 'p-limit';
 import { Coprocess } from './coprocess.ts';
 import type { ShellPool } from './shell-pool.ts';
 
-/** nft keeps its input history in memory, so it is replaced after this many lines. */
+/** The nft process is restarted after this many lines, because it keeps its input history in memory. */
 const maxLines = 1_000;
-/** For longer commands the time to start another `nft` does not matter. */
+/** Longer commands get their own `nft` process, because the start-up time doesn't matter for them. */
 const longestLine = 64_000;
 /**
- * nft buffers its standard output but not its error messages. So each request is followed by a word that it
- * does not support: the error message that quotes it marks the end of the response.
+ * nft buffers its standard output but not its error messages. So each request is followed by this invalid word, and the error
+ * message that quotes it marks the end of the response.
  */
 const mark = `end${randomBytes(12).toString('hex')}`;
 const ownError = new RegExp(`(?:^|\\n)Error: [^\\n]*\\n(?:expected [^\\n]*\\n)?${mark}\\n`);
@@ -32,14 +32,14 @@ export class NftSession {
 
   constructor(shells: ShellPool, prefix: readonly string[]) {
     this.#shells = shells;
-    // Otherwise it writes a history file to the home directory.
+    // HOME=/dev/null keeps nft from writing a history file to the home directory.
     this.#command = [...prefix, 'env', 'HOME=/dev/null', 'nft', '-i'];
   }
 
   /**
-   * Applies `commands` as one transaction. Resolves with nft's error message, '' when there is none, and
-   * undefined when the session can't take these commands and did nothing. Rejects when nft ended before it
-   * answered: then it is not known whether the commands were applied.
+   * Applies `commands` as one transaction. Resolves with nft's error message, with '' on success, or with undefined when the
+   * session can't handle these commands and did nothing. Rejects when nft exits before it answers, in which case the commands may
+   * or may not have been applied.
    */
   run(commands: readonly string[]): Promise<string | undefined> {
     const line = commands.join(separator);
@@ -49,11 +49,11 @@ export class NftSession {
       return isSuitable ? program && (await request(program, line)) : undefined;
     });
     turn.catch(() => {});
-    // The session is started all the same: long commands are usually followed by short ones.
+    // Start the session even if it can't run these commands, because long commands are usually followed by short commands.
     return isSuitable ? turn : Promise.resolve(undefined);
   }
 
-  /** The running `nft`, or a new one; undefined where it can't be used. */
+  /** Returns the running `nft`, starting it if necessary. Returns undefined when interactive mode is not supported. */
   async #running(): Promise<Coprocess | undefined> {
     this.#isSupported ??= await this.#test();
     if (!this.#isSupported) return undefined;
@@ -71,7 +71,7 @@ export class NftSession {
     return program;
   }
 
-  /** Whether this version of nft has an interactive mode that answers the mark as expected. */
+  /** Whether this version of nft has an interactive mode that responds to the end marker as expected. */
   async #test(): Promise<boolean> {
     const { errors } = await this.#shells.run(this.#command, `${mark}\n`);
     return ownError.test(errors);
@@ -79,8 +79,8 @@ export class NftSession {
 }
 
 /**
- * The first error of a session's response to `commands`, with the command that caused it. nft itself quotes the whole
- * transaction and marks the place in the line below.
+ * Returns the first error in the session's response, together with the command that caused it. nft itself quotes the whole
+ * transaction and marks the position in the line below.
  */
 export function withFailedCommand(errors: string, commands: readonly string[]): string {
   const [reason = '', ...rest] = errors.split('\n');
@@ -93,7 +93,7 @@ export function withFailedCommand(errors: string, commands: readonly string[]): 
   return column < 0 || failed === undefined ? reason : `${reason}, in: ${failed}`;
 }
 
-/** nft's error message for `line`; '' when there is none. */
+/** Sends `line`, and resolves with nft's error message, or with '' on success. */
 function request(program: Coprocess, line: string): Promise<string> {
   return program.ask(`${line}\n${mark}\n`, ({ output, errors }) => {
     output.resume();
@@ -109,7 +109,7 @@ function untilOwnError(errors: Socket): Promise<string> {
       const found = ownError.exec(text);
       if (found === null) return;
       errors.off('data', onData);
-      // Removes the marks that nft prints below the word, which belong to the request before.
+      // Strip the position markers that nft prints below the end mark. They belong to the previous request.
       resolve(text.slice(0, found.index).replace(pointers, '').trim());
     };
     errors.on('data', onData);

@@ -1,6 +1,6 @@
 /**
- * A pool of shells that start programs for this process, which is much cheaper than starting them itself
- * (coprocess.ts). In: a program, its parameters, its input. Out: its output and its exit code.
+ * A pool of shells that start programs for the daemon, which is much cheaper than starting them directly (see coprocess.ts). In:
+ * a program, its parameters and its input. Out: its output and its exit code.
  */
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -12,11 +12,11 @@ export interface CommandResult {
   readonly errors: string;
 }
 
-/** As many as reading the whole state of the kernel uses at once; further ones end after use. */
+/** Enough idle shells are kept to read the kernel's whole state in parallel. Additional shells exit after use. */
 const maxIdle = 8;
-/** Evaluates each line of its input until that is closed. */
+/** The shell script, which evaluates each input line until EOF. */
 const loop = `newline='\n'; while IFS= read -r line; do eval "$line"; done`;
-/** Marks the end of a program's output; random, so that no program prints it. */
+/** The marker for the end of a program's output. It is random, so that no program prints it by accident. */
 const mark = randomBytes(12).toString('hex');
 const lastLine = new RegExp(`\\n${mark} (\\d+)\\n$`);
 const printMark = `printf '\\n${mark} %s\\n' $?`;
@@ -24,16 +24,13 @@ const printMark = `printf '\\n${mark} %s\\n' $?`;
 export class ShellPool {
   readonly #idle = new Set<Coprocess>();
 
-  /**
-   * Runs `command` with `input` as its standard input. Rejects when the shell can't be started or ends before
-   * the command.
-   */
+  /** Runs `command` with `input` as its standard input. Rejects when the shell can't be started or exits before the command does. */
   async run(command: readonly string[], input: string): Promise<CommandResult> {
     const shell = this.#idle.values().next().value ?? this.#start();
     this.#idle.delete(shell);
     const program = command.map(quoted).join(' ');
     const size = Buffer.byteLength(input);
-    // dd reads the whole input, whether the program reads it or not: the shell's next line begins behind it.
+    // dd consumes the whole input even if the program doesn't, so that the shell's next command starts after it.
     const pipeline = `dd bs=${size} count=1 iflag=fullblock 2>/dev/null | ${program}`;
     const line = `${size > 0 ? pipeline : `${program} </dev/null`}; ${printMark}; ${printMark} >&2\n`;
     const [output, errors] = await shell.ask(line + input, (printed) =>
@@ -50,7 +47,7 @@ export class ShellPool {
   }
 }
 
-/** The output before the mark, and the exit code behind it. */
+/** Reads the output before the end mark, and the exit code after it. */
 function untilMark(stream: Socket): Promise<{ text: string; code: number }> {
   const longest = mark.length + 8;
   return new Promise((resolve) => {
@@ -69,7 +66,7 @@ function untilMark(stream: Socket): Promise<{ text: string; code: number }> {
   });
 }
 
-/** `word`, quoted for the shell. */
+/** Quotes `word` for the shell. */
 function quoted(word: string): string {
   return `'${word.replaceAll("'", `'\\''`).replaceAll('\n', `'"$newline"'`)}'`;
 }

@@ -14,7 +14,7 @@ export class SysctlBackup {
   readonly #log: Log;
   #values = new Map<string, string>();
 
-  /** `folder`: the directory of the file, <data-dir>/agent. */
+  /** `folder` is the directory of the backup file: <data-dir>/agent. */
   constructor(folder: string, log: Log) {
     this.#file = join(folder, 'settings-before.json');
     this.#log = log;
@@ -26,14 +26,14 @@ export class SysctlBackup {
   }
 
   async load(): Promise<void> {
-    const consequence = 'kernel settings that shoald has changed are not restored when this node leaves';
+    const consequence = 'kernel settings that shoald has changed will not be restored when this node leaves';
     const saved = await readRebuildableJsonFile<Record<string, string>>(this.#file, this.#log, consequence);
     if (saved) this.#values = new Map(Object.entries(saved));
   }
 
   /**
-   * Saves the values of `paths` that are not saved yet. To be called before anything changes them; the engine
-   * changes some, too, when it creates a network of ours. Throws what `read` throws.
+   * Saves the values of `paths` that are not saved yet. Call it before anything changes them, including the engine, which changes
+   * some settings when it creates one of our networks. Throws the errors of `read`.
    */
   async save(
     paths: Iterable<string>,
@@ -45,10 +45,7 @@ export class SysctlBackup {
     await this.#write();
   }
 
-  /**
-   * Deletes the values that `wanted` no longer has: they have been restored, or belong to someone else by
-   * now.
-   */
+  /** Deletes the saved values that are not in `wanted`. Those settings have been restored, or another program has taken them over. */
   async keepOnly(wanted: ReadonlyMap<string, string>): Promise<void> {
     const gone = [...this.#values.keys()].filter((path) => !wanted.has(path));
     if (gone.length === 0) return;

@@ -1,19 +1,17 @@
 /**
- * Timeouts of conntrack entries for connections that our rules sent on. Pure. They are shorter than the
- * host's for:
+ * Conntrack timeouts for connections that our rules forwarded. Pure. They are shorter than the host's timeouts for:
  *
- * - Connections that got no answer. The client retries after a second and must then be sent to another task,
- *   because this one may have stopped or its node may be lost.
- * - Connections that have ended. When a container ends, the engine lists its conntrack entries and then
- *   deletes them by their addresses and ports. That also deleted entries of new connections that a client had
- *   opened from the same port in between, whatever their destination. A connection can still be lost this way
- *   when it ends within the last second of its container and its client takes the same port again while the
- *   engine goes through its list.
- * - The vxlan packets themselves. Each connection inside them has its own source port and would be tracked
- *   for half a minute: tens of thousands of entries that nobody needs and that slow down every search.
+ * - Connections that got no answer. The client retries after a second and must then reach another task, because the first task
+ * may have stopped or its node may be lost.
+ * - Closed connections. When a container exits, the engine lists its conntrack entries and then deletes them by address and port.
+ * That also deletes the entry of any new connection that a client has meanwhile opened from the same port, whatever its
+ * destination. This can still happen when a connection closes in its container's last second and the client reuses the port while
+ * the engine works through its list.
+ * - The vxlan packets themselves. Each connection inside them has its own source port and would be tracked for half a minute.
+ * That would add tens of thousands of useless entries and slow down every search.
  */
 import type { NftObject } from './nft-objects.ts';
-/** Seconds by nft's name of a connection's state. */
+/** nft's name of a TCP state → its timeout in seconds. */
 export type TcpTimeouts = ReadonlyMap<string, number>;
 
 const shortTimeouts: TcpTimeouts = new Map([
@@ -22,21 +20,18 @@ const shortTimeouts: TcpTimeouts = new Map([
   ['close', 1],
 ]);
 
-/**
- * The timeout objects, and the rule statements that apply them to a new connection; empty where the kernel
- * does not support them.
- */
+/** The timeout objects, and the rule statements that apply them to a new connection. Empty if the kernel lacks support. */
 export interface Timeouts {
   readonly collections: readonly (readonly [string, NftObject])[];
   readonly tcp: readonly string[];
   readonly vxlan: readonly string[];
 }
 
-/** `hostTimeouts`: those of the host; undefined: the kernel does not support others. */
+/** `hostTimeouts` are the host's timeouts, or undefined when the kernel does not support custom timeouts. */
 export function timeoutsOf(hostTimeouts: TcpTimeouts | undefined): Timeouts {
   if (hostTimeouts === undefined) return { collections: [], tcp: [], vxlan: [] };
   const states = new Map([...hostTimeouts, ...shortTimeouts]);
-  // The name contains the values, because an existing timeout object can't be changed.
+  // The object's name includes the timeout values, because an existing timeout object can't be changed.
   const name = `tcp_${[...states.values()].join('_')}`;
   const policy = [...states].map(([state, seconds]) => `${state} : ${seconds}`).join(', ');
   const timeoutObject = (words: string): NftObject => ({

@@ -1,17 +1,17 @@
 /**
- * Deletes conntrack entries of UDP flows. The kernel keeps sending a flow to the address that it was first
- * sent to, and a UDP flow has no end: the entries for an address that gets no new connections are deleted, so
- * that its next packets go to another one. TCP needs this not: established connections stay with their task,
- * and the entries of those that get no answer expire by themselves (conntrack-timeouts.ts).
+ * Deletes conntrack entries of UDP flows. The kernel keeps sending a flow to its first destination, and a UDP flow never closes.
+ * So when an address is drained, its entries are deleted and the flows' next packets go to another address. TCP doesn't need
+ * this: established connections stay with their task, and the entries of unanswered connections expire by themselves
+ * (conntrack-timeouts.ts).
  */
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { Kernel } from '../kernel/kernel.ts';
-import { hexadecimalOf } from './ruleset.ts';
+import { formatHexadecimal } from './ruleset.ts';
 
 /**
- * To be called when no rule leads to `addresses` any more. Each run of the tool reads all entries, tens of
- * thousands on a busy host: so one run searches for all addresses, and only those found cost another run.
- * Rejects with 'unavailable' where the tool can't be run: then flows end after their idle timeout.
+ * To be called when no rule leads to `addresses` any more. Each run of the conntrack tool reads all entries, of which a busy host
+ * has tens of thousands. So one run searches for all addresses, and only addresses with entries cost another run. Rejects with
+ * 'unavailable' when the tool can't be run. Flows then end after their idle timeout.
  */
 export async function deleteStaleUdpFlows(kernel: Kernel, addresses: readonly string[]): Promise<void> {
   for (const isOfIpv6 of [false, true]) {
@@ -28,8 +28,9 @@ export async function deleteStaleUdpFlows(kernel: Kernel, addresses: readonly st
 }
 
 /**
- * To be called when rules for these published UDP ports were added. A client that was already sending has a conntrack
- * entry that leads to the host itself, and keeps it alive for as long as it uses the same source port. Errors: as above.
+ * To be called when rules for these published UDP ports were added. A client that was already sending has a conntrack entry that
+ * leads to the host itself, and keeps that entry alive as long as it uses the same source port. Rejects with 'unavailable' when
+ * the conntrack tool can't be run.
  */
 export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]): Promise<void> {
   if (ports.length === 0) return;
@@ -53,8 +54,9 @@ export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]
 }
 
 /**
- * To be called when the rules that redirect DNS queries were added. Earlier queries, such as those to the DNS process of
- * 0.2.0, have left entries that lead to port 53 itself. A query that reuses their source port would be refused. Errors: as above.
+ * To be called when the rules that redirect DNS queries were added. Earlier queries, for example to the DNS process of 0.2.0,
+ * have left entries that lead to port 53 itself, and a query that reuses their source port would be refused. Rejects with
+ * 'unavailable' when the conntrack tool can't be run.
  */
 export async function deleteUnredirectedQueries(
   kernel: Kernel,
@@ -69,12 +71,12 @@ export async function deleteUnredirectedQueries(
   if (removals.length > 0) await kernel.run('sh', ['-s'], `${removals.join('')}true\n`);
 }
 
-/** The same key for all spellings of an address. */
+/** Normalizes an address, so that all its spellings have the same key. */
 function keyOf(address: string): string {
-  return isIpv6(address) ? hexadecimalOf(address) : address;
+  return isIpv6(address) ? formatHexadecimal(address) : address;
 }
 
-/** The destination of each flow in the tool's listing: the source address of the reply direction. */
+/** Returns each flow's destination from conntrack's listing, where it appears as the source address of the reply direction. */
 function destinationsIn(listing: string): Set<string> {
   return new Set(
     listing.split('\n').flatMap((line) => {

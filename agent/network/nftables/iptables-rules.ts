@@ -9,25 +9,25 @@ import { dnsServerPort } from '../../../proto/options/ports.ts';
 import { bridgeName, type DesiredDataPlane } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
 
-export const forwardChain = 'SHOAL-FORWARD';
-export const inputChain = 'SHOAL-INPUT';
+const forwardChain = 'SHOAL-FORWARD';
+const inputChain = 'SHOAL-INPUT';
 /** The chain in which administrators restrict access to containers. */
 const userChain = 'DOCKER-USER';
 const userJump = `-A FORWARD -j ${userChain}`;
-/** A rule of the engine in FORWARD: a jump to one of its chains, or a rule for one of its bridges. */
+/** Matches an engine rule in FORWARD: a jump to one of the engine's chains, or a rule for one of its bridges. */
 const engineRule = / -j DOCKER(?!-USER)| -[io] (?:docker0|docker_gwbridge|br-[0-9a-f]{12}|shoal\d+) /;
 
 interface OwnChain {
   readonly name: string;
-  /** The built-in chain that jumps to it. */
+  /** The built-in chain that jumps to this chain. */
   readonly parent: string;
-  /** Without `-A NAME`, as `iptables -S` prints them; none: the chain is removed. */
+  /** The chain's rules as `iptables -S` prints them, without `-A NAME`. A chain without rules is removed. */
   readonly rules: readonly string[];
-  /** How many rules of the parent come before the jump. */
+  /** The number of rules in the parent chain that come before the jump. */
   readonly position: number;
 }
 
-/** Lines for `iptables-restore --noflush` that correct the filter table of `listing`; none when it is correct. */
+/** Returns the lines for `iptables-restore --noflush` that correct the filter table in `listing`, if it needs changes. */
 export function firewallCommands(
   listing: string,
   desired: DesiredDataPlane,
@@ -40,8 +40,8 @@ export function firewallCommands(
 }
 
 /**
- * Accepts connections that our tables sent to a task, and packets within one network. It comes directly before the
- * engine's rules, so that the administrator's rules apply to tasks as they do to other containers.
+ * Builds the chain that accepts packets within one network, and connections that our tables sent to a task. It comes directly
+ * before the engine's rules, so that the administrator's rules apply to tasks as they do to other containers.
  */
 function forwardChainOf(lines: readonly string[], { networks }: DesiredDataPlane): OwnChain {
   const others = foreignRules(lines, 'FORWARD', forwardChain);
@@ -63,8 +63,8 @@ function forwardChainOf(lines: readonly string[], { networks }: DesiredDataPlane
 }
 
 /**
- * Accepts what reaches the host from within the cluster's networks and has no documented port: DNS queries of containers,
- * and vxlan packets that come out of a WireGuard tunnel.
+ * Builds the chain that accepts internal traffic to undocumented ports of the host: containers' DNS queries, and vxlan packets
+ * that come out of a WireGuard tunnel.
  */
 function inputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv4' | 'ipv6'): OwnChain {
   const dns = ['udp', 'tcp'].map(

@@ -10,16 +10,16 @@ const trackedPath = 'net/netfilter/nf_conntrack_count';
 const trackedMaxPath = 'net/netfilter/nf_conntrack_max';
 
 export interface KernelCounters {
-  /** Connections that rules sent to a task since the table was created, by the kind of address. */
+  /** The number of connections that rules have sent to a task since the table was created, by the kind of address. */
   readonly connections: { readonly virtual_address: number; readonly published_port: number };
   /** Packets that rules dropped or rejected, by reason. */
   readonly drops: Readonly<Record<'stranger' | 'unencrypted' | 'isolated' | 'refused', number>>;
-  /** Conntrack entries of the whole host, and their limit. */
+  /** The number of conntrack entries on the whole host, followed by the limit. */
   readonly tracked: number;
   readonly trackedMax: number;
 }
 
-/** Never rejects: what can't be read is zero. */
+/** Never rejects. Counters that can't be read are zero. */
 export async function readKernelCounters(kernel: Kernel): Promise<KernelCounters> {
   const [listing, settings] = await Promise.all([
     kernel.run('nft', ['-j', 'list', 'counters', 'table', ...inetTable.split(' ')]).catch(() => ''),
@@ -46,7 +46,7 @@ interface ListedCounter {
   readonly packets?: number;
 }
 
-/** Packets by the counter's name, out of `nft -j list counters`; empty text: none. */
+/** Parses the output of `nft -j list counters` into packet counts by counter name. Empty text gives no counters. */
 export function parseCounters(listing: string): Map<string, number> {
   if (listing.trim() === '') return new Map();
   const { nftables = [] } = JSON.parse(listing) as { nftables?: readonly { counter?: ListedCounter }[] };

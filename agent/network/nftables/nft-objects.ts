@@ -1,7 +1,7 @@
 /**
- * A named object of a table. A map or set has a type and elements, key → verdict ('' for a set's). A counter
- * has neither, its values are the kernel's. A timeout has only a type, and equal names mean equal timeouts,
- * because nft lists only some of the values.
+ * A named object of a table. A map or set has a type and elements (key → verdict, or '' in a set). A counter has neither, because
+ * the kernel keeps its values. A timeout has only a type. Timeouts are compared by name, because nft lists only some of their
+ * values.
  */
 export interface NftObject {
   readonly kind: 'map' | 'set' | 'counter' | 'ct timeout';
@@ -10,7 +10,7 @@ export interface NftObject {
 }
 
 export interface Chain {
-  /** `type … hook … priority …; policy …;` for a base chain; empty for a chain that only rules jump to. */
+  /** The hook declaration of a base chain (`type … hook … priority …; policy …;`). Empty for a regular chain. */
   readonly hook: string;
   readonly rules: readonly string[];
 }
@@ -20,7 +20,7 @@ export interface Table {
   readonly chains: ReadonlyMap<string, Chain>;
 }
 
-/** By family and name: 'inet shoal', 'bridge shoal'. */
+/** Tables by family and name, such as 'inet shoal' and 'bridge shoal'. */
 export type Ruleset = ReadonlyMap<string, Table>;
 
 export const inetTable = 'inet shoal';
@@ -28,8 +28,8 @@ export const inetTable = 'inet shoal';
 export const bridgeTable = 'bridge shoal';
 
 /**
- * Whether `name` has a prefix of ours. Every object and chain needs one, because nft rejects a name that is one of its
- * keywords, and each release has more keywords.
+ * Whether `name` has one of our prefixes. Every object and chain needs a prefix, because nft rejects names that are keywords, and
+ * each release adds keywords.
  */
 export function hasPrefix(name: string): boolean {
   return /^(?:shoal|vip[46]|port|tcp)_/.test(name);

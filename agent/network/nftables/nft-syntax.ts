@@ -16,7 +16,7 @@ import {
 const elementsPerCommand = 500;
 const ours: ReadonlySet<string> = new Set([inetTable, bridgeTable]);
 
-/** Our tables in the output of `nft -nn -s list ruleset`; those of others are skipped. */
+/** Parses our tables from the output of `nft -nn -s list ruleset`, and skips all other tables. */
 export function parseRuleset(listing: string): Ruleset {
   const tables = new Map<string, Table>();
   for (const { head, body } of blocks(listing.split('\n'))) {
@@ -26,12 +26,13 @@ export function parseRuleset(listing: string): Ruleset {
   return tables;
 }
 
-/** The table of an engine that writes its rules with nftables, after its family. */
+/** The name, without the family, of the table that an engine with the nftables backend creates. */
 const engineTable = 'docker-bridges';
 
 /**
- * Bridges that the engine's own tables in the output of `nft list ruleset` close to packets from outside, except for
- * ports that the engine published: `ip shoal5`, `ip6 shoal5`. The last rule of a bridge's chain decides.
+ * Finds the bridges on which the engine's own tables drop external packets, except to ports that the engine published. `listing`
+ * is the output of `nft list ruleset`, and results look like `ip shoal5` or `ip6 shoal5`. The last rule of a bridge's chain
+ * decides.
  */
 export function bridgesClosedByEngine(listing: string): ReadonlySet<string> {
   const closed = new Set<string>();
@@ -51,7 +52,7 @@ interface Block {
   readonly body: readonly string[];
 }
 
-/** `head { … }` at the outermost level of `lines`, and the lines within, one step less indented. */
+/** Returns the outermost `head { … }` blocks of `lines`, each with its inner lines unindented by one level. */
 function blocks(lines: readonly string[]): Block[] {
   const found: Block[] = [];
   let open: { head: string; body: string[] } | undefined;
@@ -89,12 +90,12 @@ function parseChain(lines: readonly string[]): Chain {
   return { hook: isHook ? lines[0]! : '', rules: (isHook ? lines.slice(1) : lines).map(asWritten) };
 }
 
-/** Newer releases of nft list the target address of a neighbour solicitation by a name that older ones don't accept. */
+/** Restores the old name of a neighbour solicitation's target field. Newer nft lists a name that older releases don't accept. */
 function asWritten(line: string): string {
   return line.replace('icmpv6 taddr', '@th,64,128');
 }
 
-/** How nft before 1.0.3 lists the type of a set that was created with `typeof` and part of a packet. */
+/** The type that nft before 1.0.3 lists for a set that was created with `typeof` and a raw packet field. */
 const untyped = 'type 0';
 
 function parseCollection(kind: 'map' | 'set', lines: readonly string[]): NftObject {
@@ -103,16 +104,16 @@ function parseCollection(kind: 'map' | 'set', lines: readonly string[]): NftObje
   const elements = new Map<string, string>();
   for (const element of list.split(/,\s+/).filter((one) => one !== '')) {
     const [key = '', verdict = ''] = element.split(' : ');
-    // Its elements are listed as decimal numbers, and were written as hexadecimal ones.
+    // The elements of an untyped set are listed in decimal, but we write them in hexadecimal.
     elements.set(type === untyped ? `0x${BigInt(key).toString(16)}` : key, verdict);
   }
   return { kind, type, elements };
 }
 
 /**
- * The commands for `nft -f` that make `actual` equal to `desired`; none when it is. Only differences are
- * changed, except that a table is created again when a chain's hook or a set's type differs, and when it has
- * names without a prefix, which nft may be unable to delete one by one.
+ * Returns the commands for `nft -f` that make `actual` equal to `desired`. Normally only the differences are changed. A table is
+ * recreated when a chain's hook or a set's type differs, or when it has names without a prefix, which nft may be unable to delete
+ * individually.
  */
 export function rulesetCommands(actual: Ruleset, desired: Ruleset): string[] {
   const commands: string[] = [];

@@ -1,9 +1,10 @@
 /**
- * Keeps the rules of one node in sync, separately from the rest of its data plane, because a change of
- * endpoints must be programmed soon, even while the engine and the interfaces are busy. In: the desired
- * state. Out: ports reserved, rules replaced in one transaction, and a proxy for the ports that rules can't
- * serve; ports that another program has are left out. One change runs at a time. While the programmed rules
- * are known only the differences are worked out, otherwise they are read from the kernel.
+ * Keeps a node's rules in sync. This runs separately from the rest of the data plane, because endpoint changes must be programmed
+ * quickly even while the engine and the interfaces are busy. In: the desired state. Out: reserved ports, rules replaced in one
+ * transaction, and a proxy for the ports that rules can't serve.
+ *
+ * Ports that another program uses are left out. One change runs at a time. The rules are read from the kernel only when the
+ * programmed rules are not known.
  */
 
 import pLimit from 'p-limit';
@@ -18,12 +19,12 @@ import { ruleChanges } from '../reconcile-plan.ts';
 import { deleteFlowsToHost, deleteUnredirectedQueries } from './conntrack.ts';
 import { type KernelCounters, readKernelCounters } from './kernel-counters.ts';
 import { parseRuleset, rulesetCommands } from './nft-syntax.ts';
-import { type RulesetOptions, rulesetOf } from './ruleset.ts';
+import { buildRuleset, type RulesetOptions } from './ruleset.ts';
 
-/** Parameters of `nft` for a listing in the form in which the rules are generated. */
+/** The `nft` parameters that list the ruleset in the same form in which we generate rules. */
 export const listRuleset: readonly string[] = ['-nn', '-s', 'list', 'ruleset'];
 
-/** After so many attempts that other changes interrupted, the kernel is read while all other changes wait. */
+/** After this many reads of the ruleset were invalidated by concurrent changes, the next read blocks all changes. */
 const maxReads = 5;
 
 /** The kernel's ruleset, and the value of #turns when it was read. */
@@ -37,12 +38,12 @@ export class RuleSync {
   readonly #options: () => RulesetOptions;
   readonly #ports = new PortReservations();
   readonly #proxy: TcpProxy;
-  /** The state whose rules are programmed; undefined: not known. */
+  /** The state whose rules are programmed, or undefined when that is not known. */
   #programmedState: DesiredDataPlane | undefined;
   #closed: ClosedPorts = new Map();
   #refused: ReadonlyMap<string, string> = new Map();
   readonly #inTurn = pLimit(1);
-  /** Counts the starts and ends of changes, to detect one that happened in between. */
+  /** Incremented when a change starts and when it ends, to detect changes that happen during a read. */
   #turns = 0;
 
   constructor(kernel: Kernel, clock: Clock, options: () => RulesetOptions) {
@@ -51,7 +52,7 @@ export class RuleSync {
     this.#options = options;
   }
 
-  /** The state whose rules are programmed; undefined: not known. */
+  /** The state whose rules are programmed, or undefined when that is not known. */
   get programmed(): DesiredDataPlane | undefined {
     return this.#programmedState;
   }
@@ -72,7 +73,7 @@ export class RuleSync {
     };
   }
 
-  /** Published ports that can't be used on this host, by portKey, and why. */
+  /** portKey → the reason, for each published port that can't be used on this host. */
   get refusedPorts(): ReadonlyMap<string, string> {
     return this.#refused;
   }
@@ -83,17 +84,16 @@ export class RuleSync {
   }
 
   /**
-   * Programs the rules of the state that `desired` returns when it is this change's turn; resolves with that
-   * state. `readsKernel`: compare with the kernel's rules, even if the programmed ones are known. Rejects
-   * with 'unavailable'.
+   * Waits for earlier changes, then programs the rules for the state that `desired` returns, and resolves with that state. With
+   * `readsKernel`, it compares with the kernel's rules even if the programmed rules are known. Rejects with 'unavailable'.
    */
   async sync(desired: () => DesiredDataPlane, readsKernel: boolean): Promise<DesiredDataPlane> {
     for (let reads = 1; ; reads += 1) {
       // Reading a large ruleset takes long, so other changes continue meanwhile.
       const listing = readsKernel ? await this.#readRuleset() : undefined;
       const state = await this.#inTurn(() =>
-        // A change in between makes the listing useless. The last attempt reads it again within its turn,
-        // which delays all other changes.
+        // A concurrent change invalidates the listing. The last attempt reads the ruleset while it holds the queue, which delays
+        // all other changes.
         listing === undefined || this.#isCurrent(listing) || reads === maxReads
           ? this.#program(desired(), listing)
           : undefined,
@@ -102,9 +102,7 @@ export class RuleSync {
     }
   }
 
-  /**
-   * Retries the ports that are closed. Whether one is open now: then the rules must be synced again.
-   */
+  /** Retries the closed ports. Returns true if any port has opened, in which case the rules must be synced again. */
   retryPorts(): Promise<boolean> {
     return this.#inTurn(async () => {
       const isOneFree = await this.#ports.retry();
@@ -112,7 +110,7 @@ export class RuleSync {
     });
   }
 
-  /** Whether nothing was changed since the listing was read. */
+  /** Whether the rules are unchanged since the listing was read. */
   #isCurrent(listing: Listing): boolean {
     return listing.turn === this.#turns;
   }
@@ -122,7 +120,7 @@ export class RuleSync {
     return { text: await this.#kernel.run('nft', listRuleset), turn };
   }
 
-  /** `listing`: the kernel's ruleset; undefined: it is read only if the programmed rules are not known. */
+  /** `listing` is the kernel's ruleset. When it is undefined, the ruleset is read only if the programmed rules are not known. */
   async #program(desired: DesiredDataPlane, listing: Listing | undefined): Promise<DesiredDataPlane> {
     this.#closed = await this.#takePorts(desired);
     this.#refused = new Map([...this.#closed].flatMap(([key, why]) => (why ? [[key, why]] : [])));
@@ -132,14 +130,14 @@ export class RuleSync {
     let commands: readonly string[];
     if (programmed === undefined) {
       const { text } = listing && this.#isCurrent(listing) ? listing : await this.#readRuleset();
-      commands = rulesetCommands(parseRuleset(text), rulesetOf(allowed, options));
+      commands = rulesetCommands(parseRuleset(text), buildRuleset(allowed, options));
     } else {
       commands = ruleChanges(programmed, allowed, options);
     }
     this.#programmedState = undefined;
     if (commands.length > 0) {
       this.#turns += 1;
-      // A listing that is read during the change may be from before or after it.
+      // A listing that is read during this change may show either the old or the new rules.
       await this.#kernel.nft(commands).finally(() => {
         this.#turns += 1;
       });
@@ -149,20 +147,17 @@ export class RuleSync {
     return desired;
   }
 
-  /** `before`: undefined when the rules may have been missing. Later changes don't wait for this. */
+  /** `before` is undefined when the previous rules may have been missing. Later rule changes don't wait for this method. */
   #onPublished(before: DesiredDataPlane | undefined, after: DesiredDataPlane): void {
     const had = new Set(before && udpPortsOf(before).map(portKey));
     const added = udpPortsOf(after).flatMap((port) => (had.has(portKey(port)) ? [] : port.publishedPort));
-    // Without the tool, such flows end when their sender pauses.
+    // If the conntrack tool is missing, these flows expire when their sender pauses.
     deleteFlowsToHost(this.#kernel, added).catch(() => {});
     if (before !== undefined) return;
     deleteUnredirectedQueries(this.#kernel, after.networks.flatMap(nameserversOf)).catch(() => {});
   }
 
-  /**
-   * Lets the proxy listen on its ports and reserves the others; resolves with those that can't be used, and
-   * why.
-   */
+  /** Opens the proxy's ports and reserves the other ports. Resolves with the ports that can't be used, and why. */
   async #takePorts(desired: DesiredDataPlane): Promise<ClosedPorts> {
     const isDnsPort = ({ publishedPort }: HostPort) => publishedPort === dnsServerPort;
     const dnsPorts = desired.services.flatMap(({ ports }) => ports.filter(isDnsPort));
@@ -172,7 +167,7 @@ export class RuleSync {
     const forProxy = new Map(
       [...proxiedPortsOfMesh(desired, this.#options().nodeId)].filter(([, port]) => !isDnsPort(port)),
     );
-    // A port that moves between the two must first be released.
+    // A port that moves between the rules and the proxy must be released first.
     this.#ports.keepOnly(forRules);
     const ofProxy = await this.#proxy.take(forProxy);
     const closed = new Map([...(await this.#ports.reserve(forRules)), ...ofProxy]);
@@ -185,7 +180,7 @@ export class RuleSync {
     return this.#proxy.settled();
   }
 
-  /** `desired` without the ports that can't be used. */
+  /** Returns `desired` without the ports that can't be used. */
   allowed(desired: DesiredDataPlane): DesiredDataPlane {
     const isRefused = (port: HostPort) => this.#closed.has(portKey(port));
     if (this.#closed.size === 0) return desired;
@@ -197,7 +192,7 @@ export class RuleSync {
     return { ...desired, services };
   }
 
-  /** Leaves the rules in place, releases the ports and ends the proxy's connections. */
+  /** Leaves the rules in place, releases the ports and closes the proxy's connections. */
   async stop(): Promise<void> {
     await this.#inTurn(() => {});
     this.#ports.stop();

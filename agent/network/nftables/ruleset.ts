@@ -36,27 +36,25 @@ import {
 
 export interface RulesetOptions {
   readonly nodeId: string;
-  /** The kernel lacks br_netfilter: packets between two ports of a bridge pass no IP rules. */
+  /** Whether the kernel lacks br_netfilter, so that packets between two ports of a bridge bypass the IP rules. */
   readonly lacksBridgeFilter?: boolean;
-  /**
-   * How long the host tracks a connection in each state; absent: the kernel does not support other timeouts.
-   */
+  /** How long the host tracks a connection in each state. Absent when the kernel does not support custom timeouts. */
   readonly tcpTimeouts?: TcpTimeouts;
 }
 
-/** Names of the counters: connections that rules sent on, and packets that they dropped or rejected. */
+/** Names of the counters for forwarded connections, and for dropped or rejected packets. */
 export const counters = {
   /** All new connections to a virtual address or a published port. */
   sentOn: 'shoal_sent_on',
-  /** Those of them to a virtual address. */
+  /** New connections to a virtual address only. */
   sentOnVirtual: 'shoal_sent_on_virtual',
-  /** Vxlan packets from hosts that are no peers. */
+  /** Vxlan packets from hosts that are not peers. */
   strangers: 'shoal_strangers',
   /** Packets of encrypted networks outside of a tunnel. */
   unencrypted: 'shoal_unencrypted',
-  /** Packets from one network into another, or out of an internal one. */
+  /** Packets that cross from one network into another, or leave an internal network. */
   isolated: 'shoal_isolated',
-  /** Packets to a virtual address or published port without a task, or whose network the client is not on. */
+  /** Packets to a virtual address or published port that has no task, or that is on a network to which the client is not attached. */
   refused: 'shoal_refused',
 } as const;
 
@@ -67,76 +65,74 @@ function counted(name: (typeof counters)[keyof typeof counters]): string {
 const portType = 'inet_proto . inet_service';
 const tcpNumber = 6;
 const udpNumber = 17;
-/** As numbers: a neighbour solicitation, and a connection whose destination was rewritten. */
+/** Two match expressions in nft's numeric form: a neighbour solicitation, and a connection whose destination was rewritten. */
 const solicitation = 'icmpv6 type 135';
 const isRewritten = 'ct status 0x20';
 const isSentOn = `oifname "shoal*" ${isRewritten}`;
-/** Established or related. */
+/** Matches the conntrack states "established" and "related". */
 const isOfConnection = 'ct state 0x2,0x4';
 /** The network id in a vxlan packet. */
 const vxlanIdField = '@th,96,24';
-/** The payload of a probe of `shoal doctor`: too short to carry a frame into a network. */
+/** The payload size of a `shoal doctor` probe. The payload is too short to carry an Ethernet frame into a network. */
 export const portProbeBytes = 12;
 export const isPortProbe = `udp length ${8 + portProbeBytes}`;
 const isLocalAddress = 'fib daddr type 2';
-/** Only new connections: replies to requests that the host itself sent from such a port must pass. */
+/** Matches only new connections, because replies to requests that the host itself sent from such a port must pass. */
 const toPublished = `ct state 0x8 ${isLocalAddress} meta l4proto . th dport @shoal_published`;
 /**
- * Packets within a bridge: without a new source address the reply would bypass the rules, and the client
- * would get it from an address that it did not contact.
+ * Masquerades packets within a bridge. Otherwise the reply would bypass the rules, and reach the client from an address that it
+ * did not contact.
  */
 const translatesAll = `iifname . oifname @shoal_same ${isRewritten} masquerade`;
 /**
- * Packets from ::1 can't leave the host, even with a rewritten source address. Connections to ::1 are
- * therefore not sent on: they are refused at once instead of timing out.
+ * Packets from ::1 can't leave the host, even with a rewritten source address. Connections to ::1 are therefore not forwarded, so
+ * they are refused immediately instead of timing out.
  */
 const notFromItself = 'ip6 daddr ::1 return';
 /**
- * The priority of a second chain for new connections that the first one did not send on. A packet that is
- * passing the rules while they are replaced is still checked against the old ones, whose map of addresses is
- * empty from that moment: some 10 of 300,000 connections were refused while a rule was replaced 50 times a
- * second. When the packet reaches the second chain, the new rules are in force.
+ * The priority of a second chain, which catches new connections that the first chain did not forward. A packet in flight while
+ * the rules are replaced is still checked against the old rules, whose address map is empty by then. Without this chain, about 10
+ * of 300,000 connections were refused while a rule was replaced 50 times a second. When the packet reaches the second chain, the
+ * new rules are in force.
  */
 const secondPriority = -105;
 /**
- * Lets a client on the host itself reach another task when a node is lost. The kernel does not repeat a SYN that still
- * waits for ARP, and after 3 s it would end the connection with "host unreachable". Without that message it repeats the SYN.
+ * Drops ICMP "host unreachable" errors, so that a client on this host can reach another task when a node is lost. The kernel does
+ * not retransmit a SYN that still waits for ARP, and after 3 s it would end the connection with that error. When the error is
+ * dropped, the kernel retransmits the SYN.
  */
 const keepsRetrying = ['icmp type 3 icmp code 1', 'icmpv6 type 1 icmpv6 code 3'].map(
   (unreachable) =>
     `iifname "lo" ${unreachable} ${isRewritten} ct protocol ${tcpNumber} ct protocol . ct original proto-dst @shoal_published drop`,
 );
 /**
- * A neighbour can address a packet to the host's loopback address. The kernel would drop it, but only after our rules,
- * or those of an engine before 28, have sent it to a task, and not at all on the ingress network's bridge.
+ * Drops packets that a neighbour addresses to this host's loopback range. The kernel's own check comes too late, after our rules
+ * (or those of an engine before 28) have sent the packet to a task, and it is disabled on the ingress network's bridge.
  */
 const loopbackGuard = 'iifname != "lo" ip daddr 127.0.0.0/8 drop';
-/** For each family, a packet's destination as the sets of bound ports have it. */
+/** The expression for a packet's destination in each address family, in the key format of the sets of bound ports. */
 const destinationOf = ['ip daddr . meta l4proto . th dport', 'ip6 daddr . meta l4proto . th dport'] as const;
 const boundSets = ['@shoal_bound4', '@shoal_bound6'] as const;
 const verdictOfPort = 'meta l4proto . th dport vmap @shoal_ports';
-/** Before the published ports, because a service may publish port 53. */
+/** These rules come before the rules for published ports, because a service may publish port 53. */
 const toDnsServer = ['udp', 'tcp'].map(
   (protocol) => `iifname . ip daddr @shoal_dns ${protocol} dport 53 redirect to :${dnsServerPort}`,
 );
 
 interface Draft {
-  /**
-   * Keys: the bridge that a connection comes from and the address, so that clients on other networks can't
-   * use it.
-   */
+  /** Virtual addresses, keyed by incoming bridge and address, so that clients on other networks can't use them. */
   readonly vips: readonly [Map<string, string>, Map<string, string>];
   /** All virtual addresses. */
   readonly allVips: readonly [Map<string, string>, Map<string, string>];
   readonly ports: Map<string, string>;
   /** All published ports, including those without a task. */
   readonly published: Map<string, string>;
-  /** Those of them that answer only on certain addresses, and the same with each address. */
+  /** The published ports that are bound to specific addresses. `boundTo` lists the same ports with each address. */
   readonly bound: Map<string, string>;
   readonly boundTo: readonly [Map<string, string>, Map<string, string>];
   /** Addresses of this node's tasks behind a virtual address, each paired with itself. */
   readonly self: readonly [Map<string, string>, Map<string, string>];
-  /** Addresses of this node's tasks on the ingress network: connections to them keep the client's address. */
+  /** Addresses of this node's tasks on the ingress network. Connections to these tasks keep the client's source address. */
   readonly locals: readonly [Map<string, string>, Map<string, string>];
   readonly chains: Map<string, Chain>;
 }
@@ -147,8 +143,8 @@ export function isLookedUp(table: Table | undefined, map: string): boolean {
   return chains.some((chain) => chain?.rules.some((rule) => rule.endsWith(`vmap @${map}`)) === true);
 }
 
-/** The tables for the desired state; none without networks. */
-export function rulesetOf(desired: DesiredDataPlane, options: RulesetOptions): Ruleset {
+/** Builds the tables for the desired state. There are no tables when the node has no networks. */
+export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions): Ruleset {
   if (desired.networks.length === 0) return new Map();
   const draft: Draft = {
     vips: [new Map(), new Map()],
@@ -182,7 +178,7 @@ export function rulesetOf(desired: DesiredDataPlane, options: RulesetOptions): R
   ]);
 }
 
-/** 0 for IPv4, 1 for IPv6: the index of a family's half of a draft. */
+/** Returns 0 for IPv4 and 1 for IPv6, which is the index into the pairs of maps in a Draft. */
 function familyOf(address: string): 0 | 1 {
   return isIpv6(address) ? 1 : 0;
 }
@@ -192,7 +188,7 @@ interface Backend {
   readonly weight: number;
 }
 
-/** The addresses of one family that get new connections, always in the same order. */
+/** Returns the service's backends in one address family that accept new connections, in a stable order. */
 function backends(service: DesiredService, networkId: string, family: 0 | 1, onlyNodeId?: string): Backend[] {
   return service.endpoints
     .filter(({ isDraining, nodeId }) => !isDraining && (onlyNodeId === undefined || nodeId === onlyNodeId))
@@ -261,7 +257,7 @@ function addPort(
 }
 
 /**
- * The rule that sends a new connection to one of `all`: in turn, or at random by weight where the weights
+ * Returns the rule that sends a new connection to one of `all`. It uses round robin, or a weighted random choice when the weights
  * differ.
  */
 function rewrite(family: 0 | 1, all: readonly Backend[], port?: number): string {
@@ -326,7 +322,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ),
     ...timeouts.collections,
   ]);
-  // Counted first, because a masquerade ends the chain.
+  // The counting rules come first, because a masquerade ends the chain.
   const post = [
     ...countingRules(),
     ...timeouts.tcp.map((words) => `${isSentOn} meta l4proto ${tcpNumber} ${words}`),
@@ -334,7 +330,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...sourceRules(ingress && bridgeName(ingress)),
   ];
   const published = `${isLocalAddress} ${verdictOfPort}`;
-  // Without the short timeouts a repeated SYN would go to the same task, and an early error is better.
+  // Without the short timeouts, a retransmitted SYN would go to the same task, so an early error is better than retrying.
   const retried = timeouts.tcp.length > 0 ? keepsRetrying : [];
   const destinations = [
     ...toDnsServer,
@@ -343,7 +339,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     published,
   ];
   const chains = new Map<string, Chain>([
-    // Before connection tracking: a packet from an unknown host must not create a conntrack entry.
+    // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
     ['shoal_guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort) }],
     [
       'shoal_leave',
@@ -374,19 +370,19 @@ function guardRules(port: number): string[] {
     dropUnencrypted('iifname', port),
     // WireGuard has verified the sender of packets from a tunnel.
     `iifname "${tunnelPattern}" accept`,
-    // Nodes test the port before they share a network.
+    // Port probes are accepted from any host, because nodes test the port before they share a network.
     `udp dport ${port} ${isPortProbe} accept`,
     `udp dport ${port} ip saddr != @shoal_peers4 ${counted(counters.strangers)} drop`,
     `udp dport ${port} ip6 saddr != @shoal_peers6 ${counted(counters.strangers)} drop`,
   ];
 }
 
-/** Drops packets of encrypted networks outside of a tunnel. There should be none. */
+/** Drops packets of encrypted networks that are outside a tunnel. Such packets should never occur. */
 function dropUnencrypted(side: 'iifname' | 'oifname', port: number): string {
   return `${side} != "${tunnelPattern}" udp dport ${port} ${vxlanIdField} @shoal_secret ${counted(counters.unencrypted)} drop`;
 }
 
-/** Each connection that was sent on passes these rules once. */
+/** Returns the rules that count forwarded connections. Each connection passes them exactly once. */
 function countingRules(): string[] {
   return [
     `${isSentOn} ${counted(counters.sentOn)}`,
@@ -415,9 +411,8 @@ function sourceRules(ingressBridge: string | undefined): string[] {
 }
 
 /**
- * Isolates the networks: all packets within a network pass, into a network only connections that our tables
- * sent there, and nothing leaves an internal one. The engine isolates its bridges, too, but not for IPv6
- * (20.10), and by its own rules.
+ * Isolates the networks. All packets within a network pass, only connections that our tables forwarded may enter a network, and
+ * nothing may leave an internal network. The engine also isolates its bridges, but by its own rules, and in 20.10 not for IPv6.
  */
 function isolationRules(networks: readonly DesiredNetwork[]): string[] {
   const internal = networks.filter(({ isInternal }) => isInternal).map(bridgeName);
@@ -431,13 +426,12 @@ function isolationRules(networks: readonly DesiredNetwork[]): string[] {
 }
 
 /**
- * Rejects connections to a virtual address that were not sent on, because the service has no task or the
- * client is not on its network; otherwise the host's own listeners would get them. Neighbour solicitations
- * pass.
+ * Rejects connections to a virtual address that were not forwarded, because the service has no task or the client is not on its
+ * network. Otherwise the host's own listeners would get them. Neighbour solicitations pass.
  *
- * Rejects those to published ports as well: otherwise the socket that reserves the port
- * (port-reservations.ts) would accept and then close them, for example over IPv6 when the ingress network has
- * none. On the host's other addresses, the number of a bound port belongs to other programs.
+ * Also rejects unforwarded connections to published ports. Otherwise the socket that reserves the port (port-reservations.ts)
+ * would accept and then close them, for example over IPv6 when the ingress network has no IPv6. A port that is bound to one
+ * address stays available to other programs on the host's other addresses.
  */
 function refusalRules(): string[] {
   const refused = counted(counters.refused);
@@ -473,7 +467,7 @@ function bridgeRules(draft: Draft): Table {
         {
           kind: 'set',
           type: 'typeof @th,64,128',
-          elements: new Map(all(1).map((address) => [hexadecimalOf(address), ''])),
+          elements: new Map(all(1).map((address) => [formatHexadecimal(address), ''])),
         },
       ],
     ]),
@@ -483,7 +477,7 @@ function bridgeRules(draft: Draft): Table {
 
 const vxlanPattern = `${vxlanName({ vxlanId: 0 }).slice(0, -1)}*`;
 
-/** An IPv6 address as nft prints raw payload: 0x and its digits without leading zeros. */
-export function hexadecimalOf(address: string): string {
+/** Formats an IPv6 address as nft prints a raw payload: 0x, then the hexadecimal digits without leading zeros. */
+export function formatHexadecimal(address: string): string {
   return `0x${digitsOf(address).replace(/^0+(?=.)/, '')}`;
 }

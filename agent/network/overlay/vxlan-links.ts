@@ -21,9 +21,9 @@ export interface Vxlan {
   readonly name: string;
   readonly vxlanId: number;
   readonly bridge: string;
-  /** The interface that it sends through; empty: the host chooses one for each peer. */
+  /** The interface that the vxlan packets leave through. When it is empty, the host chooses an interface for each peer. */
   readonly device: string;
-  /** The source address of its packets; empty: the host chooses one for each peer. */
+  /** The source address of the vxlan packets. When it is empty, the host chooses an address for each peer. */
   readonly local: string;
   readonly port: number;
   readonly mtu: number;
@@ -32,7 +32,7 @@ export interface Vxlan {
 }
 
 export interface Links {
-  /** By the name of the interface. */
+  /** The vxlan interfaces by name. */
   readonly vxlans: ReadonlyMap<string, Vxlan>;
   /** Learned destinations of containers: `mac dev vxlan dst address`. */
   readonly learned: ReadonlySet<string>;
@@ -43,9 +43,9 @@ export interface Links {
 }
 
 export interface LinkOptions {
-  /** The node's own underlay address; empty: the host chooses one for each peer. */
+  /** The node's own underlay address. When it is empty, the host chooses an address for each peer. */
   readonly local: string;
-  /** The node's keys, for encrypted networks; none: it can't encrypt. */
+  /** The node's keys for encrypted networks. Without keys, the node can't encrypt. */
   readonly keys?: PublicKeys;
 }
 
@@ -54,11 +54,8 @@ const ownerAlias = 'shoal';
 /** The alias of a placeholder interface (stale-networks.ts). */
 export const holderAlias = 'shoal holder';
 
-/**
- * The desired links. `bridges`: those that the engine has; links on other ones are left out until their
- * bridge exists.
- */
-export function linksOf(
+/** Returns the desired links. `bridges` are the engine's existing bridges. A link is left out until its bridge exists. */
+export function planLinks(
   desired: DesiredDataPlane,
   bridges: ReadonlySet<string>,
   options: LinkOptions,
@@ -85,9 +82,7 @@ export function linksOf(
   return { vxlans, learned: new Set(), routes, addresses };
 }
 
-/**
- * Undefined for an encrypted network on a node that can't encrypt: it then has no connection to other hosts.
- */
+/** Returns undefined for an encrypted network on a node that can't encrypt. The network then has no connection to other hosts. */
 function vxlanOf(network: DesiredNetwork, port: number, options: LinkOptions): Vxlan | undefined {
   const route = network.isEncrypted ? encryptedRoute(network, options) : unencryptedRoute(network, options);
   return (
@@ -109,7 +104,7 @@ function unencryptedRoute({ peers }: DesiredNetwork, { local }: LinkOptions) {
   return { device: '', local, peers: underlays };
 }
 
-/** From the first key to the peers' first keys; peers without a known key are left out. */
+/** Returns the tunnel route from this node's first key to each peer's first key. Peers without a known key are left out. */
 function encryptedRoute(network: DesiredNetwork, { keys = [] }: LinkOptions) {
   const [own] = keys;
   if (own === undefined) return undefined;
@@ -126,7 +121,7 @@ export interface LinkCommands {
   readonly bridge: readonly string[];
 }
 
-/** The commands that make `actual` equal to `desired`; none when it is. */
+/** Returns the commands that make `actual` equal to `desired`. There are none when the two are already equal. */
 export function linkCommands(actual: Links, desired: Links): LinkCommands {
   const ip: string[] = [];
   const bridge: string[] = [];
@@ -156,10 +151,7 @@ export function linkCommands(actual: Links, desired: Links): LinkCommands {
   return { ip, bridge };
 }
 
-/**
- * Deletes learned entries that point to a host that is no peer any more; frames would be lost until they are
- * learned again.
- */
+/** Deletes learned entries that point to a former peer. Otherwise frames would be lost until the entries are learned again. */
 function staleEntryRemovals(actual: Links, desired: Links): string[] {
   return [...actual.learned].flatMap((entry) => {
     const [, name = '', address = ''] = /^\S+ dev (\S+) dst (\S+)$/.exec(entry) ?? [];
@@ -185,8 +177,8 @@ function addressCommands(
 ): string[] {
   const remove = kind === 'route' ? 'route del local' : 'address del';
   const add = kind === 'route' ? 'route replace local' : 'address replace';
-  // Duplicate address detection would find the other hosts, which have the same address on purpose; and
-  // nothing must be sent from it.
+  // `nodad` is needed because all hosts have the same address on purpose. `preferred_lft 0` keeps the address from being used as
+  // a source.
   const detail = kind === 'route' ? '' : ' nodad preferred_lft 0';
   const form = (entry: string) => (kind === 'route' ? entry : entry.replace(' dev ', '/128 dev '));
   return [
@@ -195,7 +187,7 @@ function addressCommands(
   ];
 }
 
-/** One interface in the output of `ip -json -details link`, as far as it is read here. */
+/** The fields that this file reads from one interface in the output of `ip -json -details link`. */
 interface ListedLink {
   readonly ifname?: string;
   readonly ifalias?: string;
@@ -240,19 +232,19 @@ interface ListedAddress {
 
 /** The JSON output of iproute2; it may be empty when there is nothing to list. */
 export interface Listings {
-  /** `ip -json -details link` */
+  /** The output of `ip -json -details link`. */
   readonly links: string;
-  /** `bridge -json fdb` */
+  /** The output of `bridge -json fdb`. */
   readonly neighbours: string;
-  /** `ip -json -4 route show table local` */
+  /** The output of `ip -json -4 route show table local`. */
   readonly routes: string;
-  /** `ip -json -6 address` */
+  /** The output of `ip -json -6 address`. */
   readonly addresses: string;
 }
 
 const bridgePattern = /^shoal\d+$/;
 
-/** Our links and bridges in the kernel's listings. */
+/** Parses our links and bridges from the kernel's listings. */
 export function parseLinks(listings: Listings): {
   readonly links: Links;
   readonly bridges: Set<string>;
@@ -285,7 +277,7 @@ export function parseLinks(listings: Listings): {
     vxlans.set(ifname, {
       name: ifname,
       vxlanId: data.id ?? 0,
-      // Reported without a bridge when it is down, so that the plan sets both again.
+      // An interface that is down is reported without a bridge, so that the plan attaches it and brings it up again.
       bridge: flags?.includes('UP') === true ? master : '',
       device: data.link ?? '',
       local: data.local ?? data.local6 ?? '',

@@ -1,23 +1,24 @@
 /**
- * The node's WireGuard keys and the interfaces that use them. In: the kernel, the plan's operations, time.
- * Out: public keys to announce to the other nodes, the one to send to first; interfaces created, changed and
- * removed. A private key is only in this process's memory and in the interface: a restarted process reads it
- * from there.
+ * Manages the node's WireGuard keys and the interfaces that use them. In: the kernel, the plan's operations, and time. Out: the
+ * public keys to announce, preferred key first, and created, changed or removed interfaces. A private key exists only in this
+ * process's memory and in its interface, from which a restarted process reads it.
  *
- * Keys are rotated in steps, each of which waits for the one before: the new key gets its interface; the
- * other nodes are told to send to it and start a handshake; when all have done so, packets are sent from it;
- * then the old one is removed.
+ * Keys are rotated in steps, each of which waits for the previous step:
+ * 1. The new key gets its interface.
+ * 2. The other nodes are asked to send to the new key and start a handshake.
+ * 3. When all nodes have done so, packets are sent from the new key.
+ * 4. The old key is removed.
  */
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import type { NetworkLack } from '../capability-probe.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import {
-  configurationOf,
   encodePublicKeys,
+  formatTunnelConfig,
   interfaceCommands,
   type KeySlot,
   type PublicKeys,
@@ -26,30 +27,32 @@ import {
   tunnelName,
 } from './wireguard.ts';
 
-/** What encrypts: the kernel, or a user-space program. */
+/** The WireGuard implementation: the kernel's, or a user-space program. */
 export type EncryptionKind = 'wireguard' | 'wireguard-go';
 
 const testInterface = 'shwgtrial';
-/** An old key is kept for this time after the new one is in use, at most a quarter of the period. */
+/** How long the old key is kept after the new key is in use. A quarter of the rotation period is used if that is shorter. */
 const maxLingerMs = 10 * 60_000;
-/** How often it checks whether all others had a handshake with the new key, at least 16 times in a period. */
+/** The longest interval between checks for peers' handshakes with the new key. Each rotation period has at least 16 checks. */
 const maxCheckMs = 5_000;
-/** The longest wait for handshakes: nodes without one are lost, or get the key when they are back. */
+/** The longest wait for handshakes. A node that has none by then is considered lost, and gets the new key when it returns. */
 const maxWaitMs = 10 * 60_000;
 
-export interface KeyringOptions {
+export interface KeyringOptions extends ClockAndLog {
   readonly kernel: Kernel;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly kind: EncryptionKind;
   readonly rotateEveryMs: number;
-  /** The keys or their order have changed. */
+  /** Called when the keys or their order have changed. */
   readonly onChange: () => void;
 }
 
 /**
- * How far the rotation is. `single`: there is no new key; `created`: it has no peers yet; `announced`: the
- * peers are told to use it; `used`: packets are sent from it.
+ * The stage of a key rotation:
+ *
+ * - `single`: there is no new key.
+ * - `created`: the new key has no peers yet.
+ * - `announced`: the peers have been asked to use the new key.
+ * - `used`: packets are sent from the new key.
  */
 type Stage = 'single' | 'created' | 'announced' | 'used';
 
@@ -58,9 +61,7 @@ interface Pair {
   readonly publicKey: string;
 }
 
-/**
- * Tests what this host can encrypt with; else returns why it can't. Removes everything that the tests create.
- */
+/** Finds a WireGuard implementation that works on this host, or returns why there is none. Removes everything that the tests create. */
 export async function probeEncryption(
   kernel: Kernel,
 ): Promise<{ readonly kind: EncryptionKind } | NetworkLack> {
@@ -69,13 +70,13 @@ export async function probeEncryption(
   } catch {
     return { cause: 'wireguard-tools', reason: 'the program wg is not installed (package wireguard-tools)' };
   }
-  // A process that was killed during its test left this interface.
+  // A process that was killed during this test may have left the interface behind.
   await kernel.ip([`link delete ${testInterface}`]).catch(() => {});
   try {
     await kernel.ip([`link add ${testInterface} type wireguard`, `link delete ${testInterface}`]);
     return { kind: 'wireguard' };
   } catch {
-    // Without kernel support the program is needed.
+    // The kernel has no WireGuard, so wireguard-go is tried next.
   }
   if (!existsSync('/dev/net/tun')) {
     return { cause: 'wireguard', reason: 'the kernel has no WireGuard, and wireguard-go needs /dev/net/tun' };
@@ -93,10 +94,9 @@ export async function probeEncryption(
 }
 
 /**
- * Starts wireguard-go for an interface. After the interface was deleted, the previous process takes a moment
- * to end and then removes its socket by name, which would be the new one's. So its end is awaited, but not
- * for ever, because one that was killed leaves the socket behind. The program sets the interface's MTU a last
- * time before it answers.
+ * Starts wireguard-go for an interface. After an interface is deleted, its old process takes a moment to exit and then removes
+ * its socket by name, which could hit the new process's socket. So this waits for the old process, with a time limit because a
+ * killed process leaves its socket behind. wireguard-go sets the interface's MTU one last time before it answers.
  */
 async function startProgram(kernel: Kernel, name: string): Promise<void> {
   const script = `
@@ -109,7 +109,7 @@ async function startProgram(kernel: Kernel, name: string): Promise<void> {
 export class WireguardKeyring {
   readonly #options: KeyringOptions;
   readonly #pairs = new Map<KeySlot, Pair>();
-  /** The slot of the older key; the new one gets the other slot. */
+  /** The slot of the older key. The new key gets the other slot. */
   #first: KeySlot = 0;
   #stage: Stage = 'single';
   #stageSinceMs = 0;
@@ -120,7 +120,7 @@ export class WireguardKeyring {
     this.#options = options;
   }
 
-  /** Reads the keys that a previous process left in the interfaces; without any it generates one. */
+  /** Reads the keys that a previous process left in the interfaces, or generates a key if there are none. */
   async start(): Promise<void> {
     const dump = await this.#dump().catch(() => '');
     for (const slot of [0, 1] as const) {
@@ -131,8 +131,7 @@ export class WireguardKeyring {
     if (this.#pairs.size === 0) this.#pairs.set(0, newPair());
     this.#first = this.#pairs.has(0) ? 0 : 1;
     if (this.#pairs.size === 1) return this.#after(this.#options.rotateEveryMs, () => this.#makeNext());
-    // It is not known how far the rotation was. Packets can be sent from the key with the most handshakes, or
-    // the latest one.
+    // The previous process's rotation stage is unknown. Sending from the key with the most, or the latest, handshakes is safe.
     const [one, other] = [parseHandshakes(dump, 0), parseHandshakes(dump, 1)];
     const isOther = other.count === one.count ? other.lastMs > one.lastMs : other.count > one.count;
     this.#first = isOther ? 1 : 0;
@@ -146,15 +145,15 @@ export class WireguardKeyring {
     this.#timer?.cancel();
   }
 
-  /** The public keys, the one to send from first. */
+  /** Returns the public keys. The key that this node sends from comes first. */
   keys(): PublicKeys {
     return this.#ordered(this.#stage === 'used' ? this.#next : this.#first);
   }
 
-  /** The announcement for the other nodes: the key to send to first. */
+  /** Returns the announcement for the other nodes. The key that they should send to comes first. */
   announcement(): string {
     if (this.#isNextAnnounced) return encodePublicKeys(this.#ordered(this.#next));
-    // The new key's interface does not answer yet.
+    // Announce only the old key, because the new key's interface does not answer yet.
     return encodePublicKeys(this.#ordered(this.#first).slice(0, 1));
   }
 
@@ -173,7 +172,7 @@ export class WireguardKeyring {
     });
   }
 
-  /** Creates or changes an interface. Errors: 'unavailable' with the tool's message. */
+  /** Creates or changes an interface. Throws 'unavailable' with the tool's message. */
   async apply(operation: Extract<TunnelOperation, { kind: 'tunnel' }>): Promise<void> {
     const { kernel, kind } = this.#options;
     const { tunnel, isNew, replaces } = operation;
@@ -185,10 +184,9 @@ export class WireguardKeyring {
       else await startProgram(kernel, tunnel.name);
     }
     await kernel.ip(interfaceCommands(tunnel));
-    // The last step, because with its key the interface answers. The input goes through a pipe of its own,
-    // because wg opens it by path.
+    // Set the key last, because the interface then answers immediately. `cat` provides a real pipe, which wg can open by path.
     const script = 'cat | wg syncconf "$0" /dev/stdin';
-    await kernel.run('sh', ['-c', script, tunnel.name], configurationOf(tunnel, pair.privateKey));
+    await kernel.run('sh', ['-c', script, tunnel.name], formatTunnelConfig(tunnel, pair.privateKey));
   }
 
   get #lingerMs(): number {
@@ -215,10 +213,10 @@ export class WireguardKeyring {
     this.#check();
   }
 
-  /** Checks periodically whether the next step can be taken. */
+  /** Checks periodically whether the key rotation can advance to its next stage. */
   #check(): void {
     this.#after(Math.min(maxCheckMs, this.#options.rotateEveryMs / 16), async () => {
-      // A failed read must not count: without an interface it would seem that no peer needs the key.
+      // A failed read must not be treated as an empty dump, which would look as if no peer needed the key.
       const dump = await this.#dump().catch(() => undefined);
       if (this.#isStopped) return;
       if (dump === undefined) return this.#check();
@@ -228,14 +226,14 @@ export class WireguardKeyring {
     });
   }
 
-  /** Whether the new key has its interface. Without encrypted networks no key has one. */
+  /** Whether the new key's interface exists. Keys have no interfaces while no network is encrypted. */
   #hasInterface(dump: string): boolean {
     const hasInterface = (slot: KeySlot) =>
       dump.includes(`${tunnelName(slot)}\t${this.#pairs.get(slot)?.privateKey}\t`);
     return hasInterface(this.#next) || !hasInterface(this.#first);
   }
 
-  /** Whether all other nodes had a handshake with the new key. */
+  /** Whether all other nodes have completed a handshake with the new key. */
   #hasAllHandshakes(dump: string): boolean {
     if (this.#options.clock.monotonicMs() - this.#stageSinceMs >= maxWaitMs) return true;
     return this.#hasInterface(dump) && parseHandshakes(dump, this.#next).missing === 0;
@@ -259,7 +257,7 @@ function newPair(): Pair {
   return { privateKey: base64Of(d), publicKey: base64Of(x) };
 }
 
-/** PKCS#8 wraps the 32 bytes of an X25519 key in these (RFC 8410). */
+/** The prefix that PKCS#8 puts before the 32 bytes of an X25519 key (RFC 8410). */
 const pkcs8Head = Buffer.from('302e020100300506032b656e04220420', 'hex');
 
 function pairOf(privateKey: string): Pair {

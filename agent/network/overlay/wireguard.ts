@@ -12,45 +12,45 @@ import { wireguardPorts } from '../../../proto/options/ports.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DesiredDataPlane } from '../desired-state.ts';
 
-/** A key is in one of two slots, each with its interface and UDP port. */
+/** A key occupies one of two slots. Each slot has its own interface and UDP port. */
 export type KeySlot = 0 | 1;
 
 export interface PublicKey {
   readonly slot: KeySlot;
-  /** Base64. */
+  /** The public key in base64. */
   readonly key: string;
-  /** For a key of this node: whether the peers start the handshakes with it. */
+  /** Whether the peers start the handshakes with this key. Used only for this node's own keys. */
   readonly startsHandshake?: boolean;
 }
 
-/** A node's keys: of this node with the one to send from first, of a peer with the one to send to first. */
+/** A node's keys. For this node, the key to send from comes first. For a peer, the key to send to comes first. */
 export type PublicKeys = readonly PublicKey[];
 
 export interface Tunnel {
   readonly name: string;
   readonly port: number;
-  /** Base64. */
+  /** The public key in base64. */
   readonly publicKey: string;
   /** This node's address in the tunnel, without prefix. */
   readonly address: string;
   readonly mtu: number;
   /**
-   * Whether packets to peers leave through this tunnel. Both tunnels have routes to all peers, and the vxlan
-   * interface bound to one of them still takes the route with the lower metric. A packet that leaves through
-   * one tunnel with the address of the other is dropped by the receiver.
+   * Whether packets to peers leave through this tunnel. Both tunnels have routes to all peers, and a vxlan interface takes the
+   * route with the lower metric even when it is bound to the other tunnel. The receiver drops a packet that leaves through one
+   * tunnel with the other tunnel's address.
    */
   readonly isSentFrom: boolean;
-  /** By public key. */
+  /** The peers by public key. */
   readonly peers: ReadonlyMap<string, TunnelPeer>;
 }
 
 export interface TunnelPeer {
   readonly endpoint: string;
-  /** The source address of its packets. */
+  /** The source address of the peer's packets. */
   readonly address: string;
   /**
-   * Whether this node starts handshakes with it: the key is new, and its node waits for handshakes before it
-   * sends from it.
+   * Whether this node starts handshakes with the peer. That is needed for a new key, because the peer waits for handshakes before
+   * it sends from that key.
    */
   readonly startsHandshake: boolean;
 }
@@ -62,7 +62,7 @@ export interface GivenAddress {
   readonly mtu: number | undefined;
 }
 
-/** By the interface's name. */
+/** Tunnels by interface name. */
 export type Tunnels = ReadonlyMap<string, Tunnel>;
 
 export type TunnelOperation =
@@ -73,11 +73,11 @@ export type TunnelOperation =
 const tunnelMtu = 1440;
 export const tunnelPattern = 'shwg*';
 const prefixLength = 48;
-/** Metrics of the routes to all peers; the lower one is used. */
+/** The metrics of the two tunnels' routes to the peers. The route with the lower metric is used. */
 const sentFromMetric = 128;
 const otherMetric = 256;
 const keyPattern = /^([01]):([A-Za-z0-9+/]{43}=)$/;
-/** In fd00::/8, for locally assigned addresses; used only inside tunnels. */
+/** The prefix of addresses inside tunnels. It lies in fd00::/8, the range for locally assigned addresses. */
 const prefix = 'fd73:686f:616c';
 /** The keepalive interval that starts handshakes, and repeats them when one is lost. */
 const handshakeRetrySeconds = 5;
@@ -95,12 +95,12 @@ function tunnelPort(slot: KeySlot): number {
   return wireguardPorts[slot];
 }
 
-/** Keys as nodes announce them: `0:KEY,1:KEY`, the one to send to first. */
+/** Encodes keys as nodes announce them: `0:KEY,1:KEY`. The key to send to comes first. */
 export function encodePublicKeys(keys: PublicKeys): string {
   return keys.map(({ slot, key }) => `${slot}:${key}`).join(',');
 }
 
-/** The keys of a peer's announcement; invalid parts are left out. */
+/** Parses the keys in a peer's announcement, and skips invalid entries. */
 export function decodePublicKeys(announcement: string): PublicKeys {
   return announcement.split(',').flatMap((part) => {
     const [, slot, key] = keyPattern.exec(part) ?? [];
@@ -108,10 +108,10 @@ export function decodePublicKeys(announcement: string): PublicKeys {
   });
 }
 
-/** The address inside tunnels that belongs to a key: our prefix and 75 bits of the key. */
+/** Derives a key's address inside the tunnels, which consists of our prefix and 75 bits of the key. */
 export function tunnelAddress(key: string): string {
   const bytes = Buffer.from(key, 'base64');
-  // The highest bit is set, so that no group has leading zeros, which tools leave out when they print it.
+  // The highest bit is set so that no group has leading zeros, which tools omit when they print the address.
   const groups = Array.from(
     { length: groupCount },
     (_, index) => (bytes.readUInt16BE(index * 2) | 0x8000) >>> 0,
@@ -119,8 +119,8 @@ export function tunnelAddress(key: string): string {
   return `${prefix}:${groups.map((group) => group.toString(16)).join(':')}`;
 }
 
-/** The tunnels that `desired` needs, for a node with `keys`; none while no network is encrypted. */
-export function tunnelsOf(desired: DesiredDataPlane, keys: PublicKeys): Tunnels {
+/** Returns the tunnels that `desired` needs on a node with `keys`. There are none while no network is encrypted. */
+export function planTunnels(desired: DesiredDataPlane, keys: PublicKeys): Tunnels {
   const encrypted = desired.networks.filter(({ isEncrypted }) => isEncrypted);
   if (encrypted.length === 0) return new Map();
   const peers = encrypted
@@ -147,7 +147,7 @@ export function tunnelsOf(desired: DesiredDataPlane, keys: PublicKeys): Tunnels 
         isSentFrom: at === 0,
         peers: new Map(
           peers.map(({ key, endpoint, address, isNew }) => {
-            // Only one side starts a handshake: two at the same time both fail and are retried after five
+            // Only one side starts a handshake, because two simultaneous handshakes both fail and are retried only after five
             // seconds.
             const startsHandshake = isNew && !(own.startsHandshake === true && own.key > key);
             return [key, { endpoint, address, startsHandshake }];
@@ -200,10 +200,7 @@ function isSame(a: Tunnel, b: Tunnel): boolean {
   );
 }
 
-/**
- * Parses the output of `wg show all dump`. `addresses`: those of the interfaces by name. Private keys in it
- * are skipped.
- */
+/** Parses the output of `wg show all dump`, and skips its private keys. `addresses` maps interface names to their addresses. */
 export function parseTunnels(dump: string, addresses: ReadonlyMap<string, GivenAddress>): Tunnels {
   const tunnels = new Map<string, Tunnel>();
   const names = new Set(slots.map(tunnelName));
@@ -239,7 +236,7 @@ export function parseTunnels(dump: string, addresses: ReadonlyMap<string, GivenA
 
 /** The handshakes of one slot's interface. */
 export interface Handshakes {
-  /** The number of peers' keys with a handshake, and without one. */
+  /** The numbers of peer keys with and without a completed handshake. */
   readonly count: number;
   readonly missing: number;
   /** The time of the latest handshake in ms since the epoch; 0 for never. */
@@ -256,7 +253,7 @@ export function parseHandshakes(dump: string, slot: KeySlot): Handshakes {
   return { count, missing: times.length - count, lastMs: Math.max(0, ...times) };
 }
 
-/** The commands for `ip` that configure a tunnel's interface; the address brings the route to all peers. */
+/** Returns the `ip` commands that configure a tunnel's interface. Adding the address also adds the route to all peers. */
 export function interfaceCommands({ name, address, mtu, isSentFrom }: Tunnel): string[] {
   const metric = isSentFrom ? sentFromMetric : otherMetric;
   return [
@@ -266,7 +263,7 @@ export function interfaceCommands({ name, address, mtu, isSentFrom }: Tunnel): s
 }
 
 /** A tunnel's configuration for `wg syncconf`, with its private key. */
-export function configurationOf(tunnel: Tunnel, privateKey: string): string {
+export function formatTunnelConfig(tunnel: Tunnel, privateKey: string): string {
   const peers = [...tunnel.peers].map(
     ([key, { endpoint, address, startsHandshake }]) =>
       `[Peer]\nPublicKey = ${key}\nEndpoint = ${endpoint}\nAllowedIPs = ${address}/128\nPersistentKeepalive = ${startsHandshake ? handshakeRetrySeconds : 'off'}\n`,

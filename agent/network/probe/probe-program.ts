@@ -9,7 +9,7 @@ import { networkInterfaces } from 'node:os';
 import type { NetworkProbeResult } from '../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 
 export interface ProbeOrder {
-  /** An address that the namespace must have, because the task may have ended and its process id been reused. */
+  /** An address that proves that this is the task's namespace. The task may have exited, and its pid may have been reused. */
   readonly ownAddress: string | undefined;
   readonly query: { readonly server: string; readonly name: string; readonly isIpv6: boolean } | undefined;
   readonly targets: readonly { readonly address: string; readonly port: number }[];
@@ -17,7 +17,7 @@ export interface ProbeOrder {
   readonly detectsRejection: boolean;
 }
 
-/** A lost datagram must not look like a firewall. */
+/** The query is repeated so that packet loss is not mistaken for a firewall. */
 const queryAttempts = 2;
 const repeatTimeoutMs = 500;
 const lookupOutcomes: Readonly<Record<string, string>> = {
@@ -44,7 +44,7 @@ async function lookUp({ query, timeoutMs }: ProbeOrder): Promise<NetworkProbeRes
 }
 
 function tryToConnect(host: string, port: number, timeout: number): Promise<string> {
-  // A name would be resolved with the host's settings.
+  // Only IP addresses are accepted, because a name would be resolved with the host's settings.
   if (isIP(host) === 0) return Promise.resolve('unreachable');
   return new Promise((resolve) => {
     const socket = connect({ host, port, timeout });
@@ -62,15 +62,15 @@ function tryToConnect(host: string, port: number, timeout: number): Promise<stri
   });
 }
 
-/** How many ICMP messages "destination unreachable" the namespace has received. */
+/** Returns how many ICMP "destination unreachable" messages the namespace has received. */
 function icmpErrors(): number {
   const [names = '', values = ''] = readFileSync('/proc/self/net/snmp', 'utf8').match(/^Icmp: .*/gm) ?? [];
   return Number(values.split(' ')[names.split(' ').indexOf('InDestUnreachs')]);
 }
 
 /**
- * A socket reports the same error for a reset from the destination, which proves the path, and for the ICMP message of a
- * firewall's REJECT rule. So when such messages have arrived, each refused connection is repeated alone.
+ * A socket reports the same error for a reset from the destination, which proves that the path works, and for the ICMP message of
+ * a firewall's REJECT rule. So if ICMP messages have arrived, each refused connection is retried on its own.
  */
 async function connectToAll({ targets, timeoutMs, detectsRejection }: ProbeOrder): Promise<string[]> {
   const atStart = icmpErrors();
@@ -81,7 +81,7 @@ async function connectToAll({ targets, timeoutMs, detectsRejection }: ProbeOrder
   for (const [at, { address, port }] of targets.entries()) {
     if (outcomes[at] !== 'refused') continue;
     const before = icmpErrors();
-    // Hosts limit the rate of ICMP messages, but not that of resets.
+    // Hosts rate-limit ICMP messages but not TCP resets, so a timeout on the retry indicates a firewall.
     const isSilent = (await tryToConnect(address, port, repeatTimeoutMs)) === 'timeout';
     if (isSilent || icmpErrors() === before + 1) outcomes[at] = 'unreachable';
   }

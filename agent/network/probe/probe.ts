@@ -1,7 +1,7 @@
 /**
- * Sends a real DNS query and real TCP connections from the network namespace of a task, or from the host. In: a probe.
- * Out: what became of each part, or why nothing was sent. The container needs no shell and no tools, because a program of
- * ours (probe-program.ts) enters its network namespace and nothing else of it.
+ * Sends a real DNS query and real TCP connections from a task's network namespace, or from the host. In: a probe. Out: the result
+ * of each part, or why nothing was sent. The container needs no shell or tools, because our own program (probe-program.ts) enters
+ * only its network namespace.
  */
 
 import { constants } from 'node:fs';
@@ -11,8 +11,7 @@ import { fileURLToPath } from 'node:url';
 import type { NetworkProbe } from '../../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Kernel } from '../kernel/kernel.ts';
-import { isNotInstalled } from '../kernel/kernel.ts';
+import { isNotInstalled, type Kernel } from '../kernel/kernel.ts';
 import type { ProbeOrder } from './probe-program.ts';
 
 const program = fileURLToPath(new URL('./probe-program.js', import.meta.url));
@@ -45,9 +44,9 @@ function isMissing({ code }: NodeJS.ErrnoException): boolean {
   return code === 'ENOENT' || code === 'ESRCH';
 }
 
-/** The first server in the container's /etc/resolv.conf, which is the one that its programs ask. */
+/** Returns the first server in the container's /etc/resolv.conf, which is the server that its programs query. */
 async function dnsServerOf(pid: number): Promise<string> {
-  // The container controls this file: a link would be followed on the host, and a FIFO would block.
+  // The container controls this file. Without these flags, a symlink would be followed on the host and a FIFO would block.
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   const file = await open(`/proc/${pid}/root/etc/resolv.conf`, flags).catch(
     (error: NodeJS.ErrnoException) => {
@@ -57,7 +56,7 @@ async function dnsServerOf(pid: number): Promise<string> {
   try {
     const { buffer, bytesRead } = await file.read(Buffer.alloc(maxResolvConfBytes));
     const servers = [...buffer.toString('utf8', 0, bytesRead).matchAll(/^nameserver[ \t]+(\S+)/gm)];
-    // The C libraries ask the local host when the file names no server.
+    // C libraries query localhost when the file lists no server.
     return servers.map(([, address = '']) => address).find((address) => isIP(address) !== 0) ?? '127.0.0.1';
   } finally {
     await file.close();

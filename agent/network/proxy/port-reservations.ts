@@ -1,8 +1,7 @@
 /**
- * Reserves published ports, over IPv4 and IPv6, while rules send their connections elsewhere: nftables
- * reserves none, and a rule would take the port from a program that listens on it. In: the ports wanted. Out:
- * those that can't be reserved, and why. A connection that reaches a reserving socket, because no rule is
- * programmed yet, is closed.
+ * Reserves published ports, over IPv4 and IPv6, while rules send their connections elsewhere. nftables reserves no ports, so a
+ * rule could otherwise steal a port from a program that listens on it. In: the desired ports. Out: the ports that can't be
+ * reserved, and why. If a connection reaches a reserving socket before its rule is programmed, it is closed.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { createServer, type Server } from 'node:net';
@@ -12,7 +11,7 @@ import { type HostPort, portKey, portName } from '../desired-state.ts';
 
 type ReservingSocket = Server | Socket;
 
-/** Ports that are not open, by portKey, and why. No reason: their address belongs to another node, which is no problem. */
+/** portKey → why the port is not open. The reason is undefined when the port's address belongs to another node, which is not an error. */
 export type ClosedPorts = ReadonlyMap<string, string | undefined>;
 
 export class PortReservations {
@@ -20,7 +19,7 @@ export class PortReservations {
   #failed: ClosedPorts = new Map();
   #wanted: readonly HostPort[] = [];
 
-  /** Reserves exactly `ports`. Resolves with those that can't be reserved; they are retried at each call. */
+  /** Reserves exactly `ports`. Resolves with the ports that can't be reserved, which each later call retries. */
   async reserve(ports: readonly HostPort[]): Promise<ClosedPorts> {
     this.#wanted = ports;
     this.keepOnly(ports);
@@ -28,7 +27,7 @@ export class PortReservations {
     return this.#failed;
   }
 
-  /** Releases those that are not among `ports`. */
+  /** Releases the reserved ports that are not in `ports`. */
   keepOnly(ports: readonly HostPort[]): void {
     const kept = new Set(ports.map(portKey));
     for (const [key, sockets] of this.#reserved) {
@@ -38,7 +37,7 @@ export class PortReservations {
     }
   }
 
-  /** Retries those that failed last. Whether one of them is reserved now. */
+  /** Retries the ports that failed last time. Returns whether any of them could be reserved. */
   async retry(): Promise<boolean> {
     const missing = this.#wanted.filter((port) => !this.#reserved.has(portKey(port)));
     this.#failed = await openEach(missing, async (port) => {
@@ -47,7 +46,7 @@ export class PortReservations {
     return this.#failed.size < missing.length;
   }
 
-  /** Releases all of them. */
+  /** Releases all ports. */
   stop(): void {
     for (const socket of [...this.#reserved.values()].flat()) socket.close();
     this.#reserved.clear();
@@ -60,7 +59,7 @@ export async function openEach<Port extends HostPort>(
   open: (port: Port) => Promise<void>,
 ): Promise<ClosedPorts> {
   const closed = new Map<string, string | undefined>();
-  // Most nodes lack a given address for good, and retry it all the time: a range of ports must cost them one attempt.
+  // Most nodes lack a port's bind address but keep retrying, so each missing address is tried only once for all its ports.
   const absent = new Set<string | undefined>();
   for (const port of ports) {
     try {
@@ -76,8 +75,8 @@ export async function openEach<Port extends HostPort>(
 }
 
 /**
- * For all addresses there is one socket for each family, because what a dual-stack socket reserves depends on the host's
- * settings. Without IPv6 on the host there is only one.
+ * A port on all addresses gets one socket per family, because what a dual-stack socket reserves depends on the host's settings. A
+ * host without IPv6 gets only the IPv4 socket.
  */
 async function reserve({ protocol, publishedPort, address }: HostPort): Promise<ReservingSocket[]> {
   const open = protocol === 'tcp' ? reserveTcp : reserveUdp;
@@ -111,12 +110,12 @@ function reserveUdp(port: number, address: string): Promise<Socket> {
   });
 }
 
-/** Whether a socket could not be opened because the host lacks its address, or IPv6 altogether. */
+/** Whether a socket could not be opened because the host lacks the address or has no IPv6. */
 export function lacksAddress(error: unknown): boolean {
   return ['EAFNOSUPPORT', 'EADDRNOTAVAIL'].includes((error as NodeJS.ErrnoException).code ?? '');
 }
 
-/** Why a port can't be listened on, in words. */
+/** Returns a message that says why a port can't be listened on. */
 function bindErrorMessage(error: unknown, port: HostPort): string {
   const { code, message } = error as NodeJS.ErrnoException;
   return code === 'EADDRINUSE'

@@ -1,7 +1,7 @@
 /**
- * Works out which published ports the agent's TCP proxy serves: on a node without a routing mesh all of them,
- * on a node with one those on ::1 and those of services with `shoal.ingress=proxy-protocol`. Pure. In: the
- * desired state. Out: the targets of each port, and which ports can't be served, in words.
+ * Works out which published ports the agent's TCP proxy serves. On a node without a routing mesh, it serves all ports. On a node
+ * with a mesh, it serves ports on ::1 and ports of services with `shoal.ingress=proxy-protocol`. Pure. In: the desired state.
+ * Out: the targets of each port, and messages about ports that can't be served.
  */
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
@@ -24,20 +24,20 @@ export interface ProxyTarget {
   readonly taskId: string;
   readonly address: string;
   readonly port: number;
-  /** Its share of new connections relative to the others; absent: 1. */
+  /** The target's share of new connections, relative to the other targets. Defaults to 1. */
   readonly weight?: number;
 }
 
 export interface ProxiedPort extends HostPort {
   readonly targets: readonly ProxyTarget[];
-  /** Whether a header of the PROXY protocol precedes the client's bytes; see proxy-protocol.ts. */
+  /** Whether a PROXY protocol header is sent before the client's data. See proxy-protocol.ts. */
   readonly sendsProxyHeader: boolean;
 }
 
 /** The address to listen on for both IPv4 and IPv6. */
 export const bothFamilies = '::';
 
-/** A port that a proxy listens on, and the address. */
+/** A proxied port together with the address that the proxy listens on. */
 export type ListeningPort = ProxiedPort & { readonly host: string };
 
 export interface ServiceProblem {
@@ -45,10 +45,7 @@ export interface ServiceProblem {
   readonly message: string;
 }
 
-/**
- * Whether published ports are served only by nodes that run a task of the service; its tasks see the client's
- * address.
- */
+/** Whether published ports are served only by nodes that run one of the service's tasks, which preserves client addresses. */
 export function isForOwnTasks({ options }: Pick<DesiredService, 'options'>): boolean {
   return options[ingressOption] === 'local';
 }
@@ -58,7 +55,7 @@ export function sendsProxyHeader({ options }: Pick<DesiredService, 'options'>): 
   return options[ingressOption] === 'proxy-protocol';
 }
 
-/** Whether a node with a routing mesh serves the port by its proxy all the same. Rules can't send on packets from ::1. */
+/** Whether the proxy serves the port even on a node with a routing mesh. Rules can't forward packets from ::1. */
 export function isProxied(
   service: Pick<DesiredService, 'options'>,
   { protocol, address }: Pick<HostPort, 'protocol' | 'address'>,
@@ -66,10 +63,7 @@ export function isProxied(
   return protocol === 'tcp' && (address === '::1' || sendsProxyHeader(service));
 }
 
-/**
- * For a node without a routing mesh: the published TCP ports by portKey, with the targets of new connections always
- * in the same order.
- */
+/** Returns the published TCP ports of a node without a routing mesh, by portKey. Each port's targets are in a stable order. */
 export function proxiedPorts(
   { services }: Pick<DesiredDataPlane, 'services'>,
   nodeId: string,
@@ -79,8 +73,7 @@ export function proxiedPorts(
     nodeId,
     (_, { protocol }) => protocol === 'tcp',
     (service, endpoint, targetPort) => {
-      // A node with a routing mesh would send its own header before ours: the task would take this node for
-      // the client.
+      // A node with a routing mesh would add its own header before ours, so the task would mistake this node for the client.
       if (sendsProxyHeader(service) && hasMesh(endpoint)) return undefined;
       const onHost = hostPortOf(endpoint, targetPort);
       return onHost && endpoint.nodeId === nodeId ? { ...onHost, address: '127.0.0.1' } : onHost;
@@ -89,8 +82,8 @@ export function proxiedPorts(
 }
 
 /**
- * For a node with a routing mesh: the published ports that its proxy serves; targets are the tasks' addresses
- * on the ingress network.
+ * Returns the published ports that the proxy serves on a node with a routing mesh. The targets are the tasks' addresses on the
+ * ingress network.
  */
 export function proxiedPortsOfMesh(
   { networks, services }: Pick<DesiredDataPlane, 'networks' | 'services'>,
@@ -120,7 +113,8 @@ function portsOf(
       service.ports
         .filter((port) => isAnswered(service, port))
         .map(({ name: _, targetPort, ...port }) => {
-          // The engine of a node with a proxy keeps the tasks behind a bound port on its own loopback address.
+          // On a node with a proxy, the tasks of an address-bound port listen only on that node's loopback address, so other
+          // nodes can't reach them.
           const isReached = (endpoint: Endpoint) =>
             endpoint.nodeId === nodeId ||
             (!isForOwnTasks(service) && (port.address === undefined || hasMesh(endpoint)));
@@ -140,7 +134,7 @@ function portsOf(
   );
 }
 
-/** The address and port of the task's host that lead to it. */
+/** Returns the host address and port at which the task is reachable. */
 function hostPortOf(
   { host }: Endpoint,
   targetPort: number,
@@ -149,14 +143,12 @@ function hostPortOf(
   return host === undefined || port === undefined ? undefined : { address: host.address, port };
 }
 
-/**
- * Whether the task's node has a routing mesh: tasks on others have no address on a network of the cluster.
- */
+/** Whether the task's node has a routing mesh. Only tasks on such nodes have an address on a cluster network. */
 function hasMesh({ addresses }: Endpoint): boolean {
   return Object.keys(addresses).length > 0;
 }
 
-/** The changes that lead a proxy from `actual` to `desired`, one a line. */
+/** Describes the changes that take a proxy from `actual` to `desired`, one per line. */
 export function proxyDifference(
   desired: ReadonlyMap<string, ProxiedPort>,
   actual: ReadonlyMap<string, ProxiedPort>,
@@ -180,7 +172,7 @@ export function proxyDifference(
   return [...closed, ...opened];
 }
 
-/** What a proxy can't do of the desired state. */
+/** Returns the parts of the desired state that a proxy can't serve. */
 export function proxyProblems(
   { services }: Pick<DesiredDataPlane, 'services'>,
   nodeId: string,
@@ -207,13 +199,10 @@ export function proxyProblems(
 function whyUnreachable(service: DesiredService): string {
   return sendsProxyHeader(service) && service.endpoints.some((one) => serves(one) && hasMesh(one))
     ? `its published ports are not served: its tasks are on nodes with a routing mesh, which would report this node’s address as the client address (${ingressOption}=proxy-protocol); connect to a node with a routing mesh`
-    : 'this node’s TCP proxy cannot reach its tasks: the ingress network is encrypted, or their nodes do not answer the port either';
+    : 'this node’s TCP proxy cannot reach the service’s tasks: the ingress network is encrypted, or the tasks’ nodes do not serve the port either';
 }
 
-/**
- * For a node with a routing mesh: services that it can't serve because all their tasks are on nodes with a
- * proxy.
- */
+/** Returns the services that a node with a routing mesh can't serve, because all their tasks are on nodes with a proxy. */
 export function meshProblems({ services }: Pick<DesiredDataPlane, 'services'>): ServiceProblem[] {
   return services.flatMap((service) => {
     const endpoints = service.endpoints.filter(serves);

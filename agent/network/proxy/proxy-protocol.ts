@@ -4,7 +4,7 @@
  */
 import { type Address, bytesOf, parseUnmapped } from '../../../proto/syntax/ip-address.ts';
 
-/** One end of a connection: an IPv4 or IPv6 address, IPv4 also as IPv6 writes it (`::ffff:192.0.2.1`). */
+/** One end of a connection. An IPv4 address may also be in IPv4-mapped form (`::ffff:192.0.2.1`). */
 export interface Side {
   readonly address: string;
   readonly port: number;
@@ -18,9 +18,8 @@ const familyAndStream = { ipv4: 0x11, ipv6: 0x21 } as const;
 const mappedPrefix = [...Array<number>(10).fill(0), 0xff, 0xff];
 
 /**
- * The header's bytes for a TCP connection from `source` to `destination`, the address that the client
- * connected to. Both are IPv4 if both can be, else both are IPv6. Throws RangeError for an invalid address or
- * port.
+ * Builds the header for a TCP connection from `source` to `destination`, the address that the client connected to. The header
+ * uses IPv4 if both addresses allow it, and IPv6 otherwise. Throws RangeError for an invalid address or port.
  */
 export function proxyProtocolHeader(source: Side, destination: Side): Uint8Array {
   const sides = [source, destination].map(addressOf);
@@ -42,7 +41,7 @@ export function proxyProtocolHeader(source: Side, destination: Side): Uint8Array
 }
 
 function addressOf({ address }: Side): Address {
-  // The zone names an interface of this host and means nothing to others.
+  // Strip the IPv6 zone, which names a local interface and means nothing to other hosts.
   const parsed = parseUnmapped(address.replace(/%.*$/, ''));
   if (parsed === undefined) throw new RangeError(`"${address}" is not an IP address`);
   return parsed;

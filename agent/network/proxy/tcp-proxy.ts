@@ -1,9 +1,10 @@
 /**
- * A TCP proxy for published ports that no rules of the kernel serve. In: ports and their targets. Out:
- * connections forwarded to the targets in turn, half-closed ones too, with a header that contains the
- * client's address where that is wanted. When a target does not accept, the next one is tried, because
- * nothing was sent yet; after the last one those that refused are tried again for some time, as they may be
- * too busy. A connection stays with its target until it ends.
+ * A TCP proxy for published ports that no kernel rules serve. In: ports and their targets. Out: connections forwarded round
+ * robin, with support for half-close and an optional header with the client's address.
+ *
+ * When a target does not accept, the next target is tried, which is safe because nothing was sent yet. After the last target, the
+ * targets that refused are retried for a while, because they may just be busy. A connection stays with its target until it
+ * closes.
  */
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -13,11 +14,9 @@ import { bothFamilies, type ListeningPort, type ProxiedPort, type ProxyTarget } 
 import { proxyProtocolHeader, type Side } from './proxy-protocol.ts';
 
 const connectTimeoutMs = 2_000;
-/**
- * How long a client waits when no target accepts; without the proxy its own kernel would retry about as long.
- */
+/** How long a client waits when no target accepts. Without the proxy, the client's kernel would retry for about as long. */
 const giveUpAfterMs = 20_000;
-/** How long a change waits for connection attempts to targets that were removed. */
+/** How long an update of the ports waits for pending connection attempts to removed targets. */
 const attemptTimeoutMs = 1_000;
 const keepAliveMs = 60_000;
 const ipv4Alone = '0.0.0.0';
@@ -26,7 +25,7 @@ interface Listener {
   readonly server: Server;
   readonly host: string;
   port: ProxiedPort;
-  /** Task id → its credit; see nextOf. */
+  /** Task id → the task's credit in the weighted round robin. See nextOf. */
   readonly credits: Map<string, number>;
 }
 
@@ -48,25 +47,25 @@ export class TcpProxy {
   #passedOn = 0;
   #refused = 0;
 
-  /** `host`: the address of ports that have none; on a host without IPv6 `bothFamilies` means IPv4 alone. */
+  /** `host` is the listen address for ports without their own address. On a host without IPv6, `bothFamilies` means IPv4 only. */
   constructor(clock: Clock, host = ipv4Alone) {
     this.#clock = clock;
     this.#host = host;
   }
 
-  /** Connections since the start: those that a target accepted, and those that none did. */
+  /** The total numbers of connections that were forwarded to a target, and that every target refused. */
   get figures(): { readonly passedOn: number; readonly refused: number } {
     return { passedOn: this.#passedOn, refused: this.#refused };
   }
 
-  /** The ports that it listens on, by portKey. */
+  /** The ports that the proxy listens on, by portKey. */
   get listening(): ReadonlyMap<string, ListeningPort> {
     return new Map([...this.#listeners].map(([port, { port: one, host }]) => [port, { ...one, host }]));
   }
 
   /**
-   * Serves exactly `ports` from now on. Resolves when no attempt to connect to another target is left, with
-   * the ports that can't be listened on, and why.
+   * Makes the proxy serve exactly `ports`. Waits for pending connection attempts to removed targets, then resolves with the ports
+   * that can't be listened on, and why.
    */
   async become(ports: ReadonlyMap<string, ProxiedPort>): Promise<ClosedPorts> {
     const refused = await this.take(ports);
@@ -74,7 +73,7 @@ export class TcpProxy {
     return refused;
   }
 
-  /** As `become`, but does not wait for attempts to connect to other targets; calls must not overlap. */
+  /** Like `become`, but does not wait for connection attempts to removed targets. Calls must not overlap. */
   async take(ports: ReadonlyMap<string, ProxiedPort>): Promise<ClosedPorts> {
     this.#wanted = ports;
     for (const [port, listener] of this.#listeners) {
@@ -90,7 +89,7 @@ export class TcpProxy {
     return this.#failed;
   }
 
-  /** Retries the ports that could not be listened on. Whether one of them is open now. */
+  /** Retries the ports that could not be listened on. Returns whether any of them has opened. */
   async retry(): Promise<boolean> {
     const missing = [...this.#wanted.values()].filter((port) => !this.#listeners.has(portKey(port)));
     this.#failed = await openEach(missing, async (port) => {
@@ -99,7 +98,7 @@ export class TcpProxy {
     return this.#failed.size < missing.length;
   }
 
-  /** Resolves when no attempt to connect to a removed target is left, or on a timeout. */
+  /** Resolves when all connection attempts to removed targets have finished, or on a timeout. */
   async settled(): Promise<void> {
     const others = [...this.#attempts].filter(
       ({ listener, taskId }) => !listener.port.targets.some((target) => target.taskId === taskId),
@@ -131,7 +130,7 @@ export class TcpProxy {
         else reject(error);
       });
       server.listen({ port: port.publishedPort, host, exclusive: true }, () => {
-        // When the process has no file descriptor left for a connection, it must keep the existing ones.
+        // Running out of file descriptors for a new connection must not crash the process and drop the existing connections.
         server.removeAllListeners('error');
         server.on('error', () => {});
         resolve(listener);
@@ -221,13 +220,13 @@ function nextOf(
   return best;
 }
 
-/** Forwards the data, the end and a failure of one socket to the other. */
+/** Forwards data, EOF and errors from one socket to the other. */
 function forward(from: Socket, to: Socket): void {
   from.pipe(to);
   from.once('error', () => to.resetAndDestroy());
 }
 
-/** The client's address and the one that it connected to; undefined: the client is gone. */
+/** Returns the client's address and the address that it connected to, or undefined when the client is gone. */
 function sidesOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): [Side, Side] | undefined {
   if (remoteAddress === undefined || remotePort === undefined) return undefined;
   if (localAddress === undefined || localPort === undefined) return undefined;

@@ -1,7 +1,7 @@
 /**
- * Traces a connection at the node of its task. Pure. In: the node that it comes from, the task's address and
- * port, the node's desired and actual state, and files of /proc for the task's network namespace. Out: steps
- * in words; one that breaks is the last.
+ * Traces a connection on the node of the target task. Pure. In: the source node, the task's address and port, this node's desired
+ * and actual state, and the /proc files of the task's network namespace. Out: a description of each step, up to the first step
+ * that fails.
  */
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import { bridgeName } from '../desired-state.ts';
@@ -12,11 +12,11 @@ import { type Step, stepToPeer, type TraceContext } from './task-trace.ts';
 export interface Arrival {
   readonly fromNodeId: string;
   readonly networkId: string;
-  /** The task's. */
+  /** The task's address. */
   readonly address: string;
   readonly port: number;
   readonly protocol: 'tcp' | 'udp';
-  /** Files of /proc/PID/net of the task's first process by name; undefined: they can't be read. */
+  /** The /proc/PID/net files of the task's first process, by name. Undefined when they can't be read. */
   readonly files: ReadonlyMap<string, string> | undefined;
 }
 
@@ -45,7 +45,7 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
     return broken(`the bridge ${bridge} of network ${network.name} is missing`);
   if (fromNodeId === options.nodeId)
     return { text: `on bridge ${bridge} of network ${network.name}`, breaks: false };
-  // Replies take the same way back, so without it there is no connection.
+  // Replies take the same path back, so the connection fails if that path is broken.
   const back = stepToPeer(network, fromNodeId, context);
   if (back.breaks) return back;
   const peer = network.peers.find(({ nodeId }) => nodeId === fromNodeId);
@@ -60,14 +60,14 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
         [...actual.tunnels.values()].some((one) => one.peers.has(key)),
       )
     : peers?.elements.has(underlay) === true;
-  if (!isKnown) return broken(`packets from ${host} are dropped: it is not among the peers`);
+  if (!isKnown) return broken(`packets from ${host} are dropped: that host is not a known peer of this node`);
   return {
     text: `comes in from ${host} to bridge ${bridge}${isEncrypted ? ' through WireGuard' : ''}`,
     breaks: false,
   };
 }
 
-/** Whether a program of the task accepts it. */
+/** Returns the step that says whether a program in the task accepts the connection. */
 function listenerStep({ address, port, protocol, files }: Arrival): Step {
   if (files === undefined)
     return { text: 'cannot check whether a program is listening there', breaks: false };
@@ -89,7 +89,7 @@ function listenerStep({ address, port, protocol, files }: Arrival): Step {
 }
 
 interface Listener {
-  /** As /proc writes it: groups of four bytes, in reverse order within each group. */
+  /** The address as /proc writes it: groups of four bytes, in reverse order within each group. */
   readonly address: string;
   readonly port: number;
 }

@@ -1,6 +1,6 @@
 /**
- * Answers the managers' diagnostic queries from the node's desired and actual state or with a probe,
- * without changing anything. In: a query. Out: its answer, or an error in words.
+ * Answers the managers' diagnostic queries, from the node's desired and actual state or with a probe, without changing anything.
+ * In: a query. Out: its answer, or an error message.
  */
 import type { ArrivalQuestion } from '../../../proto/generated/shoal/v1/ArrivalQuestion.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
@@ -49,7 +49,7 @@ async function answerFrom(
   );
 }
 
-/** The operations of the next reconciliation, one a line. */
+/** Describes the operations of the next reconciliation, one per line. */
 export function difference({ desired, actual, options, proxied }: TraceContext): string[] {
   return [
     ...planDataPlane(desired, actual, options).flatMap(describeOperation),

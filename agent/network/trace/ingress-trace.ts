@@ -37,11 +37,11 @@ export interface PublishedConnection {
   readonly port: number;
   readonly protocol: 'tcp' | 'udp';
   readonly isIpv6: boolean;
-  /** The host's address that it goes to, if the port is bound to addresses. */
+  /** The host address that the connection goes to, if the port is bound to specific addresses. */
   readonly address?: string;
 }
 
-/** Traces a connection from outside as far as this node handles it. */
+/** Traces this node's part of a connection from outside the cluster. */
 export function traceFromOutside(connection: PublishedConnection, context: TraceContext): Trace {
   const { port, protocol } = connection;
   const broken = (text: string): Trace => ({ steps: [...driftWarning(context), brokenStep(text)], ways: [] });
@@ -56,7 +56,9 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
     ports.some((one) => portKey(one) === portKey(wanted)),
   );
   if (service === undefined) {
-    const why = wanted.address ? ': it does not have this address, or another program holds the port' : '';
+    const why = wanted.address
+      ? ': the node does not have this address, or another program holds the port'
+      : '';
     return broken(`this node has no rule for ${portName(wanted)}${why}`);
   }
   const bridge = bridgeName(network);
@@ -64,9 +66,9 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
     return broken(`the bridge ${bridge} of network ${network.name} is missing`);
   }
   const known = passingStep(
-    `service ${service.name} publishes ${portName(wanted)}${isForOwnTasks(service) ? ', on nodes that run a task of it' : ''}`,
+    `service ${service.name} publishes ${portName(wanted)}${isForOwnTasks(service) ? ', only on nodes that run one of its tasks' : ''}`,
   );
-  // An existing rule gets a connection before any program of the node.
+  // If a rule for the port exists, it intercepts the connection before any program on the node gets it.
   const isByProxy = isProxied(service, wanted) && (wanted.address === '::1' || !hasRule(connection, context));
   const { steps, targets } = isByProxy
     ? throughProxy(connection, service, network, context)
@@ -91,7 +93,7 @@ function throughRules(
   const family = connection.isIpv6 ? 'ip6' : 'ip';
   const bridge = bridgeName(network);
   if (destinations.length > 0 && context.actual.closedByEngine?.has(`${family} ${bridge}`)) {
-    const text = `the engine's own rules drop it on the way to bridge ${bridge} (table ${family} docker-bridges), because the engine's network ${network.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
+    const text = `the engine's own rules drop the connection on the way to bridge ${bridge} (table ${family} docker-bridges), because the engine's network ${network.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
     return { steps: [...steps, brokenStep(text)], targets: [] };
   }
   return { steps, targets: destinations.map((address) => targetOf(address, connection, network, context)) };
@@ -108,7 +110,7 @@ function hasRule(connection: PublishedConnection, { actual }: TraceContext): boo
   );
 }
 
-/** Where the agent's proxy sends it. */
+/** Traces the connection through the agent's proxy. */
 function throughProxy(
   connection: PublishedConnection,
   service: DesiredService,
@@ -133,9 +135,9 @@ function throughProxy(
 
 function proxyDescription({ targets }: ProxiedPort): string {
   const isEven = targets.every(({ weight = 1 }) => weight === (targets[0]?.weight ?? 1));
-  const turns = isEven ? 'to each in turn' : 'in proportion to their weights';
-  const destination = targets.length === 1 ? 'a task' : `${targets.length} tasks, ${turns}`;
-  return `the TCP proxy of shoald, not nftables, accepts it and forwards it to ${destination}`;
+  const turns = isEven ? 'chosen in turn' : 'chosen by weight';
+  const destination = targets.length === 1 ? 'a task' : `one of ${targets.length} tasks, ${turns}`;
+  return `the TCP proxy of shoald, not nftables, accepts the connection and forwards it to ${destination}`;
 }
 
 function proxyTargetOf(
@@ -159,7 +161,7 @@ function proxyTargetOf(
   return { address, networkId: network.id, taskId, name: endpoint.name, nodeId: endpoint.nodeId, steps };
 }
 
-/** Where the rules send it. */
+/** Returns the destinations to which the rules send the connection. */
 function ruleDestinations(
   { port, protocol, isIpv6: wantsIpv6 }: PublishedConnection,
   service: DesiredService,
@@ -206,7 +208,7 @@ function ruleDestinations(
   return { steps: [passingStep(sentOnTo(destinations, ofFamily, chain))], destinations };
 }
 
-/** `10.0.0.5:80`, `[fd00::5]:80`, `10.0.0.5 . 80` without the port. */
+/** Strips the port from a destination such as `10.0.0.5:80`, `[fd00::5]:80` or `10.0.0.5 . 80`. */
 function withoutPort(destination: string): string {
   const [address = ''] = destination.split(' . ');
   return address.replace(/^\[(.*)\]:\d+$/, '$1').replace(/^(\d+(?:\.\d+){3}):\d+$/, '$1');

@@ -1,8 +1,8 @@
 /**
- * Traces where a connection from a task of this node would go, from the DNS answers, the rules and the
- * interfaces in the kernel. Pure. In: the connection, the node's desired and actual state. Out: steps in
- * words, and for each address the tasks that the connection may reach. A step that breaks is the last of its
- * path. At another node the trace continues with that node's own answer (arrival-trace.ts).
+ * Traces where a connection from a task on this node would go, based on the DNS answers and the kernel's rules and interfaces.
+ * Pure. In: the connection, and the node's desired and actual state. Out: a description of each step, and for each address the
+ * tasks that the connection may reach. A path ends at the first step that fails. On another node the trace continues with that
+ * node's answer (arrival-trace.ts).
  */
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
@@ -15,7 +15,7 @@ import {
 import { DnsZone } from '../dns/dns-zone.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
 import { isLookedUp } from '../nftables/ruleset.ts';
-import { linksOf } from '../overlay/vxlan-links.ts';
+import { planLinks } from '../overlay/vxlan-links.ts';
 import { decodePublicKeys, tunnelAddress } from '../overlay/wireguard.ts';
 import { type ListeningPort, proxiedPortsOfMesh, proxyDifference } from '../proxy/proxied-ports.ts';
 import { type ActualDataPlane, type PlanOptions, planDataPlane } from '../reconcile-plan.ts';
@@ -31,11 +31,10 @@ export interface TraceContext {
 
 export interface Step {
   readonly text: string;
-  /** The connection ends here. */
+  /** Whether the connection fails at this step. */
   readonly breaks: boolean;
 }
 
-/** The connection to trace. */
 export interface Connection {
   /** The task's addresses by network id, without prefix. */
   readonly addresses: ReadonlyMap<string, readonly string[]>;
@@ -48,7 +47,7 @@ export interface Connection {
 export interface Target {
   readonly address: string;
   readonly networkId: string;
-  /** Empty, like the following fields, when no task with the address is known. */
+  /** This field and the following fields are empty when no known task has the address. */
   readonly taskId: string;
   readonly name: string;
   readonly nodeId: string;
@@ -70,7 +69,7 @@ export interface Trace {
 export const passingStep = (text: string): Step => ({ text, breaks: false });
 export const brokenStep = (text: string): Step => ({ text, breaks: true });
 
-/** Traces a connection from a task of this node as far as this node handles it. */
+/** Traces this node's part of a connection from one of its tasks. */
 export function traceFrom(connection: Connection, context: TraceContext): Trace {
   const { desired } = context;
   const networks = desired.networks.filter(({ id }) => connection.addresses.has(id));
@@ -87,7 +86,7 @@ export function traceFrom(connection: Connection, context: TraceContext): Trace 
   };
 }
 
-/** A warning when the actual state differs from the desired one. */
+/** Returns a warning step when the actual state differs from the desired state. */
 export function driftWarning({ desired, actual, options, proxied }: TraceContext): Step[] {
   const isLacking =
     planDataPlane(desired, actual, options).length > 0 ||
@@ -100,7 +99,7 @@ export function driftWarning({ desired, actual, options, proxied }: TraceContext
 interface Found {
   readonly address: string;
   readonly network: DesiredNetwork;
-  /** The service whose virtual address it is; undefined: a task's own address. */
+  /** The service that owns this virtual address. Undefined for a task's own address. */
   readonly serviceName: string | undefined;
 }
 
@@ -187,7 +186,7 @@ function pathTo(found: Found, connection: Connection, context: TraceContext): Tr
   return { address, steps, targets };
 }
 
-/** Where the rules send connections to a virtual address. */
+/** Returns the destinations to which the rules send connections for a virtual address. */
 function destinationsFor(
   { address, network, serviceName = '' }: Found,
   { desired, actual }: TraceContext,
@@ -198,9 +197,7 @@ function destinationsFor(
   const passes = `net/bridge/bridge-nf-call-${six ? 'ip6tables' : 'iptables'}`;
   const value = actual.settings.get(passes);
   if (value !== undefined && value !== '1') {
-    return broken(
-      `packets on bridges do not pass the rules: sysctl ${passes.replaceAll('/', '.')} is ${value}`,
-    );
+    return broken(`packets on bridges bypass the rules: sysctl ${passes.replaceAll('/', '.')} is ${value}`);
   }
   const isAnswered = (six ? actual.links.addresses : actual.links.routes).has(`${address} dev ${bridge}`);
   if (!isAnswered) return broken(`this node does not answer for ${address} on bridge ${bridge}`);
@@ -237,12 +234,12 @@ function destinationsFor(
   return { steps: [passingStep(sentOnTo(addresses, rules, chain))], addresses };
 }
 
-/** Where a chain's rules send connections, in words. */
+/** Describes where a chain's rules send connections. */
 export function sentOnTo(destinations: readonly string[], rules: readonly string[], chain: string): string {
   const isByLot = rules.some((rule) => rule.includes('numgen random'));
-  const turns = isByLot ? 'in proportion to their weights' : 'to each in turn';
-  const destination = destinations.length === 1 ? 'a task' : `${destinations.length} tasks, ${turns}`;
-  return `nftables forwards it to ${destination} (chain ${chain})`;
+  const turns = isByLot ? 'chosen by weight' : 'chosen in turn';
+  const destination = destinations.length === 1 ? 'a task' : `one of ${destinations.length} tasks, ${turns}`;
+  return `nftables forwards the connection to ${destination} (chain ${chain})`;
 }
 
 /**
@@ -271,10 +268,10 @@ function targetOf(
   return { address, networkId: network.id, taskId, name, nodeId, steps };
 }
 
-/** The target for an address that no known task has, because the rule is from an earlier state. */
+/** Returns the target for an address that belongs to no known task, which happens when a rule is outdated. */
 export function unknownTarget(address: string, network: DesiredNetwork): Target {
   const steps = [
-    brokenStep(`the managers have sent this node no task with ${address}: the rule is from an earlier state`),
+    brokenStep(`the managers have not sent this node a task with ${address}: the rule is outdated`),
   ];
   return { address, networkId: network.id, taskId: '', name: '', nodeId: '', steps };
 }
@@ -298,11 +295,11 @@ function stepsToward(
   ) {
     return [
       brokenStep(
-        'it is the source task itself, and no rule rewrites the source address, so the task would drop the packets',
+        'the target is the source task itself, and no rule rewrites the source address, so the task would drop the packets',
       ),
     ];
   }
-  if (isSelf) return [passingStep('it is the source task itself')];
+  if (isSelf) return [passingStep('the target is the source task itself')];
   if (isDirect && !elements('shoal_same')?.has(`"${bridge}" . "${bridge}"`)) {
     return [brokenStep(`no rule lets packets pass on bridge ${bridge}`)];
   }
@@ -312,7 +309,7 @@ function stepsToward(
 /** The steps from this node to an endpoint's node. */
 export function stepsToNode(endpoint: Endpoint, network: DesiredNetwork, context: TraceContext): Step[] {
   const draining = endpoint.isDraining
-    ? [passingStep('it is stopping: it gets no new connections once the rules are updated')]
+    ? [passingStep('the task is stopping: it gets no new connections once the rules are updated')]
     : [];
   const rest =
     endpoint.nodeId === context.options.nodeId
@@ -321,14 +318,14 @@ export function stepsToNode(endpoint: Endpoint, network: DesiredNetwork, context
   return [...draining, rest];
 }
 
-/** How this node sends a network's frames to another node. */
+/** Returns the step that describes how this node sends a network's frames to another node. */
 export function stepToPeer(
   network: DesiredNetwork,
   nodeId: string,
   { desired, actual, options }: TraceContext,
 ): Step {
   const name = vxlanName(network);
-  if (linksOf(desired, actual.bridges, options).vxlans.get(name) === undefined) {
+  if (planLinks(desired, actual.bridges, options).vxlans.get(name) === undefined) {
     return brokenStep(`network ${network.name} is encrypted, and this node can't encrypt`);
   }
   const vxlan = actual.links.vxlans.get(name);
@@ -339,7 +336,7 @@ export function stepToPeer(
   const peer = network.peers.find((one) => one.nodeId === nodeId);
   if (peer === undefined)
     return brokenStep(
-      `the managers have sent this node no address of node ${nodeId} on network ${network.name}`,
+      `the managers have not sent this node the address of node ${nodeId} on network ${network.name}`,
     );
   const host = `${peer.hostname} (${peer.underlay})`;
   const [key] = decodePublicKeys(peer.wireguardPublicKey);

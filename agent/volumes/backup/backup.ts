@@ -4,6 +4,7 @@
  */
 
 import { basename, dirname, join } from 'node:path';
+import pLimit from 'p-limit';
 import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backup/snapshot-tags.ts';
@@ -13,18 +14,19 @@ import {
   type Upkeep,
   uploadMakingRoom,
 } from '../../../proto/backup/upkeep.ts';
-import { untilAborted, withTimeout } from '../../../proto/runtime/runtime.ts';
+import { type Clock, untilAborted, within, withTimeout } from '../../../proto/runtime/runtime.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { takingTurns } from '../turns.ts';
-import { BackupQueue } from './backup-queue.ts';
 import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
 import { stageDump } from './dump.ts';
 import { Journal } from './journal.ts';
 import { stageWithPause } from './paused-copy.ts';
 import { restoreSnapshot } from './restore.ts';
 
+/** How long one backup may block the queue. A backup of a directory on a hung file share may never finish. */
+const longestTurnMs = 30 * 60_000;
 const directoryTimeoutMs = 45_000;
 
 type Call = VolumeCall<'backup'>;
@@ -87,13 +89,13 @@ class Backups {
   async save(request: BackupRequest, call: Call): Promise<SavedVolume[]> {
     for (const volume of request.volumes) await this.#dataOf(volume, call.signal);
     if (this.#queue.isBusy) call.progress({ text: 'waiting for another backup on the node' });
-    // A wrong password or a target that is down is found before anything is paused.
+    // Open the repositories first, to detect a wrong password or an unreachable target before any container is paused.
     const sources = await this.#queue.run(() => this.#open(request, call));
     let saved = sources.flatMap(({ name, earlier }): SavedVolume[] =>
       earlier.slice(-1).map(({ id, bytes }) => ({ name, snapshot: shortId(id), bytes })),
     );
     if (saved.length < sources.length) {
-      // The snapshots of one run must be of one moment.
+      // Discard the earlier attempt's snapshots, because all snapshots of one run must be from the same moment.
       for (const { restic, earlier } of sources) {
         if (earlier.length > 0) await restic.forget(earlier.map(({ id }) => id));
       }
@@ -113,7 +115,7 @@ class Backups {
     return saved;
   }
 
-  /** It is also called before the backup's turn, so that a directory that hangs delays no other backup. */
+  /** This is also called before the backup is queued, so that a hung directory delays no other backup. */
   #dataOf(volume: BackupRequest['volumes'][number], signal: AbortSignal): Promise<RecordedData> {
     const { clock, volumes } = this.#context;
     const silence = `the directory of volume ${volume.name} did not answer within ${directoryTimeoutMs / 1000} s: check its file system`;
@@ -151,7 +153,7 @@ class Backups {
         progress({ text: `uploading ${source.name}` });
         const bytes = dumpBytes ?? (await context.volumes.measure(source.name, signal))?.bytes ?? 0;
         const facts = factsOf(request, source, bytes);
-        // restic can't give an entry another name.
+        // restic can't rename an entry in a snapshot, so a live backup uses the directory's own name.
         const entry = method.mode === 'live' ? basename(source.directory) : dataEntry;
         const id = await uploadMakingRoom(source.restic, facts, source.upkeep, () =>
           source.restic.backup(directories[index]!, entry, facts, method.mode !== 'live'),
@@ -163,7 +165,7 @@ class Backups {
     if (method.mode === 'live')
       return this.#queue.run(() => upload(sources.map(({ directory }) => dirname(directory))));
     if (method.mode === 'dump') {
-      // A slow command must not delay the backups of other services.
+      // The dump runs outside the queue, because a slow command must not delay the backups of other services.
       return this.#journal.withDirectories(sources.slice(0, 1), async ([staging = '']) => {
         progress({ text: 'running the dump command' });
         const bytes = await stageDump(context, method, staging);
@@ -186,4 +188,27 @@ function factsOf(request: BackupRequest, { name, stack, series }: Source, bytes:
   const { cluster, run, node, method, volumes } = request;
   const together = volumes.map((volume) => volume.name).filter((other) => other !== name);
   return { cluster, stack, series, run, mode: method.mode, node, bytes, together };
+}
+
+/**
+ * Runs a node's backups one at a time. Volumes often have the same schedule, and serial backups need less disk space and keep the
+ * pauses short.
+ */
+export class BackupQueue {
+  readonly #clock: Clock;
+  readonly #limit = pLimit(1);
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get isBusy(): boolean {
+    return this.#limit.activeCount > 0;
+  }
+
+  run<T>(work: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#limit(() => within(this.#clock, longestTurnMs, work().then(resolve, reject))).catch(reject);
+    });
+  }
 }

@@ -10,17 +10,17 @@ import { directoryOf, hasMarker } from '../transfer/data-swap.ts';
 /** The name of a volume's data in the engine's directory, in a staging directory and in a snapshot. */
 export const dataEntry = '_data';
 
-/** Left free for the tasks, which keep writing to the same disk. */
+/** The disk space that is left free for tasks, which keep writing to the same disk. */
 const reserveBytes = 256 * 1024 * 1024;
 
 export interface RecordedData {
   readonly name: string;
   readonly directory: string;
-  /** The directory has a name of its own, and the directory around it is not ours to write to. */
+  /** Whether this is a host directory. Such a directory is not named `_data`, and we must not write to its parent. */
   readonly isOfHost?: boolean;
 }
 
-/** Throws unless the node has the recorded copy: the backups of an empty volume would displace the good ones. */
+/** Throws unless this node has the copy of the volume that the cluster recorded. Empty backups would displace good backups. */
 export async function recordedData(
   volumes: LocalVolumes,
   { name, marker }: SourceVolume,

@@ -31,7 +31,7 @@ export async function stageDump(
   const { bytes, stderr } = await withTimeout(context, dumpTimeoutHours * 3_600_000, late, (signal) =>
     saveOutput({ ...context, signal }, id, join(staging, dataEntry)),
   );
-  const exitCode = await exitCodeOf(context, id);
+  const exitCode = await waitForExitCode(context, id);
   if (exitCode === 0 && bytes > 0) return bytes;
   const what = exitCode === 0 ? 'wrote nothing to its standard output' : `exited with status ${exitCode}`;
   throw new ShoalError('failed-precondition', `the dump command ${what}${stderr && `: ${stderr}`}`);
@@ -45,14 +45,14 @@ export function shellCommand(command: string): ExecCommand {
   };
 }
 
-/** Appends `more`, and keeps as much of the end as an error message shows. */
+/** Appends `more` to `stderr`, and keeps only the end, because an error message shows no more than that. */
 export function withStderr(stderr: string, more: string): string {
   return (stderr + more).slice(-stderrLength);
 }
 
 async function saveOutput({ engine, signal }: Context, execId: string, directory: string) {
   await mkdir(directory, { mode: 0o755 });
-  // Any user of a container may read the dump in the volume to which it is restored.
+  // The file is world-readable, so that a container running as any user can read the dump after a restore.
   const file = await open(join(directory, dumpFile), 'wx', 0o644);
   let bytes = 0;
   let checkedBytes = 0;
@@ -87,11 +87,11 @@ async function saveOutput({ engine, signal }: Context, execId: string, directory
   return { bytes, stderr: stderr.trim().replaceAll('\n', '; ') };
 }
 
-export async function exitCodeOf({ engine, clock }: Context, execId: string): Promise<number> {
+export async function waitForExitCode({ engine, clock }: Context, execId: string): Promise<number> {
   for (let attempt = 0; attempt < exitCodeRetries; attempt += 1) {
     const { isRunning, exitCode } = await engine.execs.inspect(execId);
     if (!isRunning) return exitCode;
     await delay(clock, exitCodeRetryMs);
   }
-  throw new ShoalError('unavailable', 'the output of the command ended while the command still ran');
+  throw new ShoalError('unavailable', 'the output of the command ended while the command was still running');
 }

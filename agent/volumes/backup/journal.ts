@@ -33,8 +33,9 @@ export class Journal {
   }
 
   /**
-   * Runs `work` with a new directory beside each of the data directories. There it is on the same disk, no container can
-   * reach it, and the engine removes it with the volume. For a directory of the host, it is in the daemon's directory.
+   * Runs `work` with a new directory beside each data directory. In that place it is on the same disk, no container can reach it,
+   * and the engine removes it with the volume. For a host directory, the new directory is created in the daemon's directory
+   * instead.
    */
   withDirectories<T>(
     beside: readonly Pick<RecordedData, 'directory' | 'isOfHost'>[],
@@ -57,7 +58,7 @@ export class Journal {
     });
   }
 
-  /** `work` pauses and resumes the containers. */
+  /** Records the containers in the journal while `work` pauses and resumes them. */
   withPaused<T>(containers: readonly string[], work: () => Promise<T>): Promise<T> {
     return this.#during({ containers }, work);
   }
@@ -101,7 +102,7 @@ export class Journal {
     }
   }
 
-  /** `rm` keeps the work for millions of files out of this process. */
+  /** Removes the directories with `rm`, so that deleting millions of files does not burden this process. */
   async #remove(directories: readonly string[]): Promise<void> {
     const { clock, log } = this.#context;
     const { status, stderr } = await runProgram(['rm', '-rf', '--', ...directories], { clock }, 'coreutils');

@@ -21,11 +21,11 @@ import type { WireTask } from '../../message-conversion.ts';
 import type { TaskAssignment, VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { directoryOf, isEmpty } from '../transfer/data-swap.ts';
 import { takingTurns } from '../turns.ts';
-import { exitCodeOf, shellCommand, withStderr } from './dump.ts';
+import { shellCommand, waitForExitCode, withStderr } from './dump.ts';
 
 const probeIntervalMs = 1_000;
 const longestStartMs = 300_000;
-/** For a container that declares neither a port nor a health check, and may be no server at all. */
+/** How long to wait for a container that declares neither a port nor a health check, and so may not be a server at all. */
 const undeclaredStartMs = 5_000;
 const progressIntervalMs = 500;
 const shownLogLines = 4;
@@ -75,7 +75,7 @@ async function load(context: Context, request: Request): Promise<void> {
       await untilReady(context, id);
       await feed(context, id, request.command, path);
     } finally {
-      // If the server has ended, that is the cause of whatever else went wrong.
+      // If the server has exited, report that, because it is the cause of any other error.
       if (!signal.aborted) await runningServer(context, id);
     }
     progress({ text: 'stopping the server' });
@@ -90,7 +90,7 @@ async function stagingDirectory({ volumes }: Context, name: string): Promise<str
   throw new ShoalError('not-found', `the staging volume ${name} was removed`);
 }
 
-/** The engine gives an empty volume the owner that the image has for it. A directory of the host keeps its own. */
+/** Empties a staging volume. The engine then gives it the owner of the image's directory, but a host directory keeps its owner. */
 async function makeEmpty(context: Context, { name, staging }: Request['volumes'][number]): Promise<void> {
   const directory = await stagingDirectory(context, staging);
   const command = ['find', directory, '-xdev', '-mindepth', '1', '-delete'];
@@ -103,7 +103,7 @@ async function makeEmpty(context: Context, { name, staging }: Request['volumes']
   await chmod(directory, mode);
 }
 
-/** All other volumes and paths of the host are read-only, so that a load that fails has changed nothing. */
+/** Mounts the staging volumes. All other volumes and host paths become read-only, so that a failed load changes nothing. */
 async function onStagingVolumes(
   context: Context,
   task: WireTask,
@@ -129,7 +129,7 @@ async function onStagingVolumes(
   return { ...task, spec: { ...task.spec, container: { ...container, mounts: await Promise.all(mounts) } } };
 }
 
-/** Throws with the end of the server's log when it does not run. */
+/** Throws an error with the last lines of the server's log when the server is not running. */
 async function runningServer({ engine, signal }: Context, id: string): Promise<ContainerState> {
   const state = await engine.inspect(id);
   if (state.phase === 'running') return state;
@@ -139,7 +139,7 @@ async function runningServer({ engine, signal }: Context, id: string): Promise<C
     for await (const { data } of engine.logs(id, options, signal))
       log = withStderr(log, `${Buffer.from(data).toString().trimEnd()}\n`);
   } catch {
-    // Not every log driver can be read.
+    // Some log drivers don't support reading.
   }
   const end = state.oomKilled ? 'ran out of memory' : `exited with status ${state.exitCode}`;
   throw failure(`the server ${end}`, log);
@@ -173,7 +173,7 @@ async function untilReady(context: Context, id: string): Promise<void> {
 async function feed(context: Context, containerId: string, command: string, path: string): Promise<void> {
   const { engine, clock, signal, progress } = context;
   const file = await lstat(path).catch(() => undefined);
-  // A link would lead to a file of the host.
+  // Only a regular file is accepted, because a symlink could point to a file on the host.
   if (!file?.isFile()) throw failure(`the snapshot has no file "${dumpFile}"`);
   const id = await engine.execs.create(containerId, { ...shellCommand(command), stdin: true });
   const stream = await engine.execs.start(id, false);
@@ -195,7 +195,7 @@ async function feed(context: Context, containerId: string, command: string, path
   });
   input.pipe(stream);
   try {
-    // The connection breaks when the command ends before its input does. The exit code says why.
+    // The connection breaks if the command exits before it has read all input. The exit code explains why.
     await untilAborted(
       readOutput().catch(() => {}),
       signal,
@@ -206,19 +206,24 @@ async function feed(context: Context, containerId: string, command: string, path
     stream.destroy();
   }
   if (readError) throw readError;
-  const exitCode = await exitCodeOf(context, id);
+  const exitCode = await waitForExitCode(context, id);
   if (exitCode !== 0) throw failure(`the load command exited with status ${exitCode}`, stderr);
   if (!input.readableEnded) throw failure('the load command ended before it had read the whole dump', stderr);
 }
 
-/** A dump is saved for each volume of its service, also for those whose files it does not contain, such as uploads. */
+/**
+ * Throws when loading the dump left a staging volume empty although the original volume has data. A dump is saved for every
+ * volume of its service, even for volumes whose files it does not contain, such as uploads.
+ */
 async function requireWritten(context: Context, staged: Request['volumes']): Promise<void> {
   for (const { name, staging } of staged) {
     const present = (await context.volumes.inspect(name))?.directory;
     if (present === undefined || (await isEmpty(present))) continue;
     if (!(await isEmpty(await stagingDirectory(context, staging)))) continue;
     const remedy = staged.length > 1 ? ': restore only the volume of the database, with --alone' : '';
-    throw failure(`the load wrote nothing to volume ${name}, which would lose its files${remedy}`);
+    throw failure(
+      `loading the dump wrote nothing to volume ${name}, so the restore would erase the volume's files${remedy}`,
+    );
   }
 }
 

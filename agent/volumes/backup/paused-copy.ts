@@ -1,6 +1,6 @@
 /**
- * Copies volumes as of one moment: a first pass while their writers run, and a second pass while all are paused. The
- * copy is what the disk would have after a crash of the writers, from which databases recover.
+ * Makes a point-in-time copy of volumes in two passes: first while their writers run, then while all writers are paused. The copy
+ * is crash-consistent, so databases can recover from it.
  */
 import { join } from 'node:path';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -15,9 +15,9 @@ import { dataEntry, type RecordedData, requireSpace } from './data-directories.t
 import type { Journal } from './journal.ts';
 
 const rsync = ['rsync', '-aHAXSx', '--numeric-ids', '--delete'];
-/** Files changed or vanished while they were read. */
+/** rsync's exit codes for files that changed or vanished while they were read. */
 const changedStatuses = [23, 24];
-/** The share by which the data may grow during the copy. */
+/** The fraction by which the data may grow during the copy. */
 const growth = 0.2;
 const startWaitMs = 60_000;
 const startPollMs = 500;
@@ -28,11 +28,11 @@ interface Context extends VolumeContext {
 }
 
 interface Copy extends RecordedData {
-  /** An empty directory that gets the copy as `_data`. */
+  /** An empty directory, in which the copy is created as `_data`. */
   readonly staging: string;
 }
 
-/** Pauses the writers of the volumes `paused`. Returns for how long. */
+/** Copies the volumes, and pauses the writers of the volumes in `paused` for the last pass. Returns the length of the pause. */
 export async function stageWithPause(
   context: Context,
   copies: readonly Copy[],
@@ -44,14 +44,14 @@ export async function stageWithPause(
   if (!pauses) throw new ShoalError('not-supported', 'the engine of this node can’t pause containers');
   let bytes = 0;
   for (const { name } of copies) bytes += (await volumes.measure(name, signal))?.diskBytes ?? 0;
-  // The second pass writes the new version of a file beside the old one.
+  // Reserve extra space, because the second pass writes the new version of a file beside the old version.
   const needed = bytes + (await largestFileBytes(context, copies, bytes * growth));
   for (const copy of copies) {
     const remedy = ', or use the label shoal.backup.dump';
     await requireSpace(copy.staging, needed, `the local copy of volume ${copy.name}`, remedy);
   }
   for (const copy of copies) {
-    // The disk then has little to write back during the pause.
+    // Flush first, so that the disk has little to write back during the pause.
     await flushFileSystem(copy.directory, signal);
     await copyOnce(context, copy, 'first');
   }
@@ -69,7 +69,7 @@ export async function stageWithPause(
   return journal.withPaused(running, () => whilePaused(pauses, running, maxPauseMs, signal, copyRest));
 }
 
-/** The space that the largest file takes on the disk, but at least `minimum`. */
+/** Returns the disk space that the largest file uses, but at least `minimum`. */
 async function largestFileBytes(
   { clock, signal }: Context,
   copies: readonly Copy[],
@@ -92,7 +92,7 @@ async function whilePaused(
 ): Promise<number> {
   const tooLong = new ShoalError(
     'timeout',
-    `the copy was not complete when the pause of at most ${formatDurationMs(maxPauseMs)} ended: raise the label shoal.backup.max-pause, or use shoal.backup.dump`,
+    `the copy did not finish within the maximum pause of ${formatDurationMs(maxPauseMs)}: raise the label shoal.backup.max-pause, or use shoal.backup.dump`,
   );
   const pause = await pauses.pause(containerIds, maxPauseMs);
   const resumed = new AbortController();
@@ -109,7 +109,7 @@ async function whilePaused(
 }
 
 async function copyOnce({ clock, signal }: Context, copy: Copy, pass: 'first' | 'last'): Promise<void> {
-  // A write through mmap may change neither the size nor the time of a file.
+  // The last pass compares checksums, because a write through mmap may change neither a file's size nor its mtime.
   const comparison = pass === 'last' ? ['--checksum'] : [];
   const command = [...rsync, ...comparison, `${copy.directory}/`, join(copy.staging, dataEntry)];
   const { status, stderr } = await runProgram(command, { clock, signal });
@@ -129,7 +129,10 @@ async function writersOf({ volumes }: Context, names: readonly string[]): Promis
   return [...writers.values()];
 }
 
-/** After a pause the engine no longer applies the start period of a health check, so a slow start would fail. */
+/**
+ * Waits until the writers have finished starting. After a pause the engine ignores a health check's start period, so a slow start
+ * would fail.
+ */
 async function startedWriters(context: Context, names: readonly string[]): Promise<VolumeContainer[]> {
   const { engine, clock, signal } = context;
   const endMs = clock.monotonicMs() + startWaitMs;

@@ -22,15 +22,15 @@ export async function restoreSnapshot(
   if (!volume || !(stagingLabel in volume.labels))
     throw new ShoalError('not-found', `the staging volume ${staging} was removed`);
   const directory = directoryOf(volume);
-  // An earlier request has filled it.
+  // An earlier request has already filled the staging volume.
   if (!(await isEmpty(directory))) return;
   await journal.withDirectories([{ directory }], async ([temporary = '']) => {
     await restic.restore(snapshot, temporary);
-    // The live backup of a host's directory has that directory's name.
+    // In a live backup of a host directory, the top-level entry has that directory's name.
     const [first = dataEntry, ...others] = isOfHost ? await readdir(temporary) : [];
     const restored = join(temporary, others.length === 0 ? first : dataEntry);
     if (!(await lstat(restored).catch(() => undefined))?.isDirectory()) {
-      const message = `snapshot ${shortId(snapshot)} has no directory ${dataEntry}, so Shoal did not make it: restore it with restic, and use "shoal volume import"`;
+      const message = `snapshot ${shortId(snapshot)} has no directory ${dataEntry}, so Shoal did not create it: restore it with restic, and use "shoal volume import"`;
       throw new ShoalError('failed-precondition', message);
     }
     await flushFileSystem(temporary, signal);

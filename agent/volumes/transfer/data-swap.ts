@@ -6,7 +6,7 @@ import { mkdir, opendir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { oldCopyLabels, oldCopyName, stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
@@ -23,11 +23,11 @@ export function directoryOf({ name, directory, hostPath }: EngineVolume): string
   if (hostPath)
     throw new ShoalError(
       'failed-precondition',
-      `the directory ${hostPath} is missing: bring it back, or run "shoal volume restore ${name} --force"`,
+      `the directory ${hostPath} is missing: put it back, or run "shoal volume restore ${name} --force"`,
     );
   throw new ShoalError(
     'not-supported',
-    `shoald can't see the directory of volume ${name}. It must run as root on the engine's host; in a container, mount the engine's directory of volumes at the same path`,
+    `shoald can't see the directory of volume ${name}. It must run as root on the engine's host; in a container, mount the engine's volume directory at the same path`,
   );
 }
 
@@ -44,7 +44,7 @@ export async function activate(context: Context, name: string, staging: string, 
   } else if (!hasMarker(present, marker)) {
     const staged = await volumes.inspect(staging);
     if (!staged) throw new ShoalError('not-found', `the staging volume of ${name} was removed`);
-    // Without a directory, its data was moved before a crash.
+    // If the staging volume has no directory, its data was already moved before a crash.
     if (staged.directory !== undefined) {
       const { [stagingLabel]: _, ...labels } = staged.labels;
       if (present) await makeRoom(context, present, labels);
@@ -52,7 +52,7 @@ export async function activate(context: Context, name: string, staging: string, 
       await moveData(staged.directory, name);
     }
     if (!(await volumes.writeMarker(name, marker)))
-      throw new ShoalError('not-found', `volume ${name} was removed while its data was replaced`);
+      throw new ShoalError('not-found', `volume ${name} was removed while its data was being replaced`);
   }
   await volumes.remove(staging);
 }
@@ -66,30 +66,31 @@ async function makeRoom(context: Context, present: EngineVolume, labels: EngineV
   const { volumes } = context;
   await requireNoContainer(context, present.name);
   if (present.isExternal)
-    throw new ShoalError('in-use', `volume ${present.name} has a driver or a network server: remove it`);
+    throw new ShoalError(
+      'in-use',
+      `volume ${present.name} uses a volume driver or network server: remove it`,
+    );
   await keepAsOldCopy(context, present);
   if (Object.entries(labels).every(([key, value]) => present.labels[key] === value)) return;
-  // Only a new volume can get labels. They are not worth waiting for the removal of a user's stopped container.
-  await volumes.remove(present.name).catch((error: unknown) => {
-    if (!isShoalError(error, 'in-use')) throw error;
-  });
+  // Recreate the volume, because labels can only be set at creation. If a stopped container blocks that, go without the labels.
+  await volumes.remove(present.name).catch(ignoring('in-use'));
 }
 
-/** Does nothing unless the volume has the marker. */
+/** Turns the volume into an old copy, but only if it has the given marker. */
 export async function retire(context: Context, name: string, marker: VolumeMarker): Promise<void> {
   const { volumes } = context;
   const present = await volumes.inspect(name);
   if (!present || present.hostPath || !hasMarker(present, marker)) return;
   const containers = await volumes.containersUsing(name);
   const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
-  // A task that ran while its node was away is about to be stopped.
+  // The error is retryable for a task's container, because a task that outlived its node's outage is about to be stopped.
   if (other)
     throw new ShoalError(
       taskIdLabel in other.labels ? 'unavailable' : 'in-use',
       `container ${other.name} uses volume ${name}`,
     );
   await keepAsOldCopy(context, present);
-  // Without the directory its marker is not read, and the leader would not ask again if the removal fails.
+  // Recreate the directory. Without it the marker can't be read, so the leader would not retry a failed removal.
   await mkdir(directoryOf(present), { recursive: true });
   await volumes.remove(name);
 }
@@ -107,7 +108,7 @@ async function keepAsOldCopy(
   }
 }
 
-/** The kernel refuses this when the volume `to` has files. */
+/** Renames the data directory. The kernel refuses the rename if the destination already has files. */
 async function moveData(directory: string, to: string): Promise<void> {
   const folder = join(dirname(dirname(directory)), to);
   await rename(directory, join(folder, '_data'));

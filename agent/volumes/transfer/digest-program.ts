@@ -1,6 +1,6 @@
 /**
- * A program that reads a whole directory. In: its path. Out: its DirectoryDigest as JSON. It is a process of its own,
- * so that it can use blocking calls and be killed at any time.
+ * A program that computes the digest of a whole directory. In: its path. Out: its DirectoryDigest as JSON. It runs as a separate
+ * process, so that it can use blocking calls and be killed at any time.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync } from 'node:fs';
@@ -13,14 +13,14 @@ const encoding = 'latin1';
 
 const content = createHash('sha256');
 const links = createHash('sha256');
-/** The first name of each file that has several, by device and inode. */
+/** Device and inode → the first path seen of each hard-linked file. */
 const firstNames = new Map<string, string>();
 
-/** Times are left out, because file systems store them with different precision. */
+/** Timestamps are not part of the digest, because file systems store them with different precision. */
 function add(name: string): void {
   const path = Buffer.from(name, encoding);
   const stats = lstatSync(path, { bigint: true });
-  // A socket has no data, and rsync skips those with a long path.
+  // Sockets are skipped, because they have no data and rsync skips sockets with a long path.
   if (stats.isSocket()) return;
   content.update(`${name}\0${stats.mode} ${stats.uid} ${stats.gid}\0`, encoding);
   if (stats.isDirectory()) {
@@ -43,14 +43,14 @@ function add(name: string): void {
 function addFile(path: Buffer, hash: Hash): void {
   const file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   for (let length = fill(file); length > 0; length = length < block.length ? 0 : fill(file)) {
-    // Comparing is much faster than hashing, and sparse files can have terabytes of holes.
+    // Comparing a block with zeros is much faster than hashing it, and sparse files can have terabytes of holes.
     if (length === block.length && block.equals(zeros)) hash.update('0');
     else hash.update('1').update(block.subarray(0, length));
   }
   closeSync(file);
 }
 
-/** Blocks must begin at the same offsets on both nodes, even if a file system returns less than it was asked for. */
+/** Fills a whole block even after a short read, because blocks must begin at the same offsets on both nodes. */
 function fill(file: number): number {
   let length = 0;
   for (let more = 1; more > 0 && length < block.length; length += more)

@@ -7,25 +7,25 @@ const maxErrorText = 4096;
 const shownLines = 3;
 
 export interface Exit {
-  /** -1 when a signal ended it. */
+  /** The exit code, or -1 when a signal killed the program. */
   readonly code: number;
-  /** The beginning and the end of its standard error. */
+  /** The beginning and the end of the program's standard error. */
   readonly errors: string;
 }
 
 export interface Program {
   readonly input: Writable;
   readonly output: Readable;
-  /** Its file descriptor 3. */
+  /** The program's file descriptor 3. */
   readonly extra: Duplex;
-  /** Resolves when it and its children have closed their output. Rejects when it can't start, or was aborted. */
+  /** Resolves when the program and its children have closed their output. Rejects when the program can't start or is aborted. */
   readonly exited: Promise<Exit>;
 }
 
-/** `signal` kills it with its children. The caller must read `output`. */
+/** Aborting `signal` kills the program and its children. The caller must read `output`. */
 export function startProgram(name: string, args: readonly string[], signal: AbortSignal): Program {
   signal.throwIfAborted();
-  // Messages must be in English, and variables such as TAR_OPTIONS must not add arguments.
+  // Use a minimal environment, so that messages are in English and variables such as TAR_OPTIONS can't add arguments.
   const env = { PATH: process.env.PATH, LC_ALL: 'C' };
   const child = spawn(name, args, { env, stdio: ['pipe', 'pipe', 'pipe', 'pipe'], detached: true });
   const extra = child.stdio[3] as Duplex;
@@ -41,7 +41,7 @@ export function startProgram(name: string, args: readonly string[], signal: Abor
     child.on('error', (error: NodeJS.ErrnoException) =>
       reject(error.code === 'ENOENT' ? notInstalled(name) : error),
     );
-    // Children that are left would keep the pipes open.
+    // Remaining child processes are killed, because they would keep the pipes open.
     child.on('exit', () => {
       signal.removeEventListener('abort', kill);
       kill();
@@ -60,21 +60,21 @@ function killGroup({ pid }: ChildProcess): void {
   try {
     if (pid !== undefined) process.kill(-pid, 'SIGKILL');
   } catch {
-    // All of its processes have exited.
+    // All of the program's processes have already exited.
   }
 }
 
 function notInstalled(name: string): ShoalError {
   return new ShoalError(
     'failed-precondition',
-    `${name} is not installed. Install it there, for example with "apt install ${packageOf[name] ?? name}"`,
+    `${name} is not installed. Install it on that node, for example with "apt install ${packageOf[name] ?? name}"`,
   );
 }
 
 const packageOf: Readonly<Record<string, string>> = { sync: 'coreutils', find: 'findutils' };
 
-/** Runs a program to its end, and throws unless it succeeds. An error has `description` in place of its name. */
-export async function runProgram(
+/** Returns the output of a program that `startProgram` started. Errors refer to the program by `description`. */
+export async function programOutput(
   name: string,
   args: readonly string[],
   signal: AbortSignal,
@@ -87,7 +87,7 @@ export async function runProgram(
     text += more;
   });
   const exit = await exited;
-  if (exit.code !== 0) throw failureOf(description, exit);
+  if (exit.code !== 0) throw programError(description, exit);
   return text;
 }
 
@@ -95,13 +95,13 @@ export function isDiskFull({ errors }: Exit): boolean {
   return /No space left on device|Disk quota exceeded|Wrote only \d+ of/.test(errors);
 }
 
-export function failureOf(name: string, exit: Exit): ShoalError {
+export function programError(name: string, exit: Exit): ShoalError {
   if (isDiskFull(exit)) return new ShoalError('disk-full', 'the disk with the volumes is full');
   const lines = exit.errors.split('\n').filter(Boolean).slice(0, shownLines).join('; ').slice(0, 600);
   return new ShoalError('failed-precondition', `${name} failed: ${lines || `exit code ${exit.code}`}`);
 }
 
-/** Writes everything that was changed in the directory's file system to the disk. */
+/** Flushes all pending writes of the directory's file system to disk. */
 export async function flushFileSystem(directory: string, signal: AbortSignal): Promise<void> {
-  await runProgram('sync', ['-f', directory], signal);
+  await programOutput('sync', ['-f', directory], signal);
 }

@@ -1,7 +1,7 @@
 /**
- * Copies a directory with rsync over a connection. The sender is an rsync daemon on its standard input, which is
- * read-only and confined to the directory, so that neither the receiver's arguments nor a link that a running task
- * creates can lead out of it. The receiver chooses its own arguments and path.
+ * Copies a directory with rsync over a connection. The sender is an rsync daemon that serves its standard input. It is read-only
+ * and confined to the directory, so neither the receiver's arguments nor a symlink from a running task can escape. The receiver
+ * chooses its own arguments and path.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -11,26 +11,26 @@ import { forward } from '../../../proto/bulk/forward.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { type Exit, failureOf, isDiskFull, runProgram, startProgram } from './programs.ts';
+import { type Exit, isDiskFull, programError, programOutput, startProgram } from './programs.ts';
 
-/** rsync starts this in place of ssh. It connects rsync's pipes to file descriptor 3, and ends when that is closed. */
+/** rsync starts this command in place of ssh. It connects rsync's pipes to file descriptor 3, and exits when that descriptor is closed. */
 const remoteShell = `sh -c 'exec 4<&0; cat <&4 >&3 & exec cat <&3'`;
-/** Errors in the protocol's start, the socket and the data stream, and ends by a signal. */
+/** rsync's exit codes for errors in the protocol start, the socket and the data stream, and for termination by a signal. */
 const interruptedCodes = new Set([5, 10, 12, 20, -1]);
 const partialCode = 23;
 const vanishedCode = 24;
 
 export async function requireRsync(signal: AbortSignal): Promise<void> {
-  const text = await runProgram('rsync', ['--version'], signal);
+  const text = await programOutput('rsync', ['--version'], signal);
   const [version = '', major, minor] = /(\d+)\.(\d+)\.\d+/.exec(text) ?? [];
   if (Number(major) * 100 + Number(minor) >= 302) return;
   throw new ShoalError(
     'failed-precondition',
-    `rsync ${version} is too old: install version 3.2 or later there`,
+    `rsync ${version} is too old: install version 3.2 or later on that node`,
   );
 }
 
-/** Serves one pass. The receiver learns of files that could not be read. `runDir` is for a temporary file. */
+/** Sends the directory for one pass. Unreadable files are reported to the receiver. `runDir` holds a temporary file. */
 export async function sendDirectory(
   directory: string,
   connection: Duplex,
@@ -57,7 +57,7 @@ export async function sendDirectory(
 }
 
 function daemonConfig(directory: string): string {
-  // Only root can confine it. Other users can read nothing that their containers can't.
+  // Only root can chroot. Other users don't need to, because they can't read anything that their containers can't read.
   const asRoot = process.getuid?.() === 0 ? ['use chroot = yes', 'uid = 0', 'gid = 0'] : ['use chroot = no'];
   const refused = 'copy-links copy-unsafe-links copy-dirlinks copy-devices remove-source-files files-from';
   return [
@@ -74,13 +74,13 @@ function daemonConfig(directory: string): string {
 }
 
 export interface ReceiveOptions {
-  /** It tolerates no error. */
+  /** Whether this is the final pass, which tolerates no errors. */
   readonly isFinal: boolean;
   /** Compares the content of files instead of their sizes and times, which writes through mmap may not change. */
   readonly comparesContent: boolean;
   /**
-   * Writes only the changed parts of files, and makes no new holes. Wrong for files whose hard links the source no
-   * longer has.
+   * Whether to rewrite only the changed parts of files, which creates no new holes. This corrupts files that are hard-linked here
+   * but no longer in the source.
    */
   readonly isInPlace: boolean;
   readonly clock: Clock;
@@ -88,8 +88,8 @@ export interface ReceiveOptions {
 }
 
 /**
- * Makes `directory`, with its own owner and mode, equal to the sender's. Resolves with rsync's message when the
- * connection ended too early.
+ * Makes `directory` equal to the sender's directory, including its owner and mode. Resolves with rsync's message if the
+ * connection closed too early.
  */
 export async function receiveDirectory(directory: string, connection: Duplex, options: ReceiveOptions) {
   const { isFinal, comparesContent, isInPlace, clock, signal } = options;
@@ -98,7 +98,7 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
     // Compares times in nanoseconds.
     '--modify-window=-1',
     ...(comparesContent ? ['--checksum'] : []),
-    // With both options, rsync before 3.3.0 keeps old bytes where a file now ends with zeros, and reports success.
+    // With both --inplace and --sparse, rsync before 3.3.0 keeps old bytes where a file's end became zeros, and reports success.
     isInPlace ? '--inplace' : '--sparse',
     ...['--blocking-io', `--rsh=${remoteShell}`, 'source::volume/', `${directory}/`],
   ];
@@ -111,11 +111,14 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
   const exit = await exited.finally(() => connection.end().resume());
   if (exit.code === 0 || (!isFinal && isOfRunningWriter(exit))) return undefined;
   if (isDiskFull(exit) || !interruptedCodes.has(exit.code) || /@ERROR/.test(exit.errors))
-    throw failureOf('rsync', exit);
-  return failureOf('rsync', exit).message;
+    throw programError('rsync', exit);
+  return programError('rsync', exit).message;
 }
 
-/** Files that vanish or shrink while they are read are left to the final pass. The receiver's own errors would stay. */
+/**
+ * Whether rsync failed only because files vanished or shrank while they were read, which the final pass fixes. The receiver's own
+ * errors would persist.
+ */
 function isOfRunningWriter(exit: Exit): boolean {
   if (exit.code !== vanishedCode && exit.code !== partialCode) return false;
   return !isDiskFull(exit) && !/Operation not (supported|permitted)/.test(exit.errors);
@@ -129,10 +132,10 @@ function whenClosed(connection: Duplex, action: () => void): void {
 const linkedFiles = ['!', '-type', 'd', '-links', '+1'];
 
 export async function hasHardLinks(directory: string, signal: AbortSignal): Promise<boolean> {
-  return (await runProgram('find', [directory, ...linkedFiles, '-print', '-quit'], signal)) !== '';
+  return (await programOutput('find', [directory, ...linkedFiles, '-print', '-quit'], signal)) !== '';
 }
 
-/** Removes files with several names, so that the next pass copies them again. */
+/** Removes hard-linked files, so that the next pass copies them again. */
 export async function dropHardLinks(directory: string, signal: AbortSignal): Promise<void> {
-  await runProgram('find', [directory, ...linkedFiles, '-delete'], signal);
+  await programOutput('find', [directory, ...linkedFiles, '-delete'], signal);
 }

@@ -1,14 +1,14 @@
 /**
- * Sends a directory as a tar archive, and unpacks one, with GNU tar. In an empty directory GNU tar writes nothing
- * outside of it: it removes a leading slash, refuses "..", and creates links that lead out only at the very end.
+ * Sends a directory as a tar archive, and unpacks such archives, with GNU tar. When GNU tar extracts into an empty directory, it
+ * writes nothing outside: it strips leading slashes, refuses "..", and creates outward-pointing links only at the very end.
  */
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { FileOwner } from '../../engine/engine.ts';
-import { failureOf, isDiskFull, runProgram, startProgram } from './programs.ts';
+import { isDiskFull, programError, programOutput, startProgram } from './programs.ts';
 
-/** The engine sets the SELinux label of a volume itself. */
+/** The SELinux label is not copied, because the engine sets a volume's label itself. */
 const metadata = [
   '--numeric-owner',
   '--acls',
@@ -16,14 +16,17 @@ const metadata = [
   '--xattrs-include=*',
   '--xattrs-exclude=security.selinux',
 ];
-/** Some files were changed while they were read. */
+/** tar's exit code when some files changed while they were read. */
 const changedCode = 1;
 const remappedIds = 65_536;
 
 export async function requireTar(signal: AbortSignal): Promise<void> {
-  const text = await runProgram('tar', ['--version'], signal);
+  const text = await programOutput('tar', ['--version'], signal);
   if (text.includes('GNU tar')) return;
-  throw new ShoalError('failed-precondition', 'its tar is not GNU tar: install the package tar there');
+  throw new ShoalError(
+    'failed-precondition',
+    'the node’s tar is not GNU tar: install the package tar on that node',
+  );
 }
 
 /** Resolves when the other end has read everything and closed the connection. */
@@ -41,7 +44,7 @@ export async function sendArchive(
   output.pipe(connection.resume(), { end: false });
   const exit = await exited;
   if (!connection.writable) throw interrupted();
-  if (exit.code !== 0 && !(isLive && exit.code === changedCode)) throw failureOf('tar', exit);
+  if (exit.code !== 0 && !(isLive && exit.code === changedCode)) throw programError('tar', exit);
   connection.end();
   await closed;
   if (connection.errored || !connection.readableEnded) throw interrupted();
@@ -49,7 +52,8 @@ export async function sendArchive(
 
 /** `directory` must be empty. Resolves when the connection has ended after a complete archive. */
 export async function receiveArchive(directory: string, connection: Duplex, signal: AbortSignal) {
-  // Only with block numbers does tar say whether it found the archive's end. It accepts an archive that stops between two files.
+  // tar reports the end-of-archive marker only with --block-number. It would silently accept an archive that is cut off between
+  // two files.
   const args = ['--extract', '--file=-', '--block-number', '--preserve-permissions', ...metadata];
   const { input, output, exited } = startProgram('tar', [...args, `--directory=${directory}`], signal);
   let printed = '';
@@ -65,7 +69,7 @@ export async function receiveArchive(directory: string, connection: Duplex, sign
   if (isTruncated && !isDiskFull(exit)) throw new ShoalError('invalid-argument', 'the archive is incomplete');
   if (/Archive is compressed/.test(exit.errors))
     throw new ShoalError('invalid-argument', 'the archive is compressed: decompress it, or use gzip');
-  if (exit.code !== 0) throw failureOf('tar', exit);
+  if (exit.code !== 0) throw programError('tar', exit);
   if (!connection.destroyed) await once(connection, 'close', { signal });
 }
 
@@ -73,11 +77,11 @@ function interrupted(): ShoalError {
   return new ShoalError('failed-precondition', 'the transfer was interrupted: start it again');
 }
 
-/** Archives have the ids of the host. With userns-remap, containers could not use files of other owners. */
+/** Archives contain the host's user ids. With userns-remap, containers could not use files whose owner is outside the remapped range. */
 export async function requireRemappedOwners(directory: string, { uid }: FileOwner, signal: AbortSignal) {
   const last = uid + remappedIds - 1;
   const outside = ['(', '-uid', `-${uid}`, '-o', '-uid', `+${last}`, ')'];
-  const found = await runProgram(
+  const found = await programOutput(
     'find',
     [directory, ...outside, '-printf', './%P belongs to user %U', '-quit'],
     signal,

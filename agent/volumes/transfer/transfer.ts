@@ -7,11 +7,13 @@
 import { statfs } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { fileURLToPath } from 'node:url';
+import { type ConnectionOptions, openConnection } from '../../../proto/bulk/connection.ts';
 import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
+import { transferProtocol } from '../../../proto/rpc/link-version.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
 import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
-import { openTransfer } from '../../../proto/volumes/transfer-connection.ts';
 import type {
   DirectoryDigest,
   SourceVolume,
@@ -24,14 +26,14 @@ import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
 import { takingTurns } from '../turns.ts';
 import { activate, directoryOf, hasMarker, retire } from './data-swap.ts';
-import { digestOf } from './digest.ts';
-import { flushFileSystem } from './programs.ts';
+import { flushFileSystem, programOutput } from './programs.ts';
 import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
 import { receiveArchive, requireRemappedOwners, requireTar, sendArchive } from './tar.ts';
 
+const program = fileURLToPath(new URL('./digest-program.js', import.meta.url));
 const progressIntervalMs = 500;
 const flushIntervalMs = 1_000;
-/** The engine and the daemon need space too, and sizes differ between file systems. */
+/** The safety margin on the required disk space. The engine and the daemon need space too, and sizes vary by file system. */
 const spareShare = 0.02;
 const spareBytes = 16 * 2 ** 20;
 
@@ -72,7 +74,7 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
     'receive-copy': (request, call) => inTurn(request.staging, () => transfers.receiveCopy(request, call)),
     'digest-source': (source, { signal }) => transfers.digestSource(source, signal),
     'digest-staging': ({ staging }, { signal }) =>
-      inTurn(staging, async () => digestOf(await transfers.stagingDirectory(staging), signal)),
+      inTurn(staging, async () => computeDigest(await transfers.stagingDirectory(staging), signal)),
     'send-archive': (request, call) => done(transfers.sendArchive(request, call)),
     'receive-archive': (request, call) =>
       done(inTurn(request.staging, () => transfers.receiveArchive(request, call))),
@@ -91,7 +93,7 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
   };
 }
 
-/** A leader of 0.3.0 would change the owner without comparing the copy with its source. */
+/** Rejects requests from a 0.3.0 leader, which would change the volume's owner without verifying the copy. */
 function requireComparison({ isCompared }: { readonly isCompared?: true }): void {
   if (isCompared) return;
   throw new ShoalError(
@@ -102,7 +104,7 @@ function requireComparison({ isCompared }: { readonly isCompared?: true }): void
 
 class Transfers {
   readonly #context: VolumeContext;
-  /** The staging volumes in which the last pass of rsync was complete and has left no hard link. */
+  /** The staging volumes whose last rsync pass completed and left no hard links. */
   readonly #withoutLinks = new Set<string>();
 
   constructor(context: VolumeContext) {
@@ -162,7 +164,7 @@ class Transfers {
     requireComparison(source);
     const directory = directoryOf(await this.source(source));
     if (isFinal) await this.#requireNoWriter(source.name);
-    // After a flush, the next write through mmap changes the file's time, so a later pass finds it.
+    // After a flush, the next write through mmap updates the file's mtime, so a later pass detects the change.
     else await flushFileSystem(directory, call.signal);
     await this.#connected(channel, call, (connection, signal) =>
       sendDirectory(directory, connection, this.#context, signal),
@@ -198,7 +200,7 @@ class Transfers {
   }
 
   async digestSource(source: SourceVolume, signal: AbortSignal): Promise<DirectoryDigest> {
-    const digest = await digestOf(directoryOf(await this.source(source)), signal);
+    const digest = await computeDigest(directoryOf(await this.source(source)), signal);
     await this.#requireNoWriter(source.name);
     return digest;
   }
@@ -260,14 +262,14 @@ class Transfers {
   }
 
   /**
-   * Writes to the disk while data still arrives. The last flush is then short, and a manager's log on the same disk
-   * never waits behind gigabytes.
+   * Flushes periodically while data arrives. That keeps the last flush short, and a manager's log on the same disk never waits
+   * behind gigabytes.
    */
   async #whileFlushing<T>(directory: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     const { clock } = this.#context;
     let isDone = false;
     const flush = async (): Promise<void> => {
-      // The last flush reports errors.
+      // Errors are ignored here, because the last flush reports them.
       await flushFileSystem(directory, signal).catch(() => {});
       if (!isDone) timer = clock.after(flushIntervalMs, flush);
     };
@@ -279,4 +281,21 @@ class Transfers {
       timer.cancel();
     }
   }
+}
+
+/** Computes the digest by which a move compares the copy with its source. It shares no code with rsync. */
+export async function computeDigest(directory: string, signal: AbortSignal): Promise<DirectoryDigest> {
+  const text = await programOutput(process.execPath, [program, directory], signal, 'reading the files');
+  return JSON.parse(text) as DirectoryDigest;
+}
+
+/**
+ * Opens a connection for a volume's data, and resolves when the other end has connected. Rejects with the manager's error or
+ * 'unavailable'.
+ */
+export async function openTransfer(
+  { address, operation, id }: TransferChannel,
+  options: ConnectionOptions,
+): Promise<Duplex> {
+  return (await openConnection(address, transferProtocol, { operation, id }, options)).socket;
 }

@@ -1,4 +1,4 @@
-/** shoal audit: who changed what, and what was refused. */
+/** shoal audit: shows who changed what, and which requests were refused. */
 import { type Command, Option } from 'commander';
 import { type AuditRecord, auditResults } from '../../../proto/objects/access.ts';
 import type { Context } from '../../client/command-context.ts';

@@ -1,5 +1,10 @@
-/** shoal user: who may use the cluster from other machines, and with which rights. */
-import { rmSync, writeFileSync } from 'node:fs';
+/** shoal user: manages the users who may access the cluster from other machines, and their permissions. */
+
+import { spawnSync } from 'node:child_process';
+import { createPrivateKey } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { grantForms, type UserRole, userRoles } from '../../../proto/objects/access.ts';
@@ -7,14 +12,13 @@ import { newTokenSecret } from '../../../proto/pki/credentials.ts';
 import { dockerContext } from '../../../proto/pki/docker-context.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Context, collect, listOptions } from '../../client/command-context.ts';
+import { type Context, collect, listCommand } from '../../client/command-context.ts';
 import { parseDuration } from '../../flags/value-parsers.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { realRandom } from '../../runtime.ts';
 import { UsageError } from '../../usage-error.ts';
-import { addRemove } from '../secret-config.ts';
-import { browserFile, requireOpenssl } from './credential-files.ts';
+import { addRemove } from '../removal.ts';
 
 interface CertificateFlags {
   readonly endpoint?: string;
@@ -54,19 +58,21 @@ export function addUserCommands(program: Command, context: Context): void {
     .description("update a user's permissions; the certificate stays valid")
     .argument('<name>')
     .addOption(roleOption())
-    .option('--stack-add <name>', 'add a stack; a user who had all stacks then has only this stack', collect)
+    .option(
+      '--stack-add <name>',
+      'allow a stack; a user who had access to all stacks is then limited to this stack',
+      collect,
+    )
     .option('--stack-rm <name>', 'remove a stack', collect)
     .addOption(new Option('--all-stacks', 'allow all stacks').conflicts(['stackAdd', 'stackRm']))
-    .option('--grant-add <grant>', grantForms, collect)
+    .option('--grant-add <grant>', `add a grant: ${grantForms}`, collect)
     .option('--grant-rm <grant>', 'remove a grant', collect)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
-  listOptions(user.command('ls').alias('list').description('list users')).action(
-    async (flags: ListOptions) => {
-      const users = await context.client().get<UserResponse[]>('/users');
-      users.sort((a, b) => naturalOrder(a.Name, b.Name));
-      printList(users, columns(context.clock.now()), (row) => row.Name, flags);
-    },
-  );
+  listCommand(user, 'list users', { quiet: 'names' }).action(async (flags: ListOptions) => {
+    const users = await context.client().get<UserResponse[]>('/users');
+    users.sort((a, b) => naturalOrder(a.Name, b.Name));
+    printList(users, columns(context.clock.now()), (row) => row.Name, flags);
+  });
   addRemove(user, context, '/users');
 }
 
@@ -87,18 +93,18 @@ async function issue(
   const { browser, output = `${name}.dockercontext` } = flags;
   const Expiry = parseDuration(flags.expiry, '--expiry');
   if (browser) requireOpenssl();
-  // Other commands need not load the X.509 library.
+  // Imported on demand, so that other commands don't load the X.509 library.
   const { requestPem, keyPem } = await (await import('../../../proto/pki/x509.ts')).makeRequest();
   const paths = browser ? [output, browser] : [output];
   const issued = await withNewFiles(paths, () =>
     send({ Request: requestPem, Expiry, Endpoint: flags.endpoint }),
   );
-  await replaceFile(output, dockerContext(issued, keyPem));
+  await replaceFile(output, await dockerContext(issued, keyPem));
   print(
     `Wrote ${output}: the key of user ${name} for tcp://${issued.Endpoint}, valid until ${issued.ExpiresAt.slice(0, 10)}.`,
   );
   print(
-    `Give it to that user only, and delete it here. To use it:\n\n    docker context import shoal ${output}\n    docker --context shoal service ls`,
+    `Give the file only to that user, and delete your copy. To use the file:\n\n    docker context import shoal ${output}\n    docker --context shoal service ls`,
   );
   if (browser) {
     const password = newTokenSecret(realRandom);
@@ -108,7 +114,7 @@ async function issue(
   for (const warning of issued.Warnings) printNote(`Warning: ${warning}`);
 }
 
-/** Creates the files first: a renewal whose key can't be saved would lock the user out. */
+/** Creates the files before running `work`, because a renewal whose new key can't be saved would lock the user out. */
 async function withNewFiles<T>(paths: readonly string[], work: () => Promise<T>): Promise<T> {
   const created: string[] = [];
   try {
@@ -144,9 +150,7 @@ async function update(context: Context, name: string, flags: UpdateFlags): Promi
   const edited = (what: string, present: readonly string[], added: string[] = [], removed: string[] = []) => {
     const missing = removed.find((one) => !present.includes(one));
     if (missing !== undefined)
-      throw new UsageError(
-        `--${what}-rm: ${missing} is not in the list of user ${name}; see "shoal user ls"`,
-      );
+      throw new UsageError(`--${what}-rm: user ${name} has no ${what} ${missing}; see "shoal user ls"`);
     return [...present.filter((one) => !removed.includes(one)), ...added];
   };
   const Role = flags.role ?? user.Role;
@@ -158,7 +162,7 @@ async function update(context: Context, name: string, flags: UpdateFlags): Promi
   );
   if (flags.stackRm && Stacks.length === 0) {
     throw new UsageError(
-      `--stack-rm: without any stack, user ${name} would have access to all. Use "shoal user rm ${name}", or --all-stacks`,
+      `--stack-rm: without any stack, user ${name} would have access to all stacks. Use "shoal user rm ${name}", or --all-stacks`,
     );
   }
   const Grants = edited('grant', Role === 'deploy' ? user.Grants : [], flags.grantAdd, flags.grantRm);
@@ -185,4 +189,41 @@ function columns(nowMs: number): Column<UserResponse>[] {
     { heading: 'CERTIFICATE', field: 'Certificate', value: status },
     { heading: 'ENDPOINT', field: 'Endpoint', value: (row) => row.Endpoint, hidden: true },
   ];
+}
+
+/** Throws when openssl is missing. It is needed to write the certificate file for browsers. */
+function requireOpenssl(): void {
+  openssl(['version']);
+}
+
+/** Builds a PKCS #12 file for browsers, encrypted with `password`. */
+function browserFile(
+  { Name, Certificate, TrustRoot }: IssuedResponse,
+  keyPem: string,
+  password: string,
+): Uint8Array {
+  const directory = mkdtempSync(join(tmpdir(), 'shoal-user-'));
+  try {
+    const input = join(directory, 'user.pem');
+    const key = createPrivateKey(keyPem).export({
+      type: 'pkcs8',
+      format: 'pem',
+      cipher: 'aes-256-cbc',
+      passphrase: password,
+    });
+    writeFileSync(input, key + Certificate + TrustRoot);
+    const passwords = ['-passin', 'env:PASSWORD', '-passout', 'env:PASSWORD'];
+    return openssl(['pkcs12', '-export', '-in', input, '-name', `Shoal user ${Name}`, ...passwords], {
+      PASSWORD: password,
+    });
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+function openssl(args: readonly string[], env: Record<string, string> = {}): Buffer {
+  const { status, stdout, stderr, error } = spawnSync('openssl', args, { env: { ...process.env, ...env } });
+  if (status === 0) return stdout;
+  const reason = error ? 'it is not installed' : String(stderr).trim();
+  throw new ShoalError('failed-precondition', `--browser needs the program openssl: ${reason}`);
 }

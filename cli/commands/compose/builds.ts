@@ -1,13 +1,8 @@
-/** Gets the images of a project that have a `build`. In: compiled specs. Out: specs that name images which the cluster has. */
+/**
+ * Builds and pushes the images of services that have a `build` section. In: compiled specs. Out: specs that refer to the images
+ * stored in the cluster.
+ */
 import type { ListedImage } from '../../../proto/api/images.ts';
-import {
-  buildPlatformOf,
-  type ImageSource,
-  keptSpecOf,
-  type ProjectBuild,
-  sourceOf,
-} from '../../../proto/compose/project/builds.ts';
-import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
 import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import { imageOf, resolveImage, withImage } from '../../../proto/images/resolution.ts';
 import type { ClusterNode, Platform, ServiceSpec } from '../../../proto/objects/objects.ts';
@@ -28,9 +23,17 @@ import {
   inspectPlatform,
   type LocalImage,
 } from '../../client/local-docker.ts';
+import {
+  buildPlatformOf,
+  chooseImageSource,
+  type ImageSource,
+  keptSpecOf,
+  type ProjectBuild,
+} from '../../compose/project/builds.ts';
+import { type Project, serviceName } from '../../compose/project/project.ts';
 import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
-import { explainOldManager, pushImage } from '../image/push.ts';
+import { pushImage } from '../image/push.ts';
 import type { ComposePlugin } from './compose-plugin.ts';
 import type { StackState } from './stack-state.ts';
 
@@ -45,12 +48,12 @@ export interface BuildFlags {
 
 export interface BuildRequest {
   readonly plugin: ComposePlugin;
-  /** With the services that are not deployed now, which a build may refer to. */
+  /** The project including the services that this command doesn't deploy, because a build may refer to them. */
   readonly whole: Project;
   readonly stack: StackState;
   readonly builds: readonly ProjectBuild[];
   readonly specs: readonly ServiceSpec[];
-  /** The services whose tags are resolved again, by their names in the cluster. */
+  /** The cluster names of the services whose image tags are resolved again. */
   readonly pulled: ReadonlySet<string>;
   readonly flags: BuildFlags;
 }
@@ -63,8 +66,8 @@ interface Delivery {
 }
 
 /**
- * Builds and sends what is needed, and changes no service. With `--dry-run` it does neither, and the specs name such images
- * without a digest. `hasNewImages` says whether there are any.
+ * Builds the needed images and sends them to the cluster, without changing any service. With `--dry-run` nothing is built or
+ * sent, and the specs name those images without a digest. `hasNewImages` says whether there are such images.
  */
 export async function withBuiltImages(
   context: Context,
@@ -111,14 +114,15 @@ async function findSource(
   const { flags, pulled } = request;
   const specs = specsOf(request, build);
   const facts = { buildFlag: flags.build, isPulled: specs.some(({ Name }) => pulled.has(Name)) };
-  const source = sourceOf(build, facts);
+  const source = chooseImageSource(build, facts);
   if (source !== 'ask') return source;
   if (flags.resolveImage === false) return 'pull';
-  // The deploy warns of a missing login.
+  // The deploy step warns about a missing login, so no warning is needed here.
   const access = registryAccess(context.client(), flags.withRegistryAuth === true, [build.image], () => {});
   const isInRegistry = imageOf((await resolveImage(specs[0]!, access)).spec).includes('@');
-  if (!isInRegistry) printNote(`No registry gives the cluster ${build.image}, so it is not pulled.`);
-  return sourceOf(build, { ...facts, isInRegistry });
+  if (!isInRegistry)
+    printNote(`The cluster can't find ${build.image} in a registry, so the image is not pulled.`);
+  return chooseImageSource(build, { ...facts, isInRegistry });
 }
 
 /** Throws before anything is built when the result could not be deployed. */
@@ -130,24 +134,21 @@ async function planDeliveries(
   const { stack, flags } = request;
   if (flags.planVersion !== undefined) {
     throw new UsageError(
-      `--plan-version can't be used when ${needed[0]!.build.image} has to be built or sent, because the plan lacks its digest: leave the flag out`,
+      `--plan-version can't be used when ${needed[0]!.build.image} has to be built or sent, because the plan does not have that image's digest: omit the flag`,
     );
   }
   const nodes = stack.nodes.filter(canPull);
-  // A plan needs no engine, unless the nodes leave a choice.
+  // A dry run needs the local engine only if the nodes have several platforms to choose from.
   const asksEngine = !flags.dryRun || platformsOfNodes(nodes).length > 1;
   const [native] = await Promise.all([
     asksEngine ? enginePlatform().then(platformName) : undefined,
-    // Only the first step of a push is refused while some managers have an earlier release.
-    (flags.dryRun
-      ? context.client().get('/swarm/images')
-      : context.client().post('/swarm/images/missing', { Digests: [] })
-    ).catch(explainOldManager),
+    // Managers refuse this first request of a push until all of them can store images. Sending it early avoids a useless build.
+    flags.dryRun ? undefined : context.client().post('/swarm/images/missing', { Digests: [] }),
   ]);
   if (nodes.length === 0) {
     throw new ShoalError(
       'failed-precondition',
-      'no node can pull an image that the cluster keeps: upgrade shoald on the nodes, or push the image to a registry',
+      'no node can pull images that are stored in the cluster: upgrade shoald on the nodes, or push the image to a registry',
     );
   }
   const deliveries = needed.map(({ build, source }) => {
@@ -155,17 +156,17 @@ async function planDeliveries(
     if (clusterNameOf(image) === undefined || image.includes('@')) {
       throw new ShoalError(
         'invalid-argument',
-        `services.${builder}: a build can't get the name ${image}: set image to NAME[:TAG] in lowercase`,
+        `services.${builder}: ${image} is not a valid name for a built image: set image to NAME[:TAG] in lowercase`,
       );
     }
     const { platform, others } = buildPlatformOf(build, specsOf(request, build), nodes, native);
     if (others.length > 0)
       printNote(
-        `${image} is for ${platform}, so nodes with ${others.join(' or ')} don't run it. To choose, set platform.`,
+        `${image} is for ${platform}, so nodes with ${others.join(' or ')} don't run it. To choose the platform, set platform in the compose file.`,
       );
     for (const name of overruled)
       printNote(
-        `Warning: services.${name}.build is not used, because ${builder} builds ${image} too. Give ${name} another image.`,
+        `Warning: services.${name}.build is not used, because service ${builder} also builds ${image}. Give ${name} a different image name.`,
       );
     return { build, source, platform };
   });
@@ -184,7 +185,7 @@ function announce({ build, source, platform }: Delivery): Pick<ListedImage, 'Ref
   return { Reference: `${clusterHost}/${clusterNameOf(build.image)}`, Platform: parsePlatform(platform) };
 }
 
-/** One run of Compose for each platform. */
+/** Runs Compose once for each platform. */
 async function runBuilds(
   { plugin, whole, flags }: BuildRequest,
   deliveries: readonly Delivery[],
@@ -202,7 +203,7 @@ async function runBuilds(
     }
     if (normalizedPlatform(platform) !== native) {
       lines.push(
-        `The nodes need ${platform}, and this Docker is ${native}. RUN then needs emulation (the package qemu-user-static), or select an engine of that platform with DOCKER_HOST.`,
+        `The nodes need ${platform}, and this Docker is ${native}. For RUN steps, install emulation (the package qemu-user-static), or select an engine of the nodes' platform with DOCKER_HOST.`,
       );
     }
     throw new ShoalError('failed-precondition', lines.join('\n'));

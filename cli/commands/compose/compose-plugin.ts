@@ -1,21 +1,21 @@
-/** The one adapter for Docker Compose, which reads the files of a project and builds its images. Only a build needs an engine. */
+/** The only module that runs Docker Compose, which reads a project's files and builds its images. Only a build needs an engine. */
 
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { readTextFile } from '../../client/text-files.ts';
 import {
   mapValues,
   type Project,
   type ProjectMount,
   type ProjectService,
   withoutEscapes,
-} from '../../../proto/compose/project/project.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { readTextFile } from '../../client/text-files.ts';
+} from '../../compose/project/project.ts';
 import { printNote } from '../../output/output.ts';
 
-/** The flags before the verb. */
+/** The flags that precede the subcommand of `shoal compose`. */
 export interface ProjectFlags {
   readonly file?: string[];
   readonly projectName?: string;
@@ -29,7 +29,7 @@ const defaultFiles = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'dock
 export class ComposePlugin {
   readonly #flags: ProjectFlags;
   readonly #command = findCompose();
-  /** The text of `-f -`, which each run needs again. */
+  /** The standard input for `-f -`. It is kept because each run of Compose needs it again. */
   readonly #input: string;
 
   constructor(flags: ProjectFlags) {
@@ -37,14 +37,14 @@ export class ComposePlugin {
     this.#input = flags.file?.includes('-') ? readTextFile('-', 'the compose file') : '';
   }
 
-  /** The project with `services` and their dependencies, or with all active services. Prints Compose's warnings. */
+  /** Returns the project with `services` and their dependencies, or by default with all active services. Prints Compose's warnings. */
   project(services: readonly string[] = []): Project {
     const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
     for (const warning of warnings) printNote(warning);
     return this.#withCertificateSecrets(this.#withCreateHostPath(project));
   }
 
-  /** Compose leaves out the secrets that no container gets, and doesn't know that a label names some. */
+  /** Adds the secrets that labels refer to as certificates, because Compose omits secrets that no container mounts. */
   #withCertificateSecrets(project: Project): Project {
     const names = Object.values(project.services).flatMap(({ deploy }) =>
       serviceOption(deploy?.labels ?? {}, 'route.certificate'),
@@ -61,11 +61,11 @@ export class ComposePlugin {
     return { ...project, secrets: { ...project.secrets, ...Object.fromEntries(named) } };
   }
 
-  /** Compose 2 leaves `create_host_path` out when it is false, and later versions when it is true. */
+  /** Compose 2 omits `create_host_path` when it is false. Later versions omit it when it is true. */
   #withCreateHostPath(project: Project): Project {
     const isOpen = ({ bind }: ProjectMount) => bind !== undefined && bind.create_host_path === undefined;
     if (!Object.values(project.services).some(({ volumes }) => volumes?.some(isOpen))) return project;
-    // The short form always creates the path.
+    // A mount in the short syntax always creates its path, so this probe shows how Compose prints the value true.
     const probe = JSON.stringify({ services: { probe: { image: 'probe', volumes: ['/probe:/probe'] } } });
     const { services } = this.#config(['--file=-', '--project-name=probe'], [], probe).project;
     const create_host_path = services.probe?.volumes?.some(isOpen) === true;
@@ -79,13 +79,13 @@ export class ComposePlugin {
     };
   }
 
-  /** As `project`, but it shows which paths are relative. */
+  /** Like `project`, but leaves paths unresolved, which shows which paths are relative. */
   withPathsAsWritten(services: readonly string[]): Project {
     return this.#config(this.#projectFlags(), ['--no-path-resolution', '--', ...services], this.#input)
       .project;
   }
 
-  /** The project with the services of all profiles; undefined when those need a file or a variable that is missing. */
+  /** Returns the project with the services of all profiles, or undefined when a profile needs a missing file or variable. */
   withAllProfiles(): Project | undefined {
     try {
       return this.#config([...this.#projectFlags(), '--profile=*'], ['--no-consistency'], this.#input)
@@ -96,7 +96,7 @@ export class ComposePlugin {
     }
   }
 
-  /** Builds the images of `services` for `platform`, with Compose's output on standard error. False when that fails. */
+  /** Builds the images of `services` for `platform`, with Compose's output on standard error. Returns false when the build fails. */
   build(services: readonly string[], platform: string, project: Project, isQuiet: boolean): boolean {
     const narrowed = withSinglePlatform(project, platform);
     const flags = narrowed
@@ -116,18 +116,19 @@ export class ComposePlugin {
       ...services,
     ];
     const env = {
-      // Attestations are not sent, and without them Docker tells the configuration's digest without a `docker save`.
+      // Attestations are never sent to the cluster. Without them, Docker reports the configuration's digest without a `docker
+      // save`.
       BUILDX_NO_DEFAULT_ATTESTATIONS: '1',
       ...process.env,
       DOCKER_DEFAULT_PLATFORM: platform,
-      // It would change the names of the images.
+      // Compatibility mode would change the names of the images.
       COMPOSE_COMPATIBILITY: 'false',
     };
     const input = narrowed ? JSON.stringify(narrowed) : this.#input;
     return spawnSync(program!, args, { input, env, stdio: ['pipe', 2, 2] }).status === 0;
   }
 
-  /** The absolute project directory. Compose does not print it, so this follows Compose's rules. */
+  /** Returns the absolute project directory. Compose does not print it, so this method repeats Compose's rules. */
   directory(): string {
     if (this.#flags.projectDirectory) return resolve(this.#flags.projectDirectory);
     const files = this.#flags.file ?? this.#filesOfEnvironment();
@@ -146,10 +147,10 @@ export class ComposePlugin {
     return files ? files.split(separator || delimiter) : undefined;
   }
 
-  /** Those of `names` that the shell, `.env` or `--env-file` set. `directory` is the project directory. */
+  /** Returns the variables in `names` that the shell, `.env` or `--env-file` sets. `directory` is the project directory. */
   variables(directory: string, names: readonly string[]): Record<string, string> {
     if (names.length === 0) return {};
-    // Where Compose has to search for the files, it reads the `.env` of the working directory first.
+    // When Compose has to search for the compose files, it reads the `.env` of the working directory first.
     const hasSearched = !this.#flags.file && !this.#flags.projectDirectory && directory !== process.cwd();
     return {
       ...this.#variablesIn(directory, names),
@@ -157,7 +158,10 @@ export class ComposePlugin {
     };
   }
 
-  /** Has Compose substitute the variables in a file of ours. The list of `config --environment` is ambiguous for values with line breaks. */
+  /**
+   * Reads variables by having Compose substitute them in a generated file. The output of `config --environment` is ambiguous for
+   * values with line breaks.
+   */
   #variablesIn(directory: string, names: readonly string[]): Record<string, string> {
     const probes = names
       .filter((name) => /^[A-Za-z_]\w*$/.test(name))
@@ -206,8 +210,8 @@ export class ComposePlugin {
 }
 
 /**
- * `docker compose build` builds all of `build.platforms`, which the classic image store can't hold, and has no flag to choose
- * one. Undefined when no service lists several.
+ * Reduces `build.platforms` to `platform`. `docker compose build` builds all listed platforms and has no flag to choose, but the
+ * classic image store holds only one. Returns undefined when no service lists several platforms.
  */
 function withSinglePlatform(project: Project, platform: string): Project | undefined {
   const hasSeveral = ({ build }: ProjectService) =>
@@ -223,7 +227,7 @@ function run([program, ...args]: readonly string[], input = '') {
   return spawnSync(program!, args, { input, encoding: 'utf8', maxBuffer: 256 * 2 ** 20 });
 }
 
-/** The plugin of the docker CLI, or the same program on the PATH. Version 1 prints no JSON. */
+/** Finds Compose as a plugin of the docker CLI or as a program on the PATH. Version 1 is unusable, because it prints no JSON. */
 function findCompose(): readonly string[] {
   const found = [['docker', 'compose'], ['docker-compose']].find((command) => {
     const { status, stdout } = run([...command, 'version', '--short']);
@@ -236,9 +240,9 @@ function findCompose(): readonly string[] {
   );
 }
 
-/** Each line once. Without a terminal, Compose writes its warnings as `time="…" level=warning msg="…"`. */
+/** Extracts Compose's messages, without duplicates. Without a terminal, Compose writes warnings as `time="…" level=warning msg="…"`. */
 function messagesOf(stderr: string): string[] {
-  // Errors about a file of variables end with a part of its text, which may be a password.
+  // Compose's errors about an env file end with an excerpt of the file, which may contain a password.
   const lines = stderr
     .replace(/(unterminated quoted value|in variable name) .*/s, '$1')
     .split('\n')
@@ -248,7 +252,7 @@ function messagesOf(stderr: string): string[] {
   return [...new Set(lines.map((line) => messageOf(line) ?? line))];
 }
 
-/** The name of the project's stack. As with Compose, a name that is given needs no files. */
+/** Returns the name of the project's stack. As with Compose, no files are read when the name is given explicitly. */
 export function stackNameOf(flags: ProjectFlags): string {
   return givenName(flags) ?? new ComposePlugin(flags).project().name;
 }

@@ -1,4 +1,4 @@
-/** shoal compose: takes a project directory of Docker Compose, and runs it as a stack. */
+/** shoal compose: runs a Docker Compose project as a stack. */
 import type { Command } from 'commander';
 import { type Context, collect } from '../../client/command-context.ts';
 import { addHints } from '../docker-command-hints.ts';
@@ -8,19 +8,18 @@ import { addLogs } from './logs.ts';
 import { addPs } from './ps.ts';
 import { addUp } from './up.ts';
 
-/** Compose's verbs that the cluster doesn't have, and what to do instead. */
+/** Compose's subcommands that Shoal lacks, and what to use instead. */
 const composeVerbs: Readonly<Record<string, string>> = {
   build: '"shoal compose up --build" builds the images and deploys them',
   config: '"shoal compose up --dry-run" shows what would be deployed',
   ls: '"shoal stack ls" lists the projects',
-  pull: '"shoal compose up --pull always" deploys what the tags name now',
+  pull: '"shoal compose up --pull always" deploys the current image of each tag',
   restart: '"shoal compose up --force-recreate SERVICE" replaces the containers of a service',
   run: '"shoal compose exec SERVICE COMMAND" runs a command in a running container',
   start: '"shoal compose up" starts the services',
   stop: '"shoal compose down" removes the services and keeps their volumes',
 };
 
-/** Adds the noun with its verbs. */
 export function addComposeCommands(program: Command, context: Context): void {
   const compose = program
     .command('compose')

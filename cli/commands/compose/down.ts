@@ -4,16 +4,16 @@ import { createInterface } from 'node:readline/promises';
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { InspectedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
-import { isAnonymousVolumeOf, type Project } from '../../../proto/compose/project/project.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { type Context, forEach } from '../../client/command-context.ts';
+import { isAnonymousVolumeOf, type Project } from '../../compose/project/project.ts';
 import {
   declaredVolumes,
   pinsToRemove,
   unknownOrphans,
   volumesToRemove,
-} from '../../../proto/compose/project/removal.ts';
-import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Context, forEach } from '../../client/command-context.ts';
+} from '../../compose/project/removal.ts';
 import { print, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { sizeText } from '../../output/volume-text.ts';
@@ -62,7 +62,7 @@ async function down(
   names: readonly string[],
   flags: DownFlags,
 ): Promise<void> {
-  // Only the files say which volumes Compose would remove.
+  // With --volumes the compose files must be read, because only they say which volumes Compose would remove.
   const name = flags.volumes ? undefined : givenName(projectFlags);
   const plugin = name === undefined ? new ComposePlugin(projectFlags) : undefined;
   const project = plugin?.project(names);
@@ -86,7 +86,7 @@ async function down(
   if (!project || !flags.volumes) return;
   const gone = volumes.map(({ Name }) => Name);
   await forEach(gone, (name) => removeVolume(context, volumes.find(({ Name }) => Name === name)!));
-  // The leader removes a reservation by itself.
+  // Reserved volumes are skipped, because the leader removes their records automatically.
   const recorded = (await getVolumes(context.client()))
     .filter(({ Stack, State }) => Stack === stack.name && State !== 'reserved')
     .map(({ Name }) => Name);
@@ -94,14 +94,14 @@ async function down(
     await context.client().delete(volumePath(pin));
 }
 
-/** Other nodes' copies go too, because a later `up` would find them. What a node that is down has is not used again. */
+/** Removes a volume and its copies on other nodes, which a later `up` would find. A copy on a down node is never used again. */
 async function removeVolume(
   context: Context,
   { ID, Name, NodeID, State, Copies }: InspectedVolume,
 ): Promise<void> {
   const client = context.client();
   print(`Removing volume ${Name}`);
-  // A manager of 0.3.0 removes only volumes that it records.
+  // A manager of version 0.3.0 removes only volumes for which it has a record.
   const only = ID === '' && Copies.length === 1 && !Copies[0]!.IsNodeDown ? Copies[0] : undefined;
   if (only) await client.post(`${volumePath(Name)}/assign`, { Node: only.NodeID });
   const isRecorded = ID !== '' || only !== undefined;
@@ -118,7 +118,7 @@ async function removeVolume(
   printWarnings((await client.delete<RemoveResponse>(volumePath(Name), { force })).Warnings);
 }
 
-/** Prints which volumes are kept. */
+/** Finds the volumes to remove, and prints which volumes are kept. */
 async function findVolumes(
   context: Context,
   project: Project,
@@ -131,7 +131,7 @@ async function findVolumes(
       (one) => one !== undefined,
     );
   const recorded = (await getVolumes(client)).filter(({ ID, Name }) => ID !== '' && !isSlotPin(Name));
-  // The volumes of several replicas and of global services have no record.
+  // The cluster has no record of volumes that belong to global services or to services with several replicas.
   const unrecorded = (await getOtherCopies(client)).filter(({ Name }) =>
     Object.keys(project.services).some((one) => isAnonymousVolumeOf(project.name, one, Name)),
   );
@@ -168,7 +168,7 @@ async function confirm(volumes: readonly InspectedVolume[], { yes }: DownFlags):
   if (!/^y(es)?$/i.test(answer.trim())) throw new ShoalError('failed-precondition', 'nothing was removed');
 }
 
-/** Returns when their containers have stopped, as Compose does. */
+/** Like Compose, returns only after the services' containers have stopped. */
 async function removeServices(
   context: Context,
   stack: StackState,

@@ -1,4 +1,4 @@
-/** shoal compose exec: runs a command in a container of a service, on whichever node it is. */
+/** shoal compose exec: runs a command in a service's container on any node. */
 import { type Command, Option } from 'commander';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect } from '../../client/command-context.ts';
@@ -19,12 +19,15 @@ export function addExec(compose: Command, context: Context): void {
       'environment variable: NAME=VALUE, or NAME to take its value from this shell',
       collect,
     )
-    .option('--index <number>', 'the replica (default: the first that is running)', parseIndex)
-    .option('-T, --no-tty', 'do not allocate a pseudo-TTY, which is the default only on a terminal')
+    .option('--index <number>', 'number of the replica (default: the first running replica)', parseIndex)
+    .option(
+      '-T, --no-tty',
+      'do not allocate a pseudo-TTY (by default, one is allocated if you use a terminal)',
+    )
     .option('--privileged', 'give extended privileges to the command (see swarm update --allow-privileges)')
     .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])')
     .option('-w, --workdir <folder>', 'working directory inside the container')
-    // Compose takes these two of `docker exec`, although both are its defaults.
+    // Compose accepts these two flags of `docker exec`, although both are on by default.
     .addOption(new Option('-i, --interactive').default(true).hideHelp())
     .addOption(new Option('-t').hideHelp())
     .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp())

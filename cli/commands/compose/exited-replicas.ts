@@ -1,5 +1,5 @@
-/** Starts the replicas that have exited while others of their service run. A forced update would replace all of them. */
-import { isShoalError } from '../../../proto/runtime/errors.ts';
+/** Restarts exited replicas of a service whose other replicas still run. A forced update would replace all replicas. */
+import { ignoring } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
@@ -32,7 +32,7 @@ export function printExited(before: StackState, selected: readonly string[]): vo
     printNote(`${name} has exited, and will be started again`);
 }
 
-/** To be called after the deploy, which may have replaced or removed them. Returns when they have new tasks. */
+/** Call this after the deploy, which may have replaced or removed the exited replicas. Returns once those replicas have new tasks. */
 export async function startExited(
   context: Context,
   before: StackState,
@@ -48,13 +48,8 @@ export async function startExited(
   let replicas = await stillExited(exitedReplicas(before, selected));
   for (const { name, task } of replicas) {
     print(`Starting ${name} again`);
-    await context
-      .client()
-      .post(`/tasks/${task.ID}/restart`)
-      .catch((error: unknown) => {
-        // The task was removed meanwhile, or the manager is older than 0.3.0.
-        if (!isShoalError(error, 'not-found')) throw error;
-      });
+    // The task may have been removed meanwhile.
+    await context.client().post(`/tasks/${task.ID}/restart`).catch(ignoring('not-found'));
   }
   const endMs = clock.monotonicMs() + patienceMs;
   while (replicas.length > 0 && clock.monotonicMs() < endMs) {

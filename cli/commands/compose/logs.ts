@@ -34,14 +34,14 @@ interface LogFlags extends DisplayFlags {
 
 interface LogOptions extends LogFlags {
   readonly shows: (task: ListedTask) => boolean;
-  /** Ends the output without an error. */
+  /** Aborting this signal ends the output without an error. */
   readonly signal?: AbortSignal;
 }
 
 export function displayOptions(command: Command): Command {
   return command
     .option('--no-color', 'produce monochrome output')
-    .option('--no-log-prefix', 'do not print the service before each line');
+    .option('--no-log-prefix', 'do not prefix log lines with the service name');
 }
 
 export function addLogs(compose: Command, context: Context): void {
@@ -73,7 +73,7 @@ export function addLogs(compose: Command, context: Context): void {
 
 const palette = [colors.cyan, colors.yellow, colors.green, colors.magenta, colors.blue];
 
-/** As with Compose, both streams of the containers go to standard output. */
+/** Prints the logs. As with Compose, the containers' stdout and stderr both go to standard output. */
 export async function printLogs(
   context: Context,
   stack: StackState,
@@ -88,7 +88,7 @@ export async function printLogs(
     for await (const data of messagesOf(context, state, options)) {
       const line = readLine(data, options.timestamps === true);
       const taskId = line?.details.get(`${swarmDetail}task.id`) ?? '';
-      // A task may be newer than the list, or gone already.
+      // The line's task may be newer than the fetched task list, or may be removed already.
       if (line && !tasks.has(taskId)) {
         tasks.set(
           taskId,
@@ -113,7 +113,7 @@ export async function printLogs(
     throwAll(results.flatMap((one) => (one.status === 'rejected' ? [one.reason] : [])));
 }
 
-/** Lines of one service, or parts of long lines, each with its details. */
+/** Yields the log lines of one service, each with its details. A long line arrives in several parts. */
 async function* messagesOf(
   context: Context,
   { service }: ServiceState,
@@ -129,7 +129,7 @@ async function* messagesOf(
     since: options.since === undefined ? undefined : parseTime(options.since, '--since', context.clock.now()),
   });
   const chunks: AsyncIterable<Buffer> = options.signal ? addAbortSignal(options.signal, response) : response;
-  // The output of a terminal has no frames.
+  // The logs of a container with a TTY are not split into frames.
   if (service.Spec.TaskTemplate.ContainerSpec.TTY) return yield* linesOf(chunks);
   for await (const { stream, data } of frames(chunks)) {
     if (stream === streamNumbers.system) printNote(data.toString().trim());

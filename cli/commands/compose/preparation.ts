@@ -1,13 +1,16 @@
-/** Puts together what `compose up` deploys. In: its flags. Out: a compiled stack, whose built images the cluster has. It changes no service. */
-import type { CompiledStack } from '../../../proto/compose/compose.ts';
-import { buildsOf } from '../../../proto/compose/project/builds.ts';
-import type { KnownVolume } from '../../../proto/compose/project/other-volumes.ts';
-import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
-import { type DeployedService, specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
-import { unknownOrphans } from '../../../proto/compose/project/removal.ts';
+/**
+ * Prepares what `compose up` deploys. In: the command's flags. Out: a compiled stack whose built images are already in the
+ * cluster. No service is changed here.
+ */
+import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
+import { buildsOf } from '../../compose/project/builds.ts';
+import type { KnownVolume } from '../../compose/project/other-volumes.ts';
+import { type Project, serviceName } from '../../compose/project/project.ts';
+import { type DeployedService, specsToDeploy } from '../../compose/project/redeploy.ts';
+import { unknownOrphans } from '../../compose/project/removal.ts';
 import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
@@ -30,20 +33,20 @@ export interface PreparationFlags extends BuildFlags {
 export interface PreparedStack {
   readonly compiled: CompiledStack;
   readonly before: StackState;
-  /** The services that are deployed, and those of them whose logs are shown, by their names in the project. */
+  /** The names, as in the compose file, of the services being deployed and of the subset whose logs are shown. */
   readonly selected: readonly string[];
   readonly attached: readonly string[];
-  /** The selected services, with their mounts as the project has them. */
+  /** The selected services, with their original mounts from the project. */
   readonly services: Project['services'];
   readonly known: readonly KnownVolume[];
-  /** Whether a tag that is deployed already is to be resolved again. */
+  /** Whether to resolve an already deployed tag again. */
   readonly pulls: boolean;
   readonly prune: boolean;
-  /** Whether images were sent, or would be without `--dry-run`. */
+  /** Whether images were pushed to the cluster, or would be pushed without `--dry-run`. */
   readonly hasNewImages: boolean;
 }
 
-/** `named`: the services of the command line. Prints warnings, and throws when the project can't be deployed. */
+/** `named` are the services named on the command line. Prints warnings, and throws when the project can't be deployed. */
 export async function prepareStack(
   context: Context,
   projectFlags: ProjectFlags,
@@ -66,8 +69,8 @@ export async function prepareStack(
   });
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const variables = data.flatMap(({ environment }) => environment ?? []);
-  // Loaded on demand, like the compiler of the stack commands.
-  const { compileProject } = await import('../../../proto/compose/project/compile-project.ts');
+  // The compiler is imported on demand, so that other commands start faster.
+  const { compileProject } = await import('../../compose/project/compile-project.ts');
   const allServices = { ...largest.services, ...chosen.services };
   const environment = plugin.variables(directory, variables);
   const compiled = compileProject({ project, allServices, deployed, environment, readFile });
@@ -85,7 +88,7 @@ export async function prepareStack(
   );
   const orphans = orphansOf(before, whole, flags);
   const deployedSpecs = [...deployed.values()].map(({ spec }) => spec);
-  // With --no-recreate, a service that exists keeps its image too.
+  // With --no-recreate, an existing service also keeps its image.
   const isChanged = (name: string) => flags.recreate || !deployed.has(serviceName(stackName, name));
   const builds = buildsOf(project, allServices, deployedSpecs).filter(({ services }) =>
     services.some(isChanged),
@@ -93,7 +96,7 @@ export async function prepareStack(
   const request = { plugin, whole: largest, stack: before, builds, specs: compiled.services, pulled, flags };
   const { specs, hasNewImages } = await withBuiltImages(context, request);
   if (hasNewImages && !flags.dryRun) {
-    // Services that are not deployed now are sent as they are, and may have changed during a long build.
+    // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
     deployed = await deployedServices(context, before);
   }
@@ -137,14 +140,14 @@ function withFlags(project: Project, named: readonly string[], flags: Preparatio
   return { ...project, services };
 }
 
-/** No time of the last pull is stored, so a policy such as `daily` pulls each time. */
+/** The time of the last pull is not stored, so a policy such as `daily` pulls every time. */
 function isPulled(flag: PreparationFlags['pull'], policy = 'missing'): boolean {
   return flag === 'policy'
     ? !['missing', 'if_not_present', 'never', 'build'].includes(policy)
     : flag === 'always';
 }
 
-/** The services to remove, by their names in the cluster. Those of inactive profiles are no orphans. */
+/** Returns the cluster names of the services to remove. Services of inactive profiles don't count as orphans. */
 function orphansOf(
   stack: StackState,
   whole: Project | undefined,
@@ -180,7 +183,7 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
   );
 }
 
-/** Like Compose, refuses an external volume that does not exist. An engine would create it empty. */
+/** Like Compose, refuses an external volume that does not exist, because the engine would create an empty volume instead. */
 async function checkExternalVolumes(
   context: Context,
   project: Project,

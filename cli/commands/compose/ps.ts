@@ -2,11 +2,12 @@
 
 import type { Command } from 'commander';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
+import { capital } from '../../../proto/syntax/wording.ts';
 import { type Context, collect, listOptions, splitFilter } from '../../client/command-context.ts';
 import { lostReason } from '../../output/convergence.ts';
 import { type Column, type ListOptions, printLines, printList } from '../../output/output.ts';
 import { portText } from '../../output/task-table.ts';
-import { ago, capital, cut, shortImageName } from '../../output/value-text.ts';
+import { ago, cut, shortImageName } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
 import {
@@ -51,7 +52,7 @@ export function addPs(compose: Command, context: Context): void {
 
 function statesOf({ all, status = [], filter = [] }: PsFlags): readonly string[] {
   const filtered = filter.map(splitFilter).map(([key, value]) => {
-    if (key !== 'status') throw new UsageError(`--filter "${key}" is not known: filter by status`);
+    if (key !== 'status') throw new UsageError(`unknown filter "${key}": only status is supported`);
     return value;
   });
   const wanted = [...status, ...filtered];
@@ -102,7 +103,7 @@ function columns(stack: StackState, isCut: boolean, nowMs: number): Column<Row>[
   ];
 }
 
-/** A task runs only once its health check has passed. The check of an image is not known here. */
+/** A task becomes `running` only after its health check has passed. A check that only the image defines is not visible here. */
 function healthOf({ task, state }: Row): string {
   if (state !== 'running') return '';
   if (task.Status.State === 'starting') return 'starting';

@@ -1,10 +1,10 @@
-/** Decides whether `compose up` has finished waiting. In: the stack before the deploy and now. Out: what is missing. Pure. */
+/** Decides whether `compose up` can stop waiting. In: the stack before the deploy and now. Out: each service's readiness. Pure. */
 import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { lostReason, type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { hasExited, isRunning, type ServiceState, type StackState } from './stack-state.ts';
 
-/** `started`: as for `up -d`. `healthy`: as for `up --wait`. */
+/** `started` is the goal of `up -d`, and `healthy` the goal of `up --wait`. */
 export type Goal = 'started' | 'healthy';
 
 export interface Readiness {
@@ -13,7 +13,7 @@ export interface Readiness {
   readonly text: string;
 }
 
-/** The state of each service of `names`, which are names in the project. */
+/** Returns the readiness of each service in `names`, which are the services' names in the project. */
 export function readinessOf(
   stack: StackState,
   before: StackState,
@@ -44,7 +44,7 @@ function serviceReadiness(
   const isNew = (task: ListedTask) => !before?.tasks.some(({ ID }) => ID === task.ID);
   const failure = failureOf(state, before, goal) ?? rejectionOf(state, isNew);
   if (failure !== undefined) return { kind: 'failed', text: failure };
-  // A container that exits at once and is restarted may never be seen running.
+  // A container that exits immediately and is restarted may never be seen in the running state.
   const ended = state.tasks.filter(
     (task) => isNew(task) && ['failed', 'complete'].includes(task.Status.State),
   );
@@ -54,7 +54,7 @@ function serviceReadiness(
     (isRunning(task) || hasExited(task) || ended.some(({ Slot }) => Slot === task.Slot));
   const missing = progress.slots.filter((slot) => !(goal === 'healthy' ? slot.isDone : hasStarted(slot)));
   if (missing.length > 0 || (goal === 'healthy' && progress.isRolling)) {
-    // An update that waits for a dependency has no new task that could say so.
+    // An update that waits for a dependency has no new task yet, so the reason comes from the update's status.
     const problem =
       missing.find((slot) => slot.problem)?.problem ??
       (progress.isRolling ? service.UpdateStatus?.Message : undefined);
@@ -67,7 +67,7 @@ function serviceReadiness(
   return { kind: 'ready', text: isOver ? 'exited' : goal === 'healthy' ? 'running' : 'started' };
 }
 
-/** As with Compose, a container that exits with an error fails the command only when that waits for its health. */
+/** As with Compose, a container that exits with an error fails the command only if the command waits for healthy services. */
 function failureOf(
   { service, progress }: ServiceState,
   before: ServiceState | undefined,

@@ -1,17 +1,18 @@
-/** Fetches the services of a project's stack with their tasks, and says in Compose's terms what state those are in. */
-import { projectServiceLabel } from '../../../proto/compose/project/project.ts';
+/** Fetches the services of a project's stack with their tasks, and describes their state in Compose's terms. */
+
 import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { currentTask, isTerminal } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
-import { lostReason, type ServiceProgress, serviceProgress } from '../../output/convergence.ts';
+import { projectServiceLabel } from '../../compose/project/project.ts';
+import { lostReason, type ServiceProgress, serviceProgress, tasksBySlot } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
 
 export interface ServiceState {
-  /** Its name in the project. */
+  /** The service's name in the project. */
   readonly name: string;
   readonly service: Service;
   readonly tasks: readonly ListedTask[];
@@ -30,7 +31,7 @@ export async function fetchStack(context: Context, name: string): Promise<StackS
   const client = context.client();
   const label = `label=${stackLabel}=${name}`;
   const services = await fetchServices(context, [label]);
-  // All states come from this one list, because a task may change between two requests.
+  // Fetch all tasks in one request, because a task may change between two requests.
   const all = await client.get<ListedTask[]>('/tasks', { filters: filterQuery([label]) });
   const [upToDate, nodes] = await Promise.all([
     client.get<ListedTask[]>('/tasks', { filters: filterQuery([label, '_up-to-date=true']) }),
@@ -51,7 +52,7 @@ export async function fetchStack(context: Context, name: string): Promise<StackS
   return { name, services: services.map(stateOf), nodes };
 }
 
-/** The services with these names in the project, or all. */
+/** Returns the services that the compose file calls `names`, or all services when `names` is empty. */
 export function servicesNamed(stack: StackState, names: readonly string[]): readonly ServiceState[] {
   const missing = names.find((name) => !stack.services.some((one) => one.name === name));
   if (missing !== undefined) {
@@ -65,7 +66,7 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
 
 export const containerStates = ['created', 'running', 'restarting', 'exited', 'unknown'] as const;
 
-/** A task with a health check is `starting` until the check has passed, while its container runs. */
+/** Whether the task's container runs. That includes a task that is still `starting` because its health check hasn't passed. */
 export function isRunning({ Status }: ListedTask): boolean {
   return (
     Status.State === 'running' || (Status.State === 'starting' && (Status.ContainerStatus?.PID ?? 0) > 0)
@@ -76,13 +77,13 @@ export function hasExited(task: ListedTask | undefined): boolean {
   return task !== undefined && isTerminal(task.Status.State);
 }
 
-/** Whether only a new run of the whole service starts its exited replicas: all have exited, or it is a job. */
+/** Whether exited replicas can only be started by rerunning the whole service. That applies to jobs, and when all replicas have exited. */
 export function needsNewRun({ progress: { slots, isJob } }: Pick<ServiceState, 'progress'>): boolean {
   const exited = slots.filter(({ task }) => hasExited(task));
   return exited.length > 0 && (isJob || exited.length === slots.length);
 }
 
-/** Whether a service has no digest and all its tasks were rejected or still wait, as after a deploy without a login. */
+/** Whether a service has no image digest and all its tasks are rejected or waiting, as after a deploy without a registry login. */
 export function lacksImage({ services }: StackState, name: string): boolean {
   const { service, tasks = [] } = services.find((one) => one.name === name) ?? {};
   if (!service || service.Spec.TaskTemplate.ContainerSpec.Image.includes('@')) return false;
@@ -93,32 +94,29 @@ export function lacksImage({ services }: StackState, name: string): boolean {
 }
 
 export interface Replica {
-  /** Starting with 1; of a global service, in the order of its nodes' ids. */
+  /** The replica's number, from 1. Replicas of a global service are numbered in the order of their nodes' ids. */
   readonly index: number;
-  /** The task that runs, or else the newest. */
+  /** The running task, or else the slot's current task. */
   readonly task: ListedTask;
   readonly state: (typeof containerStates)[number];
 }
 
-/** One row for each replica, as Compose has one container for each. */
+/** Returns one row for each replica, matching Compose's one container for each replica. */
 export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
-  const slots = new Map<number | string, ListedTask[]>();
-  for (const task of tasks.filter(({ DesiredState }) => DesiredState !== 'remove')) {
-    const key = indexOf(service, task) ?? task.NodeID ?? '';
-    slots.set(key, [...(slots.get(key) ?? []), task]);
-  }
-  return [...slots]
+  return [...tasksBySlot(tasks, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
     .sort(([a], [b]) => naturalOrder(String(a), String(b)))
     .map(([key, all], at) => {
-      const [newest, before] = all.sort((a, b) => b.CreatedAt.localeCompare(a.CreatedAt));
-      const running = all.find((task) => isRunning(task) && lostReason(task, nodes) === undefined);
-      const waiting = lostReason(newest, nodes) ? 'unknown' : hasExited(before) ? 'restarting' : 'created';
-      const state = running ? 'running' : hasExited(newest) ? 'exited' : waiting;
-      return { index: typeof key === 'number' ? key : at + 1, task: running ?? newest!, state };
+      const current = currentTask(all)!;
+      const before = all[all.indexOf(current) - 1];
+      // Prefer a task that still runs, even if it is stopping, because commands need a container.
+      const running = all.findLast((task) => isRunning(task) && lostReason(task, nodes) === undefined);
+      const waiting = lostReason(current, nodes) ? 'unknown' : hasExited(before) ? 'restarting' : 'created';
+      const state = running ? 'running' : hasExited(current) ? 'exited' : waiting;
+      return { index: typeof key === 'number' ? key : at + 1, task: running ?? current, state };
     });
 }
 
-/** The number of a task's replica; undefined for a global service. The slots of jobs start with 0. */
+/** Returns a task's replica number, or undefined for a global service. A job's slots are numbered from 0. */
 export function indexOf({ Spec: { Mode } }: Service, task: ListedTask): number | undefined {
   return Mode.ReplicatedJob ? (task.Slot ?? 0) + 1 : task.Slot;
 }

@@ -37,9 +37,10 @@ export function addUp(compose: Command, context: Context): void {
     .option('--dry-run', 'show the plan without building or applying it')
     .addOption(new Option('--format <format>', 'output format of --dry-run').choices(['json']))
     .addOption(
-      new Option('--plan-version <version>', 'deploy only if --dry-run still gives this version').conflicts(
-        'dryRun',
-      ),
+      new Option(
+        '--plan-version <version>',
+        'deploy only if the plan still has this version, which --dry-run prints',
+      ).conflicts('dryRun'),
     )
     .option('--remove-orphans', 'remove services that are no longer in the project')
     .addOption(
@@ -53,7 +54,7 @@ export function addUp(compose: Command, context: Context): void {
     .addOption(
       new Option(
         '--pull <policy>',
-        'always: deploy what the tags name now; missing: keep the images that run',
+        'pull policy: always (deploy the current image of each tag) or missing (keep the images that are running)',
       )
         .choices(['always', 'missing', 'policy'])
         .default('policy')
@@ -62,7 +63,7 @@ export function addUp(compose: Command, context: Context): void {
     .option('--no-resolve-image', 'do not ask registries for the digests of images')
     .option('--with-registry-auth', 'send registry authentication details to the nodes')
     .option('--timestamps', 'show timestamps in the logs');
-  // What these ask for is always the case.
+  // These flags are accepted and ignored, because Shoal always behaves as they request.
   for (const flag of ['--quiet-pull', '-y, --yes']) command.addOption(new Option(flag).hideHelp());
   refuseUnsupported(displayOptions(command));
   command.action((services: string[], flags: UpFlags) =>
@@ -98,7 +99,7 @@ async function up(
   flags: UpFlags,
 ): Promise<void> {
   const isDetached = flags.detach || flags.wait;
-  if (flags.format && !flags.dryRun) throw new UsageError('--format is for the plan: add --dry-run');
+  if (flags.format && !flags.dryRun) throw new UsageError('--format applies only to the plan: add --dry-run');
   if (flags.waitTimeout !== undefined && !(isDetached && /^\d+$/.test(flags.waitTimeout))) {
     throw new UsageError('--wait-timeout takes a number of seconds, and needs --wait or -d');
   }
@@ -138,7 +139,7 @@ interface Waiting {
 }
 
 const pollMs = 250;
-/** A container that crashes at once is running for a moment, and other nodes need a moment to learn of a new one. */
+/** How long a state must last to count. A crashing container runs briefly, and other nodes need time to learn of a new container. */
 const stableMs = 1000;
 
 /** Prints each change of a service's state, and then the new routes. A timeout of 0 means none. */
@@ -162,7 +163,7 @@ async function waitUntil(
     for (const { name, kind, text } of states) {
       const line =
         lines.get(name)?.text === text ? lines.get(name)! : { text, sinceMs: nowMs, isShown: false };
-      // The usual steps of a start are over too soon to be worth a line.
+      // Print only lasting states, so that the brief steps of a normal start produce no output.
       const isDue = kind === 'ready' || nowMs - line.sinceMs >= stableMs;
       if (isDue && !line.isShown) printNote(oneLine(`${name}: ${text}`));
       lines.set(name, { ...line, isShown: isDue });
@@ -184,7 +185,7 @@ async function waitUntil(
   }
 }
 
-/** Shows the logs from the deploy on, until the containers whose logs are shown have exited. */
+/** Follows the logs from the time of the deploy until the followed containers have exited. */
 async function follow(
   context: Context,
   waiting: Waiting,
@@ -202,7 +203,7 @@ async function follow(
           !(attached.length > 0 ? attached : selected).includes(name) ||
           progress.slots.every(({ task }) => hasExited(task)),
       );
-    // One more round after the end gives the last lines time to arrive.
+    // Poll once more after the containers exit, so that their last log lines can arrive.
     for (let rounds = 0; rounds < 2 && !signal.aborted; await delay(context.clock, stableMs)) {
       rounds = isOver(await fetchStack(context, before.name)) ? rounds + 1 : 0;
     }

@@ -1,8 +1,8 @@
 /**
- * Works out which entry of the output of `docker save` is which layer. In: the archive's JSON files, as they arrive.
- * Out: the image's configuration, and the digests of entries. Pure.
+ * Maps the entries of a `docker save` archive to layers. In: the archive's JSON files, as they arrive. Out: the image's
+ * configuration, and the digests of entries. Pure.
  *
- * The file manifest.json says it all, but it comes last. So each format's earlier hints are used too:
+ * The file manifest.json has the full mapping, but it comes last. So each format's earlier hints are used too:
  *
  * - The classic store of Docker 25 and newer names a layer after its digest.
  * - The containerd store names it after the digest of its compressed form, which the image's manifest lists.
@@ -17,7 +17,7 @@ export interface Config {
   readonly bytes: Buffer;
 }
 
-/** The fields of all kinds of JSON files that matter here. */
+/** The fields that this module reads from any of the archive's JSON files. */
 interface Document {
   readonly id?: string;
   readonly parent?: string;
@@ -29,7 +29,7 @@ interface Document {
   readonly layers?: readonly { readonly digest?: string }[];
 }
 
-/** The names of the entries of one image. */
+/** The names of the archive entries that make up one image. */
 interface Manifest {
   readonly Config?: string;
   readonly Layers?: readonly string[];
@@ -50,12 +50,12 @@ export class ArchiveIndex {
     return this.#config;
   }
 
-  /** The old format has a link for a layer that the image has twice. */
+  /** When an image has the same layer twice, the archive format up to Docker 24 stores one as a link. */
   addLink(name: string, target: string): void {
     this.#links.set(name, posix.join(posix.dirname(name), target));
   }
 
-  /** False when `bytes` is no JSON, and so may be a layer. */
+  /** Returns false when `bytes` is not JSON, and so may be a layer. */
   addDocument(name: string, bytes: Buffer): boolean {
     const parsed = parseJson(bytes);
     if (parsed === undefined) return false;
@@ -84,7 +84,7 @@ export class ArchiveIndex {
     );
   }
 
-  /** The digest of the uncompressed layer in the entry `name`; undefined when it is none, or that is not known yet. */
+  /** Returns the uncompressed digest of the layer in entry `name`, or undefined when the entry is not, or not yet, known to be a layer. */
   layerOf(name: string): string | undefined {
     const { layers, config } = this.#image;
     const configName = this.#config?.name ?? blobName(config);
@@ -114,7 +114,7 @@ function parseJson(bytes: Buffer): object | undefined {
   }
 }
 
-/** Repeats `CreateID` of Docker's package image/v1 for each layer. Only the top layer's file has a `config`. */
+/** Recomputes each layer's id like `CreateID` in Docker's package image/v1. Only the top layer's file has a `config`. */
 function oldLayerOf(
   { id, parent, os: _os, ...rest }: Document,
   layers: readonly string[],

@@ -1,4 +1,4 @@
-/** Compresses layers for the way to the cluster, and unpacks those that an engine has saved compressed. */
+/** Compresses layers for sending to the cluster, and unpacks layers that the engine saved in compressed form. */
 import { createHash } from 'node:crypto';
 import type { Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -11,7 +11,7 @@ import type { Bytes, Spooled } from './spool.ts';
 export type Compression = 'gzip' | 'zstd';
 
 export interface Layer {
-  /** Both are those of the uncompressed layer. */
+  /** The digest and the size both refer to the uncompressed layer. */
   readonly digest: string;
   readonly size: number;
   readonly bytes: Bytes;
@@ -20,25 +20,25 @@ export interface Layer {
 }
 
 const blockBytes = 2 ** 20;
-/** Node has four threads for zlib and files. */
+/** Node's thread pool has four threads, which zlib shares with file operations. */
 const parallelBlocks = 3;
 const sampleBytes = 4096;
 const samples = 4;
-/** A block that does not shrink below this share is not worth the CPU time. */
+/** Compression is worth the CPU time only if it shrinks a block below this fraction of its size. */
 const worthwhileShare = 0.9;
 
-export function compressionOf(head: Uint8Array): Compression | undefined {
+export function detectCompression(head: Uint8Array): Compression | undefined {
   const magic = Buffer.from(head.subarray(0, 4)).toString('hex');
   return magic.startsWith('1f8b08') ? 'gzip' : magic === '28b52ffd' ? 'zstd' : undefined;
 }
 
-/** A gzip stream with a member for each block, so that blocks are compressed in parallel, and only those that shrink. */
+/** Produces one gzip member for each block, so that blocks can be compressed in parallel and incompressible blocks skipped. */
 export async function* gzipped(bytes: Bytes): Bytes {
   const gzip = promisify(zlib.gzip);
   const running: Promise<Buffer>[] = [];
   for await (const block of blocksOf(bytes)) {
     running.push(gzip(block, { level: shrinks(block) ? 1 : 0, chunkSize: block.length + 1024 }));
-    // Both the block and its compressed form are garbage soon.
+    // The block and its compressed copy will both be garbage soon.
     countDeadBytes(block.length);
     if (running.length >= parallelBlocks) yield await running.shift()!;
   }
@@ -71,7 +71,7 @@ function shrinks(block: Buffer): boolean {
 
 export async function* unpacked(bytes: Bytes, compression: Compression): Bytes {
   const unpacker = unpackerOf(compression);
-  // An error of either side reaches the reader.
+  // Errors of both streams reach the reader, so the pipeline's own rejection is ignored.
   pipeline(bytes, unpacker).catch(() => {});
   for await (const chunk of unpacker) {
     countDeadBytes(chunk.length);
@@ -87,19 +87,19 @@ function unpackerOf(compression: Compression): Transform {
   throw new Error(`zstd needs Node 22.15 or newer, and this is ${process.version}`);
 }
 
-/** The layer `digest` in a form that a manager takes. Throws when a compressed one unpacks to something else. */
+/** Returns the layer in a form that managers accept. Throws when a compressed layer doesn't unpack to `digest`. */
 export async function spooledLayer({ head, size, read }: Spooled, digest: string): Promise<Layer> {
-  const compression = compressionOf(head);
+  const compression = detectCompression(head);
   const plainSize = compression ? await unpackedSize(read(), compression, digest) : size;
   const bytes = compression === 'zstd' ? unpacked(read(), compression) : read();
   return { digest, size: plainSize, bytes, ...(compression === 'gzip' && { gzipSize: size }) };
 }
 
-/** The size of the unpacked layer. Throws when that is not the layer `digest`. */
+/** Returns the size of the unpacked layer. Throws when its content doesn't match `digest`. */
 async function unpackedSize(bytes: Bytes, compression: Compression, digest: string): Promise<number> {
   const hash = createHash('sha256');
   let size = 0;
-  let reason = 'the result has another digest';
+  let reason = 'the result does not match the digest';
   try {
     for await (const chunk of unpacked(bytes, compression)) {
       hash.update(chunk);

@@ -1,43 +1,41 @@
-/** shoal image: the images that the cluster keeps. In: command lines, and the user's Docker. Out: requests to /swarm/images. */
+/** shoal image: manages the images stored in the cluster. In: command lines, and the user's Docker. Out: requests to /swarm/images. */
+
 import type { Command } from 'commander';
 import type { ImageRemoval, ListedImage } from '../../../proto/api/images.ts';
 import { clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
-import { type Context, forEach, listOptions } from '../../client/command-context.ts';
+import { binarySize } from '../../../proto/syntax/quantity.ts';
+import { type Context, forEach, listCommand, removeCommand } from '../../client/command-context.ts';
 import { inspectImage, inspectPlatform, type LocalImage, pushableSizes } from '../../client/local-docker.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
-import { ago, binarySize, naturalOrder } from '../../output/value-text.ts';
+import { ago, naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { addHints } from '../docker-command-hints.ts';
-import { explainOldManager, pushImage } from './push.ts';
+import { pushImage } from './push.ts';
 
 const dockerVerbs: Readonly<Record<string, string>> = {
-  build: '"shoal compose up --build" builds and deploys, and "shoal image push" sends an image that is built',
+  build: '"shoal compose up --build" builds and deploys, and "shoal image push" sends an existing image',
   prune:
-    'the cluster removes images without a tag when no revision needs them, and "shoal image rm" removes a tag',
+    'the cluster removes untagged images once no service revision needs them, and "shoal image rm" removes a tag',
   pull: 'nodes pull the images of their tasks',
 };
 
-/** Adds the noun with its verbs. */
 export function addImageCommands(program: Command, context: Context): void {
   const image = program
     .command('image')
     .description('manage the images that the cluster keeps without a registry');
   image
     .command('push')
-    .description("send an image of this machine's Docker to the cluster")
+    .description('send an image from the local Docker engine to the cluster')
     .argument('<name>', 'NAME[:TAG], as "docker image ls" shows it')
     .option('--stack <stack>', 'the stack that the image belongs to')
     .option('-q, --quiet', 'do not show progress')
     .action((name: string, flags: PushFlags) => push(context, name, flags));
-  const list = listOptions(image.command('ls').alias('list').description('list the images of the cluster'));
-  list.options.find(({ long }) => long === '--quiet')!.description = 'only display image names';
-  list.action((flags: ListOptions) => printImages(context, flags));
-  image
-    .command('rm')
-    .alias('remove')
-    .description('remove images from the cluster')
+  listCommand(image, 'list the images of the cluster', { quiet: 'image names' }).action(
+    (flags: ListOptions) => printImages(context, flags),
+  );
+  removeCommand(image, 'remove images from the cluster')
     .argument('<name...>', 'NAME[:TAG], or a digest as "shoal image ls" shows it')
     .action((names: string[]) => forEach(names, (name) => remove(context, name)));
   addHints(image, dockerVerbs, (verb) => `"docker image ${verb}" is for this machine's engine`);
@@ -55,7 +53,7 @@ async function push(context: Context, Name: string, flags: PushFlags): Promise<v
     );
   if (Name.includes('@') || clusterNameOf(Name) === undefined) throw needsName();
   const inspected = inspectImage(Name);
-  // Docker answers while ssh logs in.
+  // Query Docker in parallel with the ssh login.
   const sizes = inspected.then(pushableSizes, () => undefined);
   const [local, nodes] = await Promise.all([inspected, context.client().get<ClusterNode[]>('/nodes')]);
   if (/^(sha256:|[0-9a-f]{4})/.test(Name) && local.id.includes(Name)) throw needsName();
@@ -64,7 +62,7 @@ async function push(context: Context, Name: string, flags: PushFlags): Promise<v
   print((await pushImage(context, image, request, { ...flags, sizes })).Reference);
 }
 
-/** Docker shows an image of several platforms for its own platform, which the nodes may not have. */
+/** Docker resolves a multi-platform image to its own platform, which may differ from the nodes' platforms. */
 async function forNodes(image: LocalImage, name: string, platforms: readonly string[]): Promise<LocalImage> {
   if (platforms.length === 0 || platforms.includes(platformName(image.platform))) return image;
   for (const platform of image.isIndex ? platforms : []) {
@@ -83,8 +81,7 @@ async function printImages(context: Context, flags: ListOptions): Promise<void> 
   const showsCopies = isPlain ? !quiet : /json|Copies/.test(format);
   const images = await context
     .client()
-    .get<ListedImage[]>('/swarm/images', { copies: showsCopies ? 'true' : undefined })
-    .catch(explainOldManager);
+    .get<ListedImage[]>('/swarm/images', { copies: showsCopies ? 'true' : undefined });
   images.sort((a, b) => naturalOrder(a.Name, b.Name) || b.PushedAt.localeCompare(a.PushedAt));
   const rows = quiet && isPlain ? images.filter(({ Name }, at) => images[at - 1]?.Name !== Name) : images;
   printList(rows, imageColumns(context.clock.now()), ({ Name }) => Name, flags);
@@ -128,13 +125,7 @@ function copiesText({ Copies }: ListedImage): string {
 
 async function remove(context: Context, name: string): Promise<void> {
   const client = context.client();
-  const { Removed, Kept } = await client
-    .delete<ImageRemoval>('/swarm/images', { name })
-    .catch(async (error) => {
-      // An older manager answers 404 too.
-      await client.get('/swarm/images').catch(explainOldManager);
-      throw error;
-    });
+  const { Removed, Kept } = await client.delete<ImageRemoval>('/swarm/images', { name });
   for (const reference of Removed) print(`Removed: ${reference}`);
   for (const { Reference, History } of Kept)
     print(`Untagged: ${Reference} (kept for a rollback of ${History.join(', ')})`);

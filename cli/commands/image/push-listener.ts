@@ -1,21 +1,24 @@
 /**
- * A registry on 127.0.0.1 that lasts for one push. In: the requests of the engine's `docker push`. Out: the manifests and
- * blobs that the engine sent, under the digests of their bytes.
+ * A registry on 127.0.0.1 that lasts for one push. In: the requests of the engine's `docker push`. Out: the manifests and blobs
+ * that the engine sent, keyed by their digests.
  *
- * It has no route that returns content, and answers only root, as whom the engine runs. A secret name would show in the
- * list of processes, and with a new password for each push the classic store would forget where else it has pushed a layer.
+ * The registry never returns content, and accepts only connections from root, which is the engine's user. A secret repository
+ * name would not protect it, because the name shows in the process list. A new password for each push would make the classic
+ * store forget where else it has pushed a layer.
  */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { readFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
-import { endianness } from 'node:os';
 import { buffer } from 'node:stream/consumers';
 import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
+import { peerUser } from '../../client/socket-owner.ts';
 import { type Bytes, Spool, type Spooled } from './spool.ts';
 
-/** The classic store offers a layer below 10 MB by its digest only to a repository that had it, so the name should not change. */
+/**
+ * The port is fixed so that the repository's name stays the same. The classic store offers a layer under 10 MB by its digest only
+ * to a repository that had the layer before.
+ */
 const usualPort = 23_771;
 const repository = 'shoal-push';
 const manifestBytes = 4 * 2 ** 20;
@@ -27,16 +30,16 @@ export class PushListener {
   readonly manifests = new Map<string, Buffer>();
   /** The digest of the manifest or index that the pushed tag names. */
   root: string | undefined;
-  /** Says which blobs the engine need not send. */
+  /** Whether the listener claims to have a blob already, so that the engine doesn't send it. */
   claims: (digest: string) => boolean = () => true;
   /** Called for each request and each piece of a blob. */
   onProgress = (): void => {};
-  /** Called when a request fails. The engine would repeat it for a minute. */
+  /** Called when a request fails, because the engine would otherwise retry the request for a minute. */
   onFailure = (): void => {};
 
   readonly #server = createServer({ requestTimeout: 0 });
   readonly #spools: Spool[] = [];
-  /** The digests of uploads that have their bytes and are not finished yet. */
+  /** The digests of uploads whose bytes have all arrived but which the engine has not committed yet. */
   readonly #uploads = new Map<string, string>();
   #uploadCount = 0;
 
@@ -46,7 +49,7 @@ export class PushListener {
     const users = new WeakMap<Socket, Promise<number | undefined>>();
     server.on('request', async (request, response) => {
       const { socket } = request;
-      if (!users.has(socket)) users.set(socket, userOf(socket));
+      if (!users.has(socket)) users.set(socket, peerUser(socket));
       if ((await users.get(socket)) !== engineUser) return void socket.destroy();
       this.onProgress();
       try {
@@ -62,7 +65,7 @@ export class PushListener {
     return `127.0.0.1:${(server.address() as AddressInfo).port}/${repository}`;
   }
 
-  /** The blobs can't be read afterwards. */
+  /** After closing, the received blobs can no longer be read. */
   async close(): Promise<void> {
     this.#server.close().closeAllConnections();
     await Promise.allSettled(this.#spools.map((spool) => spool.close()));
@@ -88,7 +91,7 @@ export class PushListener {
         return uploadAt(name, this.blobs.get(this.#uploads.get(name)!)!.size);
       case 'PUT blobs/uploads': {
         const digest = this.#uploads.get(name) ?? (await this.#keep(request));
-        if (digest !== searchParams.get('digest')) throw new Error('the blob has another digest');
+        if (digest !== searchParams.get('digest')) throw new Error('the blob does not match its digest');
         return [201, { 'Docker-Content-Digest': digest }];
       }
       case 'PUT manifests':
@@ -125,7 +128,7 @@ export class PushListener {
     this.manifests.set(digest, bytes);
     if (name === digest) return [201, { 'Docker-Content-Digest': digest }];
     this.root ??= digest;
-    // The tag comes last. Refusing it keeps the engine from recording a digest reference to this registry.
+    // The engine pushes the tag last. Refusing the tag keeps the engine from recording a digest reference to this registry.
     return [403];
   }
 }
@@ -133,16 +136,4 @@ export class PushListener {
 function uploadAt(id: string, size: number): Answer {
   const Location = `/v2/${repository}/blobs/uploads/${id}`;
   return [202, { Location, 'Docker-Upload-UUID': id, Range: `0-${Math.max(0, size - 1)}` }];
-}
-
-/** The user who owns the other end of a connection on 127.0.0.1, as Linux lists it. */
-async function userOf({ remotePort = 0, localPort = 0, remoteAddress }: Socket): Promise<number | undefined> {
-  if (remoteAddress !== '127.0.0.1') return undefined;
-  const loopback = endianness() === 'LE' ? '0100007F' : '7F000001';
-  const end = (port: number) => `${loopback}:${port.toString(16).toUpperCase().padStart(4, '0')}`;
-  // Only an established connection (01) counts: one that its owner has closed is listed as root's.
-  const start = `: ${end(remotePort)} ${end(localPort)} 01 `;
-  const table = await readFile('/proc/net/tcp', 'latin1').catch(() => '');
-  const line = table.split('\n').find((one) => one.includes(start));
-  return line === undefined ? undefined : Number(line.trim().split(/\s+/)[7]);
 }

@@ -1,14 +1,14 @@
-/** Sends an image of the user's Docker to the cluster. Only the blobs that the cluster lacks are read and sent. */
+/** Sends an image from the user's Docker to the cluster. Only the blobs that the cluster lacks are read and sent. */
 import { Readable } from 'node:stream';
 import type { ImagePush, ListedImage, MissingBlobs } from '../../../proto/api/images.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { binarySize } from '../../../proto/syntax/quantity.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import type { Context } from '../../client/command-context.ts';
 import { type LocalImage, saveImage } from '../../client/local-docker.ts';
 import { printNote } from '../../output/output.ts';
-import { binarySize } from '../../output/value-text.ts';
-import { type ProgressLine, progressLine } from '../volume/operation-progress.ts';
+import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
 import { gzipped, type Layer } from './compression.ts';
 import { receiveBlobs, type Wanted } from './pushed-blobs.ts';
 import type { Bytes } from './spool.ts';
@@ -24,16 +24,6 @@ export async function pushImage(
   const stored = await upload.store(request).finally(() => line.clear());
   if (!flags.quiet) printNote(upload.summary);
   return stored;
-}
-
-/** For the first request about images, which managers of an earlier release don't know. */
-export function explainOldManager(cause: unknown): never {
-  if (!isShoalError(cause, 'not-found')) throw cause;
-  throw new ShoalError(
-    'not-supported',
-    "this manager can't keep images: upgrade Shoal on all nodes, or push the image to a registry",
-    { cause },
-  );
 }
 
 class Upload {
@@ -69,11 +59,11 @@ class Upload {
       this.#line.show({ Text: `${this.#name}: waiting until the managers have stored it` });
       return this.#client.post<ListedImage>('/swarm/images', { ...request, Config: this.#config });
     };
-    await this.#send(await this.#missing().catch(explainOldManager));
+    await this.#send(await this.#missing());
     try {
       return await commit();
     } catch (error) {
-      // The manager may have removed an unused blob since it was asked.
+      // The manager may have removed an unused blob since it reported which blobs were missing.
       const missing = isShoalError(error, 'failed-precondition') ? await this.#missing() : [];
       if (missing.length === 0) throw error;
       await this.#send(missing);

@@ -1,9 +1,9 @@
 /**
- * Gets a few blobs of a large image with `docker push` to a listener of this process, because `docker save` exports all
- * layers. In: the digests that are wanted. Out: those that the engine delivered. The caller reads the rest from `docker save`.
+ * Gets a few blobs of a large image by running `docker push` against a listener in this process, because `docker save` exports
+ * all layers. In: the wanted digests. Out: the blobs that the engine delivered. The caller reads the rest from `docker save`.
  *
- * The engine offers layers by their compressed digests, which only the manifest explains. So the listener first claims to
- * have them all. If that leaves something out, it asks for exactly those blobs in a second push.
+ * The engine offers layers by their compressed digests, which can only be matched to layers through the manifest. So the listener
+ * first claims to have all blobs. If wanted blobs are still missing, it requests exactly those blobs in a second push.
  */
 import { buffer } from 'node:stream/consumers';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -16,14 +16,14 @@ import { PushListener } from './push-listener.ts';
 export interface Wanted {
   readonly image: LocalImage;
   readonly layers: ReadonlySet<string>;
-  /** The result of `pushableSizes`, if Docker has been asked already. */
+  /** The result of `pushableSizes`, if the caller has already requested it. */
   readonly sizes?: ReturnType<typeof pushableSizes> | undefined;
   readonly onLayer: (layer: Layer) => Promise<void>;
 }
 
-/** The classic store compresses what it pushes, which takes several times as long as saving it. */
+/** `docker push` is used only up to this fraction of an image, because the classic store pushes several times slower than it saves. */
 const largestWantedShare = 0.25;
-/** A push that neither ends nor sends anything for this long is given up. */
+/** A push that makes no progress for this long is aborted. */
 const silenceMs = 3000;
 
 /** Returns the configuration if the engine sent it. Throws only what `onLayer` throws. */
@@ -64,7 +64,7 @@ async function pushWanted(listener: PushListener, wanted: Wanted, push: () => Pr
     .flatMap((one) => [one.config, ...one.layers.filter((_, at) => layers.has(image.layers[at]!))])
     .filter((digest) => !listener.blobs.has(digest));
   if (lacking.length === 0) return;
-  // The classic store may know a layer under several digests, and tries the others when one is missing.
+  // The classic store may know a layer under several digests, and tries the other digests when the registry lacks the first.
   const listed = [...listener.manifests.values()].join();
   listener.claims = (digest) => !lacking.includes(digest) && listed.includes(digest);
   await push();
@@ -96,7 +96,7 @@ interface Document {
   }[];
 }
 
-/** The digests of the blobs of each manifest that may be the image's. An index also has other platforms and attestations. */
+/** Returns the blob digests of each manifest that may describe the image. An index also lists other platforms and attestations. */
 function manifestsOf(
   listener: PushListener,
   image: LocalImage,
@@ -112,7 +112,7 @@ function manifestsOf(
     .flatMap((child) => manifestsOf(listener, image, child.digest));
 }
 
-/** The image's configuration and the wanted layers, as far as they have arrived and have the right digests. */
+/** Returns the image's configuration and the wanted layers that have arrived with the right digests. */
 async function deliveredBy(listener: PushListener, { image, layers }: Wanted) {
   for (const manifest of manifestsOf(listener, image)) {
     const index = new ArchiveIndex(image);

@@ -1,7 +1,6 @@
 /**
- * Takes blobs out of the output of `docker save`. In: the archive, and the digests that are wanted. Out: those blobs, each
- * once. A layer is passed on while it arrives if its digest and size are known by then, and reading stops at the last
- * wanted blob.
+ * Extracts blobs from the output of `docker save`. In: the archive and the wanted digests. Out: each wanted blob once. A layer is
+ * streamed as it arrives if its digest and size are known by then. Reading stops after the last wanted blob.
  */
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -10,7 +9,7 @@ import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LocalImage } from '../../client/local-docker.ts';
 import { ArchiveIndex, type Config } from './archive-index.ts';
-import { compressionOf, type Layer, spooledLayer } from './compression.ts';
+import { detectCompression, type Layer, spooledLayer } from './compression.ts';
 import { type Bytes, headBytes, Spool, type Spooled } from './spool.ts';
 
 export interface Extraction {
@@ -21,13 +20,13 @@ export interface Extraction {
   readonly onLayer: (layer: Layer) => Promise<void>;
 }
 
-/** Larger entries are not read as JSON, and may be skipped while it is unknown what they are. */
+/** Entries above this size are not parsed as JSON, and may be skipped while they are still unidentified. */
 const smallBytes = 8 * 2 ** 20;
 
 /** Returns the configuration if it is needed. Throws when the archive lacks something that is wanted. */
 export async function extractBlobs(extraction: Extraction): Promise<Config | undefined> {
   const reader = new BlobReader(extraction);
-  // When some layers are not wanted, a large entry is probably one of those. Otherwise the archive is read again.
+  // Unless all layers are wanted, skip large unidentified entries as probably unwanted. A wrong guess costs a second read.
   const skipped = await reader.read(extraction.image.layers.some((one) => !extraction.layers.has(one)));
   if (skipped.some((name) => reader.wantedIn(name))) await reader.read(false);
   if (reader.isComplete) return reader.index.config;
@@ -70,7 +69,7 @@ class BlobReader {
         const digest = this.wantedIn(name);
         const hold = async (bytes: Bytes) => void held.set(name, await spool.add(bytes));
         if (link !== undefined) this.index.addLink(name, link);
-        else if (digest && !compressionOf(head)) await this.#pass({ digest, size, bytes: entry.bytes });
+        else if (digest && !detectCompression(head)) await this.#pass({ digest, size, bytes: entry.bytes });
         else if (digest) await hold(entry.bytes);
         else if (isKnown) continue;
         else if (size <= smallBytes && /^\s*[[{]/.test(Buffer.from(head).toString())) {
@@ -100,7 +99,7 @@ class BlobReader {
   }
 }
 
-/** The old format has a file VERSION of three bytes beside each layer. */
+/** The old archive format has a three-byte file named VERSION beside each layer, which must not be taken for a layer. */
 const smallestLayerBytes = 4;
 
 interface Entry {
@@ -110,7 +109,7 @@ interface Entry {
   readonly link: string | undefined;
   /** The first bytes of the content. */
   readonly head: Uint8Array;
-  /** The whole content. What has not been read when the next entry is requested is skipped. */
+  /** The entry's content. Any unread bytes are skipped when the next entry is requested. */
   readonly bytes: Bytes;
 }
 

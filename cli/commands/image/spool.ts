@@ -1,4 +1,4 @@
-/** Holds layers on disk until they can be sent. The file has no name, so it is gone when this process ends in any way. */
+/** Holds layers on disk until they can be sent. The file is unlinked, so it disappears however this process exits. */
 import { existsSync } from 'node:fs';
 import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -10,7 +10,7 @@ export type Bytes = AsyncIterable<Uint8Array>;
 
 export interface Spooled {
   readonly size: number;
-  /** The first bytes, which tell the compression. */
+  /** The first bytes, which identify the compression format. */
   readonly head: Uint8Array;
   read(): Bytes;
 }
@@ -19,7 +19,7 @@ export const headBytes = 4;
 const readBytes = 2 ** 20;
 
 export class Spool {
-  /** On many systems /tmp is in memory. */
+  /** Prefer /var/tmp, because /tmp is in memory on many systems. */
   readonly #directory = process.env.TMPDIR || (existsSync('/var/tmp') ? '/var/tmp' : tmpdir());
   #file: FileHandle | undefined;
   #size = 0;
@@ -53,7 +53,7 @@ export class Spool {
   readonly #fail = (cause: unknown): never => {
     throw new ShoalError(
       'failed-precondition',
-      `a layer can't be kept in ${this.#directory} until it is sent (${messageOf(cause)}): set TMPDIR to a directory with enough space`,
+      `can't store a layer temporarily in ${this.#directory} (${messageOf(cause)}): set TMPDIR to a directory with enough space`,
       { cause },
     );
   };

@@ -1,11 +1,12 @@
-/** Ends a deploy with the addresses of its new routes, and says what keeps them from answering. */
+/** Prints the addresses of a deploy's new routes, and any reason why they don't answer yet. */
+
+import type { RouteList } from '../../../proto/api/routes.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { someOf } from '../../../proto/problems/problem.ts';
-import type { RouteList } from '../../../proto/routes/listing.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { certificateNotes, nodeNotes } from './route-notes.ts';
@@ -16,7 +17,7 @@ const pollMs = 300;
 
 type Labelled = Pick<ServiceSpec, 'Labels'>;
 
-/** The names of the routes that are new, or have other secrets for their certificates. */
+/** Returns the names of the routes that are new or whose certificate secrets have changed. */
 export function newRoutes(before: readonly Labelled[], after: readonly Labelled[]): string[] {
   const entriesOf = (specs: readonly Labelled[]) =>
     specs.flatMap(({ Labels = {} }) =>
@@ -28,7 +29,7 @@ export function newRoutes(before: readonly Labelled[], after: readonly Labelled[
   return entriesOf(after).flatMap(([name, secrets]) => (known.get(name) === secrets ? [] : name));
 }
 
-/** Never fails, because the deploy has succeeded. `quiet` leaves only the warnings. Returns the routes that it has printed. */
+/** Prints the new routes and returns them. With `quiet`, prints only warnings. Never fails, because the deploy has already succeeded. */
 export async function printNewRoutes(
   context: Context,
   names: readonly string[],
@@ -41,7 +42,8 @@ export async function printNewRoutes(
     for (const note of [...nodeNotes(Nodes, Routes), ...certificateNotes(Routes, context.clock.now())])
       printNote(note);
     const ordering = orderingHosts({ Routes, Nodes });
-    if (ordering) printNote(`${ordering}: no certificate yet. To follow the order: shoal route ls`);
+    if (ordering)
+      printNote(`${ordering}: no certificate yet. To follow the certificate order: shoal route ls`);
     if (!flags.quiet) for (const { URL } of Routes) printNote(URL);
     return Routes;
   } catch (error) {
@@ -52,7 +54,7 @@ export async function printNewRoutes(
 
 function orderingHosts({ Routes }: RouteList): string {
   const waiting = Routes.filter(({ Certificate }) => Certificate.State === 'ordering' && !Certificate.Served);
-  return someOf([...new Set(waiting.map(({ Host }) => Host))]);
+  return shortList([...new Set(waiting.map(({ Host }) => Host))]);
 }
 
 async function waitForRoutes(
@@ -67,7 +69,7 @@ async function waitForRoutes(
     const listed = { Routes: Routes.filter(({ Host, Path }) => names.has(Host + Path)), Nodes };
     const waitedMs = clock.monotonicMs() - startMs;
     const has = (state: string) => Nodes.some(({ State }) => State === state);
-    // No order can succeed while no node serves.
+    // No certificate order can succeed while no node serves routes.
     const ordering = has('serving') && waitedMs < certificateWaitMs ? orderingHosts(listed) : '';
     if (signal?.aborted || !(ordering || (has('starting') && waitedMs < nodesWaitMs))) return listed;
     if (ordering && !isAnnounced) printNote(`Waiting for the certificate of ${ordering}`);

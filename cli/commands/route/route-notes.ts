@@ -1,9 +1,10 @@
-/** What keeps routes from answering over HTTPS, and what to do about it. Hosts or nodes with one cause share a note. Pure. */
-import { someOf } from '../../../proto/problems/problem.ts';
-import { spanOf } from '../../../proto/problems/shared-rules.ts';
-import type { ListedRoute, RouteNode } from '../../../proto/routes/listing.ts';
+/** Builds notes on why routes don't answer over HTTPS and what to do. Host names or nodes with the same cause share a note. Pure. */
+
+import type { ListedRoute, RouteNode } from '../../../proto/api/routes.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { spanOf } from '../../../proto/syntax/duration.ts';
+import { plural, shortList } from '../../../proto/syntax/wording.ts';
 import { oneLine } from '../../output/output.ts';
 
 function note(text: string, ...remedies: (string | undefined)[]): string {
@@ -16,9 +17,9 @@ export function certificateNotes(routes: readonly ListedRoute[], nowMs: number):
   return [...groups.values()].map((group) => {
     const { Reason, Remedy, RetryAt } = group[0]!.Certificate;
     const waitMs = Date.parse(RetryAt ?? '') - nowMs;
-    const retry = RetryAt && `the order is tried again ${waitMs >= 1_000 ? `in ${spanOf(waitMs)}` : 'now'}`;
-    const hosts = someOf([...new Set(group.map(({ Host }) => Host))]);
-    return note(Reason!.startsWith(`${hosts} `) ? Reason! : `${hosts}: ${Reason}`, Remedy, retry);
+    const retry = RetryAt && `the order is retried ${waitMs >= 1_000 ? `in ${spanOf(waitMs)}` : 'now'}`;
+    const hosts = shortList([...new Set(group.map(({ Host }) => Host))]);
+    return note(`${hosts}: ${Reason}`, Remedy, retry);
   });
 }
 
@@ -36,7 +37,7 @@ export function nodeNotes(nodes: readonly RouteNode[], routes: readonly ListedRo
   );
   const notes = [...groupBy(faults, ({ what }) => what)].map(([what, group]) =>
     note(
-      `${group.length > 1 ? 'nodes' : 'node'} ${someOf(group.map(({ Name }) => Name))}: ${what}`,
+      `${plural(group.length, 'node')} ${shortList(group.map(({ Name }) => Name))}: ${what}`,
       group[0]!.Remedy,
     ),
   );

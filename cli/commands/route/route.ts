@@ -1,12 +1,12 @@
-/** shoal route: the host names under which services answer, and their certificates. */
+/** shoal route: shows the host names of services, and manages their certificates. */
 
 import type { Command } from 'commander';
-import { someOf } from '../../../proto/problems/problem.ts';
-import { spanOf } from '../../../proto/problems/shared-rules.ts';
-import { certificateText, type ListedRoute, type RouteList } from '../../../proto/routes/listing.ts';
+import { certificateText, type ListedRoute, type RouteList } from '../../../proto/api/routes.ts';
 import { parseRouteName } from '../../../proto/routes/route.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Context, collect, filterQuery, listOptions } from '../../client/command-context.ts';
+import { spanOf } from '../../../proto/syntax/duration.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
+import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
 import { requireRoutes } from '../../flags/route-flags.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
@@ -18,24 +18,20 @@ export function addRouteCommands(program: Command, context: Context): void {
   const route = program
     .command('route')
     .description('show the host names of services and their certificates');
-  listOptions(route.command('ls').alias('list').description('list routes'))
-    .option(
-      '-f, --filter <filter>',
-      'filter by name, service, label or certificate (ready, ordering, failing or none)',
-      collect,
-    )
-    .action((flags: ListOptions & { filter?: string[] }) => list(context, flags));
+  listCommand(route, 'list routes', {
+    filters: 'name, service, label or certificate=ready|ordering|failing|none',
+  }).action((flags: ListOptions & { filter?: string[] }) => list(context, flags));
   route
     .command('retry')
-    .description('repeat the failed order of a certificate now')
+    .description('retry a failed certificate order now')
     .argument('<host>')
     .option('-d, --detach', 'exit without waiting for the certificate')
     .action((host: string, flags: { detach?: boolean }) => retry(context, host, flags));
   route
     .command('renew')
-    .description('order new certificates with new keys before their time, such as after a theft')
+    .description('renew certificates early and with new keys, for example after a key was stolen')
     .argument('[host...]')
-    .option('-a, --all', 'renew all ordered certificates')
+    .option('-a, --all', 'renew all certificates that the cluster has ordered')
     .action((hosts: string[], flags: { all?: boolean }) => renew(context, hosts, flags));
   const adding = '"shoal service update --route-add HOST=PORT SERVICE" adds one';
   const removing = '"shoal service update --route-rm HOST SERVICE" removes one';
@@ -50,7 +46,7 @@ function readRoutes(context: Context, filter?: string[]): Promise<RouteList> {
   });
 }
 
-/** People copy the address from `route ls`. */
+/** Extracts the host name. Also accepts a full URL, because people copy URLs from `route ls`. */
 function hostIn(text: string): string {
   const parsed = parseRouteName(text.replace(/^https?:\/\//, ''));
   if ('fault' in parsed) throw new ShoalError('invalid-argument', `${JSON.stringify(text)} ${parsed.fault}`);
@@ -95,7 +91,7 @@ async function list(context: Context, flags: ListOptions & { filter?: string[] }
   if (flags.quiet || flags.format !== undefined || routes.length === 0) return;
   const notes = [...certificateNotes(routes, nowMs), ...nodeNotes(listed.Nodes, routes)];
   const serving = listed.Nodes.flatMap(({ Name, State }) => (State === 'serving' ? Name : []));
-  if (serving.length > 0) notes.unshift(`Served by ${someOf(serving)}.`);
+  if (serving.length > 0) notes.unshift(`Served by ${shortList(serving)}.`);
   if (notes.length > 0) printNote(`\n${notes.join('\n')}`);
 }
 

@@ -1,19 +1,20 @@
-/** Maintenance: node drain and service rebalance. */
+/** The maintenance commands `node drain` and `service rebalance`. */
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { ClusterNode, NodeSpec, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
+import { firstItems } from '../../../proto/syntax/wording.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { moveVolumesAway } from '../volume/volume-move.ts';
 import { requireSomeCanLeave, warnOfWaitingServices } from '../volume/volume-notes.ts';
 
 const pollIntervalMs = 250;
-/** Reasons shown for one service's tasks. */
+/** The maximum number of reasons shown for one service's tasks. */
 const mostReasons = 5;
-/** Label of a node whose tasks are all stopped at once; see docs/scheduling.md. */
+/** The node label that makes a drain stop all tasks at once; see docs/scheduling.md. */
 const drainLabel = 'shoal.drain';
 
 interface DrainFlags {
@@ -22,7 +23,6 @@ interface DrainFlags {
   readonly moveVolumes?: boolean;
 }
 
-/** Adds `node drain`. */
 export function addDrain(node: Command, context: Context): void {
   node
     .command('drain')
@@ -52,7 +52,7 @@ export function addDrain(node: Command, context: Context): void {
     });
 }
 
-/** Waits until a node has no tasks. Prints those that are left, and their reasons, on standard error when they change. */
+/** Waits until a node has no tasks. Whenever the remaining tasks change, prints them with their reasons on standard error. */
 async function waitUntilEmpty(context: Context, nodeId: string, isAtOnce: boolean): Promise<void> {
   const client = context.client();
   let printed = '';
@@ -71,17 +71,16 @@ async function waitUntilEmpty(context: Context, nodeId: string, isAtOnce: boolea
   }
 }
 
-/** The number of one service's tasks that are left, with their reasons. */
+/** Formats how many tasks of a service remain on the node, and why. */
 async function lineOf(context: Context, serviceId: string, left: readonly Task[]): Promise<string> {
   const service = await context
     .client()
     .get<Service>(`/services/${serviceId}`)
     .catch(() => undefined);
   const own = left.filter((task) => task.ServiceID === serviceId);
-  const reasons = [...new Set(own.map(({ Status }) => Status.Err).filter(Boolean))];
-  const shown = reasons.slice(0, mostReasons).map((reason) => `\n  ${reason}`);
-  const more = reasons.length > mostReasons ? `\n  and ${reasons.length - mostReasons} more` : '';
-  return `${service?.Spec.Name ?? serviceId}: ${own.length} left${shown.join('')}${more}`;
+  const reasons = [...new Set(own.flatMap(({ Status }) => Status.Err || []))];
+  const shown = firstItems(reasons, mostReasons).map((reason) => `\n  ${reason}`);
+  return `${service?.Spec.Name ?? serviceId}: ${own.length} left${shown.join('')}`;
 }
 
 interface AnsweredMove {
@@ -92,7 +91,6 @@ interface AnsweredMove {
   readonly Reason: string;
 }
 
-/** Adds `service rebalance`. */
 export function addRebalance(service: Command, context: Context): void {
   service
     .command('rebalance')

@@ -5,7 +5,7 @@ import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
-import { printWarnings } from './service-edit.ts';
+import { printWarnings, servicePath } from './service-edit.ts';
 
 const columns: readonly Column<HistoryEntry>[] = [
   { heading: 'NUMBER', field: 'Number', value: numberOf },
@@ -14,12 +14,12 @@ const columns: readonly Column<HistoryEntry>[] = [
   { heading: 'WHAT', field: 'What', value: (row) => row.What },
 ];
 
-/** Entries that can't be rolled back to as a whole have no number. */
+/** Formats a history entry's number. An entry that can't be fully restored by a rollback has no number. */
 function numberOf({ Number: number, IsKept }: HistoryEntry): string {
   return number === 0 ? '-' : `${number}${IsKept ? '' : ' (not kept)'}`;
 }
 
-/** Adds `history` to a noun whose objects the API has under `path`. */
+/** Adds the `history` subcommand. `path` is the API path of the objects. */
 export function addHistory(noun: Command, context: Context, path: 'services' | 'stacks'): void {
   const what = path === 'services' ? 'service' : 'stack';
   listOptions(
@@ -32,11 +32,11 @@ export function addHistory(noun: Command, context: Context, path: 'services' | '
   });
 }
 
-/** Rolls a service back to a revision that is kept; returns its id. */
+/** Rolls a service back to a stored revision, and returns the service's id. */
 export function rollBackTo(context: Context, name: string, to: string): Promise<string> {
   const client = context.client();
   return retryOnConflict(async () => {
-    const service = await client.get<Service>(`/services/${encodeURIComponent(name)}`);
+    const service = await client.get<Service>(servicePath(name));
     const version = String(service.Version.Index);
     const path = `/services/${service.ID}/rollback`;
     printWarnings((await client.post<{ Warnings: string[] | null }>(path, {}, { to, version })).Warnings);

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseTime } from '../../flags/value-parsers.ts';
 import { oneLine, printNote } from '../../output/output.ts';
@@ -21,7 +21,6 @@ interface LogFlags {
   readonly details?: boolean;
 }
 
-/** Adds the verb. */
 export function addLogs(service: Command, context: Context): void {
   service
     .command('logs')
@@ -58,7 +57,7 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     since: flags.since === undefined ? undefined : parseTime(flags.since, '--since', context.clock.now()),
   });
   if (isTerminal) {
-    // The output of a terminal has no frames.
+    // The logs of a container with a TTY are not split into frames.
     for await (const chunk of response as AsyncIterable<Buffer>) process.stdout.write(chunk);
     return;
   }
@@ -74,13 +73,13 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     stdout.endLine();
     stderr.endLine();
   }
-  // The exit code stays 0, unlike Docker's: scripts of earlier releases get the other nodes' logs while a node is down.
+  // Unlike Docker, exit with 0. Scripts written for earlier releases expect the other nodes' logs while one node is down.
   if (failure !== '') printNote(failure.trim());
 }
 
 const lastLinesWaitMs = 10_000;
 
-/** Both streams of a task's output, without prefixes. */
+/** Returns the last lines of a task's stdout and stderr, without prefixes. */
 export async function lastLogLines(context: Context, taskId: string, count: number): Promise<string[]> {
   const { path, isTerminal } = await findLogs(taskId, context);
   const query = { stdout: 'true', stderr: 'true', tail: String(count) };
@@ -95,7 +94,7 @@ export async function lastLogLines(context: Context, taskId: string, count: numb
   return text === '' ? [] : text.split(/\r?\n/).slice(-count);
 }
 
-/** A line, or a part of one: engines divide lines of more than 16 KiB. */
+/** A log line or a part of a line. Engines split lines longer than 16 KiB. */
 interface Message {
   readonly taskId: string;
   readonly prefix: string;
@@ -105,7 +104,7 @@ interface Message {
 /** Writes lines with their prefixes. The parts of a line are joined, unless another task's line comes between. */
 export class LineWriter {
   readonly #target: NodeJS.WritableStream;
-  /** The task whose line has no line break yet. */
+  /** The id of the task whose last written line has no line break yet. */
   #unfinished: string | undefined;
 
   constructor(target: NodeJS.WritableStream) {
@@ -129,23 +128,18 @@ interface LogSource {
   readonly isTerminal: boolean;
 }
 
-/** The logs of the service of this name or id, else of the task of this id. */
+/** Finds the logs of the service with this name or id, or else of the task with this id. */
 async function findLogs(name: string, context: Context): Promise<LogSource> {
   const client = context.client();
   const key = encodeURIComponent(name);
-  try {
-    const { ID, Spec } = await client.get<Service>(`/services/${key}`);
-    return { path: `/services/${ID}/logs`, isTerminal: Spec.TaskTemplate.ContainerSpec.TTY === true };
-  } catch (error) {
-    if (!isShoalError(error, 'not-found')) throw error;
+  const service = await client.get<Service>(`/services/${key}`).catch(ignoring('not-found'));
+  if (service) {
+    const isTerminal = service.Spec.TaskTemplate.ContainerSpec.TTY === true;
+    return { path: `/services/${service.ID}/logs`, isTerminal };
   }
-  try {
-    const { ID, Spec } = await client.get<ListedTask>(`/tasks/${key}`);
-    return { path: `/tasks/${ID}/logs`, isTerminal: Spec.ContainerSpec?.TTY === true };
-  } catch (error) {
-    if (!isShoalError(error, 'not-found')) throw error;
-    throw new ShoalError('not-found', `no such task or service: ${name}`);
-  }
+  const task = await client.get<ListedTask>(`/tasks/${key}`).catch(ignoring('not-found'));
+  if (!task) throw new ShoalError('not-found', `no such task or service: ${name}`);
+  return { path: `/tasks/${task.ID}/logs`, isTerminal: task.Spec.ContainerSpec?.TTY === true };
 }
 
 export function checkTail(tail: string | undefined): void {
@@ -159,7 +153,7 @@ interface Known {
   readonly task: ReadonlyMap<string, ListedTask>;
 }
 
-/** Fetches the names of the ids in the lines; returns what finds a message's prefix. */
+/** Fetches the names for the ids in log lines. Returns a function that computes a message's prefix. */
 async function prefixer(flags: LogFlags, context: Context): Promise<(data: Buffer) => Message> {
   const client = context.client();
   const [services, nodes, tasks] = await Promise.all([
@@ -177,7 +171,7 @@ async function prefixer(flags: LogFlags, context: Context): Promise<(data: Buffe
     const read = readLine(data, flags.timestamps === true);
     if (!read) return { taskId: '', prefix: '', text: data };
     const source = sourceOf(read.details, known, flags);
-    // As in docker, the bars are aligned from the longest name on.
+    // As in docker, the `|` separators are aligned to the longest name seen so far.
     width = Math.max(width, source.length);
     const prefix = `${read.time}${source.padEnd(width)}    | ${restOf(read.details, flags)}`;
     return { taskId: read.details.get(`${swarmDetail}task.id`) ?? '', prefix, text: read.text };
@@ -187,15 +181,15 @@ async function prefixer(flags: LogFlags, context: Context): Promise<(data: Buffe
 export const swarmDetail = 'com.docker.swarm.';
 
 interface ReadLine {
-  /** With a space after it, or empty. */
+  /** The timestamp with a trailing space, or an empty string. */
   readonly time: string;
   readonly details: ReadonlyMap<string, string>;
   readonly text: Buffer;
 }
 
-/** With details=true a line is `[time ]key=value,key=value text`, values escaped as in a URL. */
+/** Parses a line that was requested with details=true: `[time ]key=value,key=value text`, with URL-encoded values. */
 export function readLine(line: Buffer, hasTime: boolean): ReadLine | undefined {
-  // Latin-1 has one character for each byte, so that the text keeps its bytes.
+  // Latin-1 maps each byte to one character, so decoding doesn't alter the text's bytes.
   const match = (hasTime ? /^(\S+ )(\S+) ?/ : /^()(\S+) ?/).exec(line.toString('latin1'));
   if (!match?.[2]?.includes(swarmDetail)) return undefined;
   const details = match[2].split(',').map((pair): [string, string] => {
@@ -213,7 +207,7 @@ function unescaped(text: string): string {
   }
 }
 
-/** `web.1.abcdefghijkl@node-1` */
+/** Formats a line's source, such as `web.1.abcdefghijkl@node-1`. */
 function sourceOf(details: ReadonlyMap<string, string>, known: Known, flags: LogFlags): string {
   const taskId = details.get(`${swarmDetail}task.id`) ?? '';
   const serviceId = details.get(`${swarmDetail}service.id`) ?? '';

@@ -5,7 +5,7 @@ import { resolveImage } from '../../../proto/images/resolution.ts';
 import type { ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 import type { ApiClient } from '../../client/api-client.ts';
-import { type Context, collect } from '../../client/command-context.ts';
+import { type Context, collect, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { type RegistryAccess, registryAccess } from '../../client/image-look-up.ts';
 import { readEnvFile } from '../../flags/environment.ts';
 import { addCertificateFlag, requireRoutes, routeFlag, withCertificates } from '../../flags/route-flags.ts';
@@ -22,29 +22,21 @@ import {
   listFlags as plainListFlags,
   withCapabilities,
 } from '../../flags/service-list-flags.ts';
-import { optionFlags } from '../../flags/service-option-flags.ts';
 import { referenceFlags } from '../../flags/service-reference-flags.ts';
 import { parseChoice, parseNamed, parseWords } from '../../flags/value-parsers.ts';
 import { print, printNote } from '../../output/output.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
-import {
-  changeService,
-  printWarnings,
-  type WaitFlags,
-  waitForConvergence,
-  waitOptions,
-} from './service-edit.ts';
+import { changeService, printWarnings, waitForConvergence } from './service-edit.ts';
 
 export type ServiceFlags = Record<string, unknown> & WaitFlags;
 
 const listFlags = [...plainListFlags, ...referenceFlags, routeFlag];
 
 function addSharedFlags(command: Command): Command {
-  for (const flag of [...scalarFlags, ...optionFlags, ...switchFlags])
-    command.option(flag.flags, flag.description);
-  // Commander's default is true; without one, an explicit --no-healthcheck=false is told from no flag.
+  for (const flag of [...scalarFlags, ...switchFlags]) command.option(flag.flags, flag.description);
+  // Clear Commander's default of true, so that an explicit --no-healthcheck=false can be distinguished from an omitted flag.
   command.setOptionValue('healthcheck', undefined);
   command
     .option('--log-opt <key=value>', 'logging driver options', collect)
@@ -65,7 +57,7 @@ function flagValue(flags: ServiceFlags, declaration: string): { value: unknown; 
 function applyShared(spec: ServiceSpec, flags: ServiceFlags): ServiceSpec {
   refuseHealthConflict(flags);
   let changed = spec;
-  for (const flag of [...scalarFlags, ...optionFlags]) {
+  for (const flag of scalarFlags) {
     const { value, what } = flagValue(flags, flag.flags);
     if (typeof value === 'string') changed = flag.apply(changed, value, what);
   }
@@ -90,8 +82,8 @@ function refuseHealthConflict(flags: ServiceFlags): void {
 }
 
 /**
- * A switch applies when it was given, also as `--switch=false`. Commander stores one that is named no-… under its
- * positive name, with the opposite value.
+ * Applies a switch if it was given, even as `--switch=false`. Commander stores a `--no-…` switch under its positive name, with
+ * the opposite value.
  */
 function applySwitch(
   spec: ServiceSpec,
@@ -111,7 +103,6 @@ function hasRouteFlags(flags: ServiceFlags): boolean {
   return ['route', 'route-add', 'route-certificate'].some((name) => list(flags, name).length > 0);
 }
 
-/** `shoal service create`. */
 export function addCreate(service: Command, context: Context): void {
   const command = service
     .command('create')
@@ -175,7 +166,7 @@ function withJobDefaults(mode: ServiceMode): ServiceMode {
   return { ReplicatedJob: { MaxConcurrent: MaxConcurrent ?? TotalCompletions, TotalCompletions } };
 }
 
-/** The spec that the flags of `service create` ask for. Requests from the daemon only the objects that they name. */
+/** Builds the spec from the flags of `service create`. Fetches from the daemon only the objects that the flags name. */
 export async function createSpec(
   image: string,
   args: readonly string[],
@@ -184,7 +175,7 @@ export async function createSpec(
 ): Promise<ServiceSpec> {
   const mode = parseChoice(String(flags.mode ?? 'replicated'), '--mode', serviceModes);
   let spec: ServiceSpec = {
-    // The daemon generates a name for an empty one.
+    // The daemon generates a name when the name is empty.
     Name: typeof flags.name === 'string' ? flags.name : '',
     Labels: {},
     TaskTemplate: { ContainerSpec: { Image: image, ...(args.length > 0 ? { Args: [...args] } : {}) } },
@@ -201,7 +192,6 @@ export async function createSpec(
   return withCertificates(undefined, spec, list(flags, 'route-certificate'));
 }
 
-/** `shoal service update`. */
 export function addUpdate(service: Command, context: Context): void {
   const command = service
     .command('update')
@@ -217,7 +207,7 @@ export function addUpdate(service: Command, context: Context): void {
     const removed = flag.removes.replaceAll(' ', '-');
     command.option(`--${flag.name}-rm <${removed}>`, `remove ${flag.description.split(',')[0]}`, collect);
   }
-  refuseFlags(command, ['--route <route>'], 'is for service create: use --route-add or --route-rm');
+  refuseFlags(command, ['--route <route>'], 'is only for service create: use --route-add or --route-rm');
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);
     if (hasRouteFlags(flags)) await requireRoutes(context.client());
@@ -241,7 +231,7 @@ export function addUpdate(service: Command, context: Context): void {
   });
 }
 
-/** `--rollback` restores the whole previous spec, so other flags can't change it. */
+/** Refuses other flags together with `--rollback`, which restores the whole previous spec. */
 function requireAlone(command: Command, flags: ServiceFlags): void {
   const allowed = ['rollback', 'detach', 'quiet', 'force', 'dryRun'];
   const other = Object.keys(flags).find(
@@ -252,7 +242,7 @@ function requireAlone(command: Command, flags: ServiceFlags): void {
   throw new UsageError(`--rollback can't be combined with ${option?.long ?? other}`);
 }
 
-/** The spec `before` with what the flags of `service update` change. */
+/** Returns the spec `before` with the flags of `service update` applied. */
 export async function updateSpec(
   before: ServiceSpec,
   flags: ServiceFlags,

@@ -1,20 +1,14 @@
-/** Reads a service, changes its spec, writes it back and waits until it has converged: what commands that change one share. */
+/** Steps shared by the commands that change a service: read it, change its spec, write it back and wait until it has converged. */
 
-import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import type { Context } from '../../client/command-context.ts';
+import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { waitForService } from '../../output/convergence-progress.ts';
 import { print, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
-
-export interface WaitFlags {
-  readonly detach?: boolean;
-  readonly quiet?: boolean;
-}
 
 export function servicePath(name: string): string {
   return `/services/${encodeURIComponent(name)}`;
@@ -23,13 +17,6 @@ export function servicePath(name: string): string {
 /** Prints a response's warnings on standard error. */
 export function printWarnings(warnings: readonly string[] | null | undefined): void {
   for (const warning of warnings ?? []) printNote(warning);
-}
-
-/** Adds -d/--detach and -q/--quiet, which every command that waits has. */
-export function waitOptions(command: Command): Command {
-  return command
-    .option('-d, --detach', 'exit immediately instead of waiting for the service to converge')
-    .option('-q, --quiet', 'suppress progress output');
 }
 
 /** Waits until the service has converged, unless --detach was given. */
@@ -41,7 +28,7 @@ export async function waitForConvergence(
   if (flags.detach) return;
   const { Spec } = await context.client().get<Service>(`/services/${serviceId}`);
   if ('shoal.cron' in Spec.Labels) {
-    printNote(`It runs on its schedule: see \`shoal service runs ${Spec.Name}\`.`);
+    printNote(`The job runs on its schedule: see \`shoal service runs ${Spec.Name}\`.`);
     return;
   }
   await waitForService(context.client(), serviceId, {
@@ -52,10 +39,10 @@ export async function waitForConvergence(
   });
 }
 
-/** A change of a service's spec, and the query and headers of its request. */
+/** A change to a service's spec, with the query and headers for the update request. */
 export interface ServiceChange {
   readonly change: (spec: ServiceSpec) => ServiceSpec | Promise<ServiceSpec>;
-  /** Only prints what it would do. */
+  /** Print what the change would do instead of applying it. */
   readonly isDryRun?: boolean;
   readonly query?: Record<string, string>;
   readonly headers?: (spec: ServiceSpec) => Record<string, string>;

@@ -2,11 +2,11 @@
 
 import type { Command } from 'commander';
 import type { Run, RunsAnswer } from '../../../proto/api/services.ts';
+import { capital } from '../../../proto/syntax/wording.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList } from '../../output/output.ts';
-import { ago, capital } from '../../output/value-text.ts';
+import { ago } from '../../output/value-text.ts';
 
-/** Adds `service runs`. */
 export function addRuns(service: Command, context: Context): void {
   listOptions(
     service

@@ -1,4 +1,4 @@
-/** shoal service: the services of the cluster. */
+/** shoal service: manages the cluster's services. */
 
 import type { Command } from 'commander';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
@@ -6,7 +6,15 @@ import { withoutDigest } from '../../../proto/images/resolution.ts';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Context, collect, filterQuery, forEach, listOptions } from '../../client/command-context.ts';
+import {
+  type Context,
+  filterQuery,
+  forEach,
+  listCommand,
+  removeCommand,
+  type WaitFlags,
+  waitOptions,
+} from '../../client/command-context.ts';
 import { dockerService } from '../../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
@@ -20,24 +28,18 @@ import {
 } from '../../output/task-table.ts';
 import { naturalOrder, shortImageName } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
+import { removeAll } from '../removal.ts';
 import { addRebalance } from './drain-rebalance.ts';
 import { addHistory, rollBackTo } from './history.ts';
 import { addLogs } from './logs.ts';
 import { addCreate, addUpdate } from './service-create-update.ts';
-import {
-  changeService,
-  servicePath,
-  type WaitFlags,
-  waitForConvergence,
-  waitOptions,
-} from './service-edit.ts';
+import { changeService, servicePath, waitForConvergence } from './service-edit.ts';
 import { addRuns } from './service-runs.ts';
 import { addServiceWhy } from './why.ts';
 
 /** A service as the API lists it with status=true. */
 type ListedService = Service & { ServiceStatus?: ServiceStatus };
 
-/** Adds the noun with its verbs. */
 export function addServiceCommands(program: Command, context: Context): void {
   const service = program.command('service').description('manage services');
   addCreate(service, context);
@@ -52,17 +54,9 @@ export function addServiceCommands(program: Command, context: Context): void {
   addHistory(service, context, 'services');
   addRuns(service, context);
   addRebalance(service, context);
-  service
-    .command('rm')
-    .alias('remove')
-    .description('remove services')
+  removeCommand(service, 'remove services')
     .argument('<service...>')
-    .action((names: string[]) =>
-      forEach(names, async (name) => {
-        await context.client().delete(servicePath(name));
-        print(name);
-      }),
-    );
+    .action((names: string[]) => removeAll(context, '/services', names));
 }
 
 /** Columns of a list of services. */
@@ -85,7 +79,7 @@ export const serviceColumns: readonly Column<ListedService>[] = [
   },
 ];
 
-/** A mode as docker's lists show it. */
+/** Formats a service mode as docker's lists do. */
 function modeText(mode: ServiceMode): string {
   if (mode.Global) return 'global';
   if (mode.GlobalJob) return 'global job';
@@ -103,7 +97,7 @@ function replicasOf(row: ListedService): string {
   return `${RunningTasks}/${DesiredTasks}${limit ? ` (max ${limit} per node)` : ''}`;
 }
 
-/** The services that match, with how many of their tasks run, by name. */
+/** Fetches the matching services with their counts of running tasks, sorted by name. */
 export async function fetchServices(
   context: Context,
   filters: readonly string[] | undefined,
@@ -114,11 +108,11 @@ export async function fetchServices(
 }
 
 function addList(service: Command, context: Context): void {
-  listOptions(service.command('ls').alias('list').description('list services'))
-    .option('-f, --filter <filter>', 'filter by id, name, label or mode (key=value)', collect)
-    .action(async (flags: ListOptions & { filter?: string[] }) => {
+  listCommand(service, 'list services', { filters: 'id, name, label or mode' }).action(
+    async (flags: ListOptions & { filter?: string[] }) => {
       printList(await fetchServices(context, flags.filter), serviceColumns, (row) => row.ID, flags);
-    });
+    },
+  );
 }
 
 function addTasks(service: Command, context: Context): void {
@@ -126,7 +120,7 @@ function addTasks(service: Command, context: Context): void {
     service.command('ps').description('list the tasks of one or more services').argument('<service...>'),
   ).action(async (names: string[], flags: TaskListFlags) => {
     const found = await Promise.all(names.map((name) => context.client().get<Service>(servicePath(name))));
-    // As in docker, of these lists only this one has full ids in every form of --quiet.
+    // As in docker, `service ps` is the only task list that always prints full ids with --quiet.
     const shown = flags.quiet ? { ...flags, trunc: false } : flags;
     await listTasks(context, { service: found.map((one) => one.ID) }, shown);
   });

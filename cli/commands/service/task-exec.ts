@@ -22,7 +22,6 @@ export interface ExecFlags {
   readonly workdir?: string;
 }
 
-/** Adds the verb. */
 export function addTaskExec(task: Command, context: Context): void {
   task
     .command('exec')
@@ -46,7 +45,7 @@ export function addTaskExec(task: Command, context: Context): void {
     .action((name: string, words: string[], flags: ExecFlags) => execInTask(context, name, words, flags));
 }
 
-/** Runs the command in the task of this name or id, and takes over its exit status. */
+/** Runs the command in the task with this name or id, and exits with the command's status. */
 export async function execInTask(
   context: Context,
   name: string,
@@ -59,7 +58,7 @@ export async function execInTask(
   const client = context.client();
   const { Id } = await client.post<{ Id: string }>(
     `/tasks/${encodeURIComponent(name)}/exec`,
-    requestOf(words, flags),
+    buildExecRequest(words, flags),
   );
   if (flags.detach) {
     await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
@@ -69,8 +68,8 @@ export async function execInTask(
   process.exitCode = await exitCodeOf(client, Id);
 }
 
-/** The command as the API takes it. */
-export function requestOf(words: readonly string[], flags: ExecFlags): Record<string, unknown> {
+/** Builds the body of the API's exec request. */
+export function buildExecRequest(words: readonly string[], flags: ExecFlags): Record<string, unknown> {
   return {
     Cmd: words,
     Env: [
@@ -90,7 +89,7 @@ export function requestOf(words: readonly string[], flags: ExecFlags): Record<st
   };
 }
 
-/** Connects this process' streams to the command until that ends or the user detaches. */
+/** Connects this process's streams to the command until the command exits or the user detaches. */
 async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buffer): Promise<void> {
   const connection = await client.upgrade(`/exec/${id}/start`, { Detach: false, Tty: flags.tty === true });
   let isDetached = false;
@@ -108,7 +107,7 @@ async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buf
       ? finished(connection, { writable: false })
       : demultiplex(connection, process.stdout, process.stderr));
   } catch (error) {
-    // The connection closes before its end when the user detaches.
+    // The connection closes prematurely when the user detaches.
     if ((error as NodeJS.ErrnoException).code !== 'ERR_STREAM_PREMATURE_CLOSE') throw error;
   } finally {
     restore();
@@ -117,17 +116,17 @@ async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buf
     stdin.destroy();
     connection.destroy();
   }
-  // Docker's message and exit status.
+  // The message and the exit status match Docker's.
   if (isDetached) throw new ShoalError('conflict', 'read escape sequence');
 }
 
-/** Passes every key on and sends the terminal's size to the command; returns what undoes that. */
+/** Forwards every key press and the terminal's size to the command. Returns a function that restores the terminal. */
 function enterTerminal(client: ApiClient, id: string, isInteractive: boolean): () => void {
   const { stdin, stdout } = process;
   const isRaw = isInteractive && stdin.isTTY === true;
   const resize = (): void => {
     const query = { h: String(stdout.rows ?? 0), w: String(stdout.columns ?? 0) };
-    // Fails when the command has just ended.
+    // Resizing fails when the command has just exited, so errors are ignored.
     if (stdout.isTTY) void client.post(`/exec/${id}/resize`, undefined, query).catch(() => undefined);
   };
   if (isRaw) stdin.setRawMode(true);

@@ -2,9 +2,9 @@
 
 import type { Command } from 'commander';
 import type { Problem } from '../../../proto/api/problems.ts';
+import type { ListedRoute } from '../../../proto/api/routes.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
-import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
-import type { ListedRoute } from '../../../proto/routes/listing.ts';
+import { adviceOf } from '../../../proto/problems/remedies.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { findingOf, findingText, remedies } from '../../diagnosis/finding.ts';
@@ -38,7 +38,6 @@ const columns: readonly Column<Moment>[] = [
   { heading: 'WHY', field: 'Text', value: (row) => row.Text },
 ];
 
-/** Adds `task` with its verb. */
 export function addTaskCommands(program: Command, context: Context): void {
   const task = program.command('task').description('diagnose tasks and run commands in them');
   whyOptions(task.command('why').description('explain the state of a task').argument('<task>')).action(
@@ -55,7 +54,6 @@ export function addTaskCommands(program: Command, context: Context): void {
   addTaskExec(task, context);
 }
 
-/** `shoal service why`. */
 export function addServiceWhy(service: Command, context: Context): void {
   whyOptions(
     service.command('why').description("explain the states of a service's tasks").argument('<service>'),
@@ -63,7 +61,8 @@ export function addServiceWhy(service: Command, context: Context): void {
     const why = await context.client().get<ServiceWhy>(`/services/${encodeURIComponent(name)}/why`);
     if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
     const { Problems = [] } = why;
-    for (const problem of Problems) print(findingText(findingOf(withoutWhy(problem)), context.clock.now()));
+    for (const problem of Problems)
+      print(findingText(findingOf(withoutWhy(problem, why.Name)), context.clock.now()));
     if (why.Tasks.some(isOpen)) await printVolumeProblems(context, why.Name);
     for (const reason of why.Reasons) print(`${why.Name}: ${reason}`);
     for (const task of why.Tasks.filter(isOpen)) print(headline(task));
@@ -79,7 +78,7 @@ export function addServiceWhy(service: Command, context: Context): void {
 }
 
 async function printVolumeProblems(context: Context, service: string): Promise<void> {
-  // A daemon of 0.2.0 knows no volumes.
+  // Ignore errors, because the rest of the explanation is useful without the volumes.
   const volumes = await getVolumes(context.client(), { filters: filterQuery([`service=${service}`]) }).catch(
     () => [],
   );
@@ -94,8 +93,9 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
   process.stdout.write('\n');
   const columns = routeColumns(nowMs).filter(({ field }) => field !== 'Service');
   printList(routes, columns, (row) => row.URL, {});
-  const isTold = ({ Certificate: { Reason } }: ListedRoute) =>
-    Reason && problems.some(({ Cause }) => Cause.includes(Reason));
+  // Collect the remedies already shown, because a certificate problem has the same remedy as its route.
+  const told = problems.flatMap(adviceOf).map(({ Text }) => Text);
+  const isTold = ({ Certificate: { Remedy = '' } }: ListedRoute) => told.includes(Remedy);
   print(
     certificateNotes(
       routes.filter((route) => !isTold(route)),
@@ -104,10 +104,10 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
   );
 }
 
-function withoutWhy(problem: Problem): Problem {
+function withoutWhy(problem: Problem, service: string): Problem {
   return {
     ...problem,
-    Advice: adviceOf(problem).filter((one) => !remedyLine(one).includes('shoal service why')),
+    Advice: adviceOf(problem).filter(({ Command }) => Command !== `shoal service why ${service}`),
   };
 }
 
@@ -143,7 +143,7 @@ function headline(task: TaskWhy): string {
   return `${task.Name} (${task.ID.slice(0, 12)}) is ${task.State}${where}: ${reason}`;
 }
 
-/** Prints the latest events, the last one at the end. */
+/** Prints the latest events, oldest first. */
 function printTimeline(tasks: readonly TaskWhy[], tail: number): void {
   const rows = tasks
     .flatMap((task) =>

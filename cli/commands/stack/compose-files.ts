@@ -2,11 +2,11 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { CompiledStack } from '../../../proto/compose/compose.ts';
-import { unreadVariables, withDotEnv } from '../../../proto/compose/project/dot-env.ts';
+import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { collect } from '../../client/command-context.ts';
 import { readTextFile } from '../../client/text-files.ts';
+import { unreadVariables, withDotEnv } from '../../compose/project/dot-env.ts';
 import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
@@ -18,7 +18,7 @@ export interface ComposeFlags {
 
 /** Loaded on demand: the YAML parser and the schema take longer to load than the rest of the program. */
 export function compiler() {
-  return import('../../../proto/compose/compose.ts');
+  return import('../../compose/compose.ts');
 }
 
 export function composeOptions(command: Command): Command {
@@ -37,7 +37,7 @@ export function composeOptions(command: Command): Command {
 
 /** Warns when a `.env` file that is not read would change the result. */
 export function composeInput(flags: ComposeFlags) {
-  // Docker's own clients take a list with commas as well.
+  // Docker's own clients also accept a comma-separated list.
   const paths = (flags.composeFile ?? []).flatMap((path) => (existsSync(path) ? [path] : path.split(',')));
   if (paths.length === 0) throw new UsageError('specify the compose file with -c/--compose-file');
   const files = paths.map((path) => ({
@@ -73,7 +73,7 @@ function warnOfDotEnv(
   try {
     dotEnv = readFileSync(path, 'utf8');
   } catch {
-    // A file that nobody has asked for must not stop the deploy.
+    // The user didn't name this file, so an error in it must not stop the deploy.
     return;
   }
   const names = unreadVariables(dotEnv, composeTexts, shell);
@@ -89,7 +89,7 @@ function definedOnly(environment: NodeJS.ProcessEnv): Record<string, string> {
   );
 }
 
-/** Prints the warnings. Throws when the files have something that can't be deployed. */
+/** Compiles the compose files and prints the warnings. Throws when the files can't be deployed. */
 export async function compileStack(name: string, flags: ComposeFlags): Promise<CompiledStack> {
   const { compileCompose } = await compiler();
   const compiled = compileCompose(composeInput(flags), name);

@@ -1,20 +1,20 @@
 /** Plans and deploys a compiled stack, and prints what changes. */
 
 import type { Plan } from '../../../proto/api/services.ts';
+import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { type DeployAnswer, deployBody, type ObjectName, servicesFilter } from '../../../proto/api/stacks.ts';
-import type { CompiledStack } from '../../../proto/compose/compose.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
 import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
-import type { Context } from '../../client/command-context.ts';
+import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { print, printExact, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { fetchServices } from '../service/service.ts';
-import { printWarnings, type WaitFlags, waitForConvergence } from '../service/service-edit.ts';
+import { printWarnings, waitForConvergence } from '../service/service-edit.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 
-/** Gets the specs with their resolved images, and the registry credentials by the names of services. */
+/** A callback that receives the specs with resolved images, and the registry credentials keyed by service name. */
 export type CompleteSpecs = (
   specs: readonly ServiceSpec[],
   credentials: Readonly<Record<string, string>>,
@@ -24,7 +24,7 @@ interface RequestFlags {
   readonly complete?: CompleteSpecs;
   readonly prune?: boolean;
   readonly withRegistryAuth?: boolean;
-  /** Default: always. */
+  /** When to resolve image tags to digests. Defaults to `always`. */
   readonly resolveImage?: ResolveImage;
 }
 
@@ -35,7 +35,7 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
-/** Returns the names of the new routes. */
+/** Deploys the stack, and returns the names of its new routes. */
 export async function deployStack(
   context: Context,
   name: string,
@@ -54,7 +54,7 @@ export async function deployStack(
   return routes;
 }
 
-/** `command`: the one that applies the plan; null when the deploy would differ from it. */
+/** Prints the plan. `command` is the command line that applies it, or null when a deploy would differ from the plan. */
 export async function printPlan(
   context: Context,
   name: string,
@@ -71,7 +71,9 @@ export async function printPlan(
   for (const { Kind, Name } of others(plan.Updated)) print(`update ${Kind} ${Name}`);
   printServices(plan.Services);
   for (const { Kind, Name } of plan.Unchanged) print(`leave ${Kind} ${Name}`);
-  const advice = command ? ` To apply exactly this plan: ${command} --plan-version ${plan.Version}` : '';
+  const advice = command
+    ? ` To apply exactly this plan, run shoal ${command} --plan-version ${plan.Version} with the same arguments.`
+    : '';
   print(`Nothing was changed.${advice}`);
 }
 
@@ -118,7 +120,7 @@ export async function waitForStack(
   const changed = [...done.Created, ...done.Updated].map((one) => one.Name);
   for (const service of await fetchServices(context, [`label=${stackLabel}=${name}`])) {
     if (!flags.quiet) printNote(service.Spec.Name);
-    // A service that this deployment does not change may show an earlier rollback, which is no failure of the deployment.
+    // An unchanged service may still report an earlier rollback, which doesn't mean that this deployment failed.
     const rollback = !changed.includes(service.Spec.Name);
     await waitForConvergence(context, service.ID, { ...flags, rollback });
   }

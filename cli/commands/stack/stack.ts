@@ -1,17 +1,24 @@
-/** shoal stack: services that belong together, from compose files. */
+/** shoal stack: deploys and manages stacks, which are groups of services defined by compose files. */
 
 import { type Command, Option } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import { resolveChoices } from '../../../proto/images/resolution.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
-import { type Context, collect, forEach, listOptions } from '../../client/command-context.ts';
+import {
+  type Context,
+  forEach,
+  listCommand,
+  listOptions,
+  type WaitFlags,
+  waitOptions,
+} from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printExact, printList } from '../../output/output.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { addHistory } from '../service/history.ts';
 import { fetchServices, serviceColumns } from '../service/service.ts';
-import { printWarnings, type WaitFlags, waitOptions } from '../service/service-edit.ts';
+import { printWarnings } from '../service/service-edit.ts';
 import { type ComposeFlags, compiler, compileStack, composeInput, composeOptions } from './compose-files.ts';
 import {
   type DeployFlags,
@@ -29,31 +36,28 @@ interface ListedStack {
   Services: number;
 }
 
-/** Adds the noun with its verbs. */
 export function addStackCommands(program: Command, context: Context): void {
   const stack = program.command('stack').description('manage stacks');
   addDeploy(stack, context);
   addPlan(stack, context);
-  listOptions(stack.command('ls').alias('list').description('list stacks')).action(
-    async (flags: ListOptions) => {
-      const stacks = await context.client().get<ListedStack[]>('/stacks');
-      stacks.sort((a, b) => naturalOrder(a.Name, b.Name));
-      printList(stacks, stackColumns, (row) => row.Name, flags);
-    },
-  );
+  listCommand(stack, 'list stacks', { quiet: 'names' }).action(async (flags: ListOptions) => {
+    const stacks = await context.client().get<ListedStack[]>('/stacks');
+    stacks.sort((a, b) => naturalOrder(a.Name, b.Name));
+    printList(stacks, stackColumns, (row) => row.Name, flags);
+  });
   taskListOptions(stack.command('ps').description('list the tasks in the stack').argument('<stack>')).action(
     async (name: string, flags: TaskListFlags) => {
       await requireStack(context, name);
       await listTasks(context, { label: [`${stackLabel}=${name}`] }, flags);
     },
   );
-  listOptions(stack.command('services').description('list the services in the stack').argument('<stack>'))
-    .option('-f, --filter <filter>', 'filter by id, name, label or mode (key=value)', collect)
-    .action(async (name: string, flags: ListOptions & { filter?: string[] }) => {
-      await requireStack(context, name);
-      const services = await fetchServices(context, [...(flags.filter ?? []), `label=${stackLabel}=${name}`]);
-      printList(services, serviceColumns, (row) => row.ID, flags);
-    });
+  listOptions(stack.command('services').description('list the services in the stack').argument('<stack>'), {
+    filters: 'id, name, label or mode',
+  }).action(async (name: string, flags: ListOptions & { filter?: string[] }) => {
+    await requireStack(context, name);
+    const services = await fetchServices(context, [...(flags.filter ?? []), `label=${stackLabel}=${name}`]);
+    printList(services, serviceColumns, (row) => row.ID, flags);
+  });
   addRemove(stack, context);
   addHistory(stack, context, 'stacks');
   addStackRollback(stack, context);
@@ -110,7 +114,10 @@ function addDeploy(stack: Command, context: Context): void {
     .description('deploy a new stack or update an existing stack atomically')
     .argument('<stack>')
     .option('--prune', 'prune services that are no longer referenced')
-    .option('--plan-version <version>', 'deploy only if `stack plan` still gives this version');
+    .option(
+      '--plan-version <version>',
+      'deploy only if the plan still has this version, which `stack plan` prints',
+    );
   waitOptions(composeOptions(registryOptions(command))).action(
     async (name: string, flags: ComposeFlags & DeployFlags) => {
       await deployStack(context, name, await compileStack(name, flags), flags);

@@ -1,4 +1,4 @@
-/** Waits for the containers of a stack's removed services. */
+/** Waits until the containers of a stack's removed services have stopped. */
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
@@ -10,8 +10,8 @@ import type { ListedTask } from '../../output/task-table.ts';
 const pollMs = 200;
 
 /**
- * The stack's tasks that may have a container. They must be listed before their service is removed, because no filter
- * finds them afterwards. A node that is down never reports the end of its tasks.
+ * Returns the stack's tasks that may have a container. Call this before their service is removed, because no filter finds them
+ * afterwards. A down node never reports that its tasks have stopped.
  */
 export async function liveTasks(context: Context, stack: string): Promise<ListedTask[]> {
   const client = context.client();

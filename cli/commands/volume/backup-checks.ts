@@ -1,4 +1,4 @@
-/** The flags --check and --repair of `volume backup` and `backup upload`, and what these commands say about a check. */
+/** Defines the flags --check and --repair of `volume backup` and `backup upload`, and prints the result of a check. */
 import type { Command } from 'commander';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
@@ -13,7 +13,10 @@ export interface CheckFlags {
 export function withCheckFlags(command: Command): Command {
   return command
     .option('--check', 'also read all data in the repository to find damage')
-    .option('--repair', 'save damaged data again, and remove the snapshots whose data is lost');
+    .option(
+      '--repair',
+      'repair the repository: back up damaged data again, and remove snapshots whose data is lost',
+    );
 }
 
 export function checkOf({ check, repair }: CheckFlags): RequestedCheck | undefined {
@@ -27,7 +30,10 @@ export function warnOfDamage({ Name, Backup }: Pick<ListedVolume, 'Name' | 'Back
     printNote(`Warning: the repository of volume ${Name} is damaged, so restores can fail: ${damage}`);
 }
 
-/** A bad result of a check that was asked for is an error. `owner`: such as "volume db". `command`: makes its backup. */
+/**
+ * Throws when a check that the user requested has a bad result. `owner` is a text such as "volume db", and `command` is the
+ * command that backs it up.
+ */
 export function reportCheck(
   { LastSuccess, Check }: BackupState,
   flags: CheckFlags,

@@ -1,8 +1,8 @@
-/** The part of `shoal volume ls` about data that no service uses, with the command that removes each. Pure. */
+/** Builds the section of `shoal volume ls` that lists data that no service uses, with a removal command for each item. Pure. */
 import type { ListedVolume, OtherCopy, VolumeSize } from '../../../proto/api/volumes.ts';
-import { projectOf } from '../../../proto/compose/project/other-volumes.ts';
-import { quoted } from '../../../proto/compose/project-mounts/survey.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { projectOf } from '../../compose/project/other-volumes.ts';
+import { quoted } from '../../compose/project-mounts/survey.ts';
 import { type Column, renderList } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { sizeText } from '../../output/volume-text.ts';
@@ -22,9 +22,9 @@ const columns: readonly Column<Row>[] = [
   { heading: 'TO REMOVE IT', field: 'Removal', value: (row) => row.removal },
 ];
 
-/** Empty when nothing is left over. */
+/** Formats the table of unused data. The result is empty when there is no such data. */
 export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly OtherCopy[]): string {
-  // The volumes of a stack that is down wait for its next deploy.
+  // A stack that is down needs its volumes at the next deploy, so those volumes don't count as left over.
   const used = volumes.filter(({ Users }) => Users.length > 0);
   const deployed = [...new Set(used.map((one) => projectOf(one, [])))].filter(Boolean);
   const unused = volumes
@@ -35,7 +35,7 @@ export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly
     ...unused.map((one) => ({
       ...one,
       what: `not mounted by stack ${one.Stack}`,
-      // The cluster only forgets a directory of the host.
+      // For a host directory, `volume rm` removes only the cluster's record, so the user must delete the files.
       removal: `shoal volume rm ${one.Name}${one.Path ? ` # and delete ${one.Path} there` : ''}`,
     })),
     ...copies
@@ -56,7 +56,7 @@ function removalOf({ Name, Node, IsNodeDown, IsLastResort, Path, Status }: Other
   if (IsNodeDown) return `(node ${Node} is down)`;
   if (IsLastResort) return '(keep it: the current data is not available)';
   if (!Path) return `shoal volume rm --node ${Node} ${Name}`;
-  // If the nodes share the path, the copy is the current data.
+  // If the nodes share this path, the apparent copy is really the current data.
   return Status === 'old'
     ? `rm -rf ${quoted(Path)} # on node ${Node}`
     : `(delete ${Path} on ${Node}, unless the nodes share it)`;

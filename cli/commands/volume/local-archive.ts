@@ -1,4 +1,4 @@
-/** Reads a local directory or tar file as a stream of tar, and writes such a stream to one. Directories need `tar`. */
+/** Reads a local directory or tar file as a tar stream, and writes a tar stream to either. Directories need the `tar` program. */
 import { spawn, spawnSync } from 'node:child_process';
 import { createReadStream } from 'node:fs';
 import { mkdir, readdir, stat } from 'node:fs/promises';
@@ -49,7 +49,7 @@ async function* decompressed(input: Readable): Bytes {
   yield* head.subarray(0, gzipMagic.length).equals(gzipMagic) ? through(whole(), createGunzip()) : whole();
 }
 
-/** An error of either side reaches the reader. With `compose`, one at the end of the input would crash the process. */
+/** Errors of both streams reach the reader. With `stream.compose`, an error at the end of the input would crash the process. */
 function through(bytes: Bytes, transform: Transform): Bytes {
   pipeline(bytes, transform).catch(() => {});
   return transform;
@@ -80,7 +80,7 @@ function tarOptions(): TarOptions {
   if (error)
     throw new ShoalError(
       'failed-precondition',
-      'a directory needs the program tar: install it, or use a .tar file',
+      'copying a directory needs the program tar: install it, or use a .tar file',
     );
   const isGnu = stdout.includes('GNU tar');
   const extended = ['--acls', '--xattrs', '--xattrs-include=*', '--xattrs-exclude=security.selinux'];
@@ -88,21 +88,21 @@ function tarOptions(): TarOptions {
 }
 
 function startTar(args: readonly string[], directory: string) {
-  // COPYFILE_DISABLE: the tar of macOS would add a file "._NAME" for each file with attributes.
+  // Without COPYFILE_DISABLE, macOS's tar adds a file "._NAME" for each file with attributes.
   const child = spawn('tar', args, { env: { ...process.env, TAR_OPTIONS: '', COPYFILE_DISABLE: '1' } });
   const errors = text(child.stderr);
   const exited = new Promise((resolve) => child.on('close', resolve)).then(async (code) => {
     const lines = (await errors).trim().split('\n').slice(0, 3).join('; ');
     if (code !== 0) throw new ShoalError('failed-precondition', `tar failed in ${directory}: ${lines}`);
   });
-  // It is not awaited when the other side has failed first.
+  // Nothing awaits this promise if the stream fails first.
   exited.catch(() => {});
   return { child, exited };
 }
 
 /**
- * Checks the destination, and then writes what `open` returns. A name that ends with .tar, .tar.gz or .tgz is a file,
- * which appears only when it is complete. Any other is a directory, which must be new or empty.
+ * Checks the destination, and then writes the stream that `open` returns. A path that ends with .tar, .tar.gz or .tgz is a file,
+ * which appears only when it is complete. Any other path is a directory, which must be new or empty.
  */
 export async function writeArchive(path: string, open: () => Promise<Bytes>): Promise<void> {
   if (path === '-') {
@@ -132,11 +132,11 @@ async function unpack(directory: string, open: () => Promise<Bytes>): Promise<vo
   if (names?.length !== 0)
     throw new ShoalError(
       'invalid-argument',
-      `${directory} is not an empty directory: name a new one, or a file that ends with .tar or .tar.gz`,
+      `${directory} is not an empty directory: specify a new directory, or a file that ends with .tar or .tar.gz`,
     );
   const bytes = await open();
   await mkdir(directory, { recursive: true });
-  // With --ignore-zeros, tar reads until the response ends, which says whether the export has succeeded.
+  // With --ignore-zeros, tar reads the whole response. Only the end of the response shows whether the export succeeded.
   const { child, exited } = startTar(
     ['-x', '-p', '--ignore-zeros', '-f', '-', ...metadata, '-C', directory],
     directory,

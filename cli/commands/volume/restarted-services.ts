@@ -1,4 +1,4 @@
-/** Waits for the services of volumes that have new data, so that the user's next command finds them running. */
+/** After a volume gets new data, waits for its services to start, so that the user's next command finds them running. */
 import { type ListedVolumeUser, userName } from '../../../proto/api/volumes.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -7,13 +7,13 @@ import type { Context } from '../../client/command-context.ts';
 import type { SlotProgress } from '../../output/convergence.ts';
 import { readServiceProgress } from '../../output/convergence-progress.ts';
 import { oneLine, printNote } from '../../output/output.ts';
-import { progressLine } from './operation-progress.ts';
+import { progressLine } from '../../output/progress-line.ts';
 import { getVolume } from './volume-requests.ts';
 
 const pollIntervalMs = 200;
 const longestWaitMs = 120_000;
 
-/** The operation has succeeded, so this never fails. It names each service that does not run, with the reason. */
+/** Reports each service that doesn't run, with the reason. Never fails, because the volume operation has already succeeded. */
 export async function waitForServices(
   context: Context,
   volumes: readonly string[],
@@ -25,15 +25,15 @@ export async function waitForServices(
   const deadlineMs = clock.monotonicMs() + longestWaitMs;
   const firstTasks = new Map<string, string>();
 
-  /** Whether the slot can come up without the user's help. Once a task has failed, the next one is not waited for. */
+  /** Whether the slot can start without the user's help. After a task has failed, the client doesn't wait for its replacement. */
   function isStarting(user: ListedVolumeUser, { name, task, problem }: SlotProgress): boolean {
     if (!task) return false;
     const key = `${user.ServiceID} ${name}`;
     if (!firstTasks.has(key)) firstTasks.set(key, task.ID);
-    const { State, Err } = task.Status;
+    const { State, Err, AwaitedVolume = '' } = task.Status;
     if (isTerminal(State) || (problem && firstTasks.get(key) !== task.ID)) return false;
     // The scheduler may not have noticed yet that the operation has ended.
-    return State !== 'pending' || !Err || volumes.some((one) => Err.includes(`volume ${one} is being `));
+    return State !== 'pending' || !Err || volumes.includes(AwaitedVolume);
   }
 
   async function missingSlots(user: ListedVolumeUser) {

@@ -5,10 +5,11 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { operationHeader, type StartedOperation } from '../../../proto/volumes/operations.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
+import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
 import { readArchive, writeArchive } from './local-archive.ts';
-import { followOperation, type ProgressLine, progressLine } from './operation-progress.ts';
+import { followOperation } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
-import { explainOlderDaemon, volumePath } from './volume-requests.ts';
+import { volumePath } from './volume-requests.ts';
 
 interface ImportFlags {
   readonly detach?: boolean;
@@ -45,7 +46,6 @@ export function addImport(volume: Command, context: Context): void {
       const { ID, Node } = await context
         .client()
         .post<StartedOperation>(`${volumePath(name)}/import`, body, query)
-        .catch(explainOlderDaemon)
         .finally(() => line.clear());
       await followOperation(context, name, ID, line);
       print(`Volume ${name} has the imported data on node ${Node}.`);
@@ -76,15 +76,12 @@ export function addExport(volume: Command, context: Context): void {
 
 async function download(context: Context, name: string, flags: ExportFlags): Promise<AsyncIterable<Buffer>> {
   const query = { stop: String(flags.stop === true), live: String(flags.live === true) };
-  const response = await context
-    .client()
-    .open('POST', `${volumePath(name)}/export`, query)
-    .catch(explainOlderDaemon);
+  const response = await context.client().open('POST', `${volumePath(name)}/export`, query);
   return (async function* () {
     try {
       yield* response;
     } catch (cause) {
-      // Writers pass their own errors in here.
+      // The consumer's own errors are also thrown at this `yield`, and are rethrown unchanged.
       if (cause !== response.errored) throw cause;
       const id = String(response.headers[operationHeader]);
       await followOperation(context, name, id, progressLine(context, { quiet: true }));

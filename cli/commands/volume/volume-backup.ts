@@ -8,20 +8,22 @@ import type {
 } from '../../../proto/api/backups.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { binarySize } from '../../../proto/syntax/quantity.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { StartedOperation } from '../../../proto/volumes/operations.ts';
-import { type Context, collect } from '../../client/command-context.ts';
+import {
+  type Context,
+  collect,
+  listOptions,
+  type WaitFlags,
+  waitOptions,
+} from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
-import { binarySize } from '../../output/value-text.ts';
+import { progressLine } from '../../output/progress-line.ts';
 import { type CheckFlags, checkOf, reportCheck, warnOfDamage, withCheckFlags } from './backup-checks.ts';
-import { followOperation, progressLine } from './operation-progress.ts';
+import { followOperation } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
-import { explainOlderDaemon, getVolume, volumePath } from './volume-requests.ts';
-
-interface WaitFlags {
-  readonly detach?: boolean;
-  readonly quiet?: boolean;
-}
+import { getOtherCopies, getVolume, volumePath } from './volume-requests.ts';
 
 interface RestoreFlags extends WaitFlags {
   readonly node?: string;
@@ -43,51 +45,45 @@ const columns: readonly Column<ListedSnapshot>[] = [
 ];
 
 export function addVolumeBackup(volume: Command, context: Context): void {
-  withCheckFlags(withWaitFlags(volume.command('backup'), 'backup'))
-    .description("back up a volume, and those that are mounted with it, to the cluster's backup target")
+  withCheckFlags(waitOptions(volume.command('backup'), 'the backup'))
+    .description(
+      "back up a volume to the cluster's backup target, together with the volumes that are mounted with it",
+    )
     .argument('<volume>')
     .action((name: string, flags: WaitFlags & CheckFlags) => backUp(context, name, flags));
-  volume
-    .command('snapshots')
-    .description('list the backups of a volume, which need not exist in this cluster')
+  listOptions(volume.command('snapshots'))
+    .description('list the backups of a volume, even if the volume is not in this cluster')
     .argument('<volume>')
     .option('--node <node>', "the node that reads the backup target (default: the volume's node)")
-    .option('--format <format>', 'output format: table, json, or a Go template')
-    .option('-q, --quiet', 'only display IDs')
     .action(async (name: string, { node, ...flags }: ListOptions & { node?: string }) => {
       const path = `${volumePath(name)}/snapshots`;
-      const snapshots = await context
-        .client()
-        .get<ListedSnapshot[]>(path, { node })
-        .catch(explainOlderDaemon);
+      const snapshots = await context.client().get<ListedSnapshot[]>(path, { node });
       printList(snapshots, columns, ({ ID }) => shortId(ID), flags);
       if (snapshots.length === 0) printNote(`The backup target has no snapshots of a volume named ${name}.`);
-      // The volume need not exist.
+      // Ignore errors, because backups can be listed for a volume that doesn't exist.
       await getVolume(context.client(), name).then(warnOfDamage, () => {});
     });
-  withWaitFlags(volume.command('restore'), 'restore')
+  waitOptions(volume.command('restore'), 'the restore')
     .description('restore a volume from a backup, or load a dump into it')
     .argument('<volume>')
     .argument('[snapshot]', 'the ID of a snapshot', 'latest')
     .option('--node <node>', "the node that gets the data (default: the volume's node)")
     .option('--as <name>', 'restore to a volume of this name')
     .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
-    .option('--with <volume>', 'also restore this directory of the host, which was saved with it', collect)
-    .option('--alone', 'do not restore the volumes that were saved together with it')
+    .option(
+      '--with <volume>',
+      'also restore this host directory, which was backed up together with the volume',
+      collect,
+    )
+    .option('--alone', 'restore only this volume, and not the volumes that were backed up with it')
     .action((name: string, snapshot: string, flags: RestoreFlags) => restore(context, name, snapshot, flags));
-}
-
-function withWaitFlags(command: Command, noun: string): Command {
-  return command
-    .option('-d, --detach', `exit immediately instead of waiting for the ${noun}`)
-    .option('-q, --quiet', 'suppress progress output');
 }
 
 async function backUp(context: Context, name: string, flags: WaitFlags & CheckFlags): Promise<void> {
   const client = context.client();
-  const { ID, Volumes } = await client
-    .post<StartedOperation>(`${volumePath(name)}/backup`, undefined, { check: checkOf(flags) })
-    .catch(explainOlderDaemon);
+  const { ID, Volumes } = await client.post<StartedOperation>(`${volumePath(name)}/backup`, undefined, {
+    check: checkOf(flags),
+  });
   if (flags.detach) return print(`The backup of ${Volumes.join(', ')} has started.`);
   await followOperation(context, name, ID, progressLine(context, flags));
   for (const one of Volumes) {
@@ -109,10 +105,15 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
     Alone: flags.alone === true,
     ...(flags.with && { With: flags.with }),
   };
-  const { ID, Volumes, Node, Snapshot, LeftOut } = await context
-    .client()
-    .post<RestoreVolumeResponse>(`${volumePath(name)}/restore`, request)
-    .catch(explainOlderDaemon);
+  const client = context.client();
+  // A restore sets a directory aside only if it has files. The list is needed only for a note, so errors are ignored.
+  const oldDirectories = async () =>
+    (await getOtherCopies(client).catch(() => [])).filter(({ Status, Path }) => Status === 'old' && Path);
+  const earlier = await oldDirectories();
+  const { ID, Volumes, Node, Snapshot, LeftOut } = await client.post<RestoreVolumeResponse>(
+    `${volumePath(name)}/restore`,
+    request,
+  );
   const what = `${Volumes.join(', ')} on node ${Node} from snapshot ${shortId(Snapshot.ID)} of ${timeOf(Snapshot)}`;
   if (!flags.detach) await followOperation(context, Volumes[0] ?? name, ID, progressLine(context, flags));
   print(`${flags.detach ? 'Restoring' : 'Restored'} ${what}.`);
@@ -125,9 +126,11 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
     printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);
   }
-  if (Volumes.some(isDirectoryName))
-    printNote(
-      'Files that a directory had before are kept beside it as PATH.old-DATE-TIME. "shoal volume ls" lists them.',
-    );
-  if (!flags.detach) await waitForServices(context, Volumes, flags);
+  if (flags.detach) return;
+  await waitForServices(context, Volumes, flags);
+  if (!Volumes.some(isDirectoryName)) return;
+  for (const copy of await oldDirectories()) {
+    if (copy.Node === Node && !earlier.some((one) => one.Node === Node && one.Path === copy.Path))
+      printNote(`The replaced files are kept in ${copy.Path} on node ${Node} until you delete them.`);
+  }
 }

@@ -1,19 +1,19 @@
-/** shoal volume assign and rm, and hints for Docker's other verbs. */
+/** shoal volume assign and rm, and hints for Docker's other volume subcommands. */
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { AssignRequest, AssignResponse, RemoveResponse } from '../../../proto/api/volumes.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
-import { type Context, forEach } from '../../client/command-context.ts';
+import { type Context, forEach, removeCommand } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
 import { addHints } from '../docker-command-hints.ts';
-import { explainOlderDaemon, removeCopy, volumePath } from './volume-requests.ts';
+import { removeCopy, volumePath } from './volume-requests.ts';
 
 export function addAssign(volume: Command, context: Context): void {
   volume
     .command('assign')
-    .description('make the copy on a node the data of a volume, without copying anything')
+    .description('use the copy of a volume that a node already has, without copying any data')
     .argument('<volume>')
     .argument('<node>')
     .option('--empty', 'start without data on a node that has no copy')
@@ -21,7 +21,7 @@ export function addAssign(volume: Command, context: Context): void {
       const body: AssignRequest = { Node: node, Empty: flags.empty === true };
       const { Name, Node, IsChanged, GivenUp, Warnings } = await retryOnConflict(() =>
         context.client().post<AssignResponse>(`${volumePath(name)}/assign`, body),
-      ).catch(explainOlderDaemon);
+      );
       print(`Volume ${Name} is ${IsChanged ? 'now' : 'already'} on node ${Node}.`);
       for (const copy of GivenUp) {
         printNote(
@@ -33,10 +33,7 @@ export function addAssign(volume: Command, context: Context): void {
 }
 
 export function addRemove(volume: Command, context: Context): void {
-  volume
-    .command('rm')
-    .alias('remove')
-    .description('remove volumes that no service mounts, with their data')
+  removeCommand(volume, 'remove volumes that no service mounts, with their data')
     .argument('<volume...>')
     .option('-f, --force', 'forget a volume whose node is down or gone, and ignore unknown names')
     .option('--node <node>', 'remove only the left-over copy on this node')
@@ -45,9 +42,7 @@ export function addRemove(volume: Command, context: Context): void {
         const client = context.client();
         const removal =
           node === undefined
-            ? client
-                .delete<RemoveResponse>(volumePath(name), { force: String(force) })
-                .catch(explainOlderDaemon)
+            ? client.delete<RemoveResponse>(volumePath(name), { force: String(force) })
             : removeCopy(client, name, node, force);
         const { Warnings } = await removal.catch((error: unknown) => {
           if (force && isShoalError(error, 'not-found')) return { Warnings: [error.message] };
@@ -59,7 +54,7 @@ export function addRemove(volume: Command, context: Context): void {
     );
 }
 
-/** Docker's verbs that the cluster doesn't have, and what to do instead. */
+/** Docker's volume subcommands that Shoal lacks, and what to use instead. */
 const dockerVerbs: Readonly<Record<string, string>> = {
   create:
     'a volume is created when the first task that mounts it starts. "shoal volume assign NAME NODE --empty" chooses its node in advance',

@@ -1,8 +1,9 @@
 /** shoal volume ls and inspect. */
+
 import type { Command } from 'commander';
 import { type InspectedVolume, type ListedVolume, stateText, userName } from '../../../proto/api/volumes.ts';
 import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
-import { type Context, collect, filterQuery, listOptions } from '../../client/command-context.ts';
+import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
 import { ago, naturalOrder } from '../../output/value-text.ts';
@@ -14,35 +15,31 @@ import { getOtherCopies, getVolume, getVolumes } from './volume-requests.ts';
 const labelWidth = 16;
 
 export function addList(volume: Command, context: Context): void {
-  const command = listOptions(volume.command('ls').alias('list').description('list the volumes of all nodes'))
-    .option(
-      '-f, --filter <filter>',
-      'filter by name, node, service, stack, state or dangling (key=value)',
-      collect,
-    )
-    .action(async (flags: ListOptions & { filter?: string[] }) => {
-      const { quiet, format = '' } = flags;
-      const showsSizes = ['', 'table'].includes(format) ? !quiet : /json|Size|ChangedAt/.test(format);
-      const query = { filters: filterQuery(flags.filter), size: String(showsSizes) };
-      const showsLeftOver = !quiet && !format && !flags.filter;
-      const [volumes, copies] = await Promise.all([
-        getVolumes(context.client(), query),
-        showsLeftOver ? getOtherCopies(context.client(), { size: true }) : [],
-      ]);
-      volumes.sort((a, b) => naturalOrder(a.Name, b.Name));
-      printList(volumes, columns(context.clock.now(), volumes), ({ Name }) => Name, flags);
-      if (quiet || format) return;
-      for (const { Name, Problem } of volumes)
-        if (Problem)
-          printNote(
-            `Warning: volume ${Name}: ${Problem.Message}. See \`shoal volume inspect --pretty ${Name}\``,
-          );
-      volumes.forEach(warnOfDamage);
-      // Standard output stays one table, for the programs that read it.
-      const leftOver = showsLeftOver && leftOverTable(volumes, copies);
-      if (leftOver) printNote(`\n${leftOver}`);
-    });
-  command.options.find(({ long }) => long === '--quiet')!.description = 'only display volume names';
+  listCommand(volume, 'list the volumes of all nodes', {
+    filters: 'name, node, service, stack, state or dangling',
+    quiet: 'volume names',
+  }).action(async (flags: ListOptions & { filter?: string[] }) => {
+    const { quiet, format = '' } = flags;
+    const showsSizes = ['', 'table'].includes(format) ? !quiet : /json|Size|ChangedAt/.test(format);
+    const query = { filters: filterQuery(flags.filter), size: String(showsSizes) };
+    const showsLeftOver = !quiet && !format && !flags.filter;
+    const [volumes, copies] = await Promise.all([
+      getVolumes(context.client(), query),
+      showsLeftOver ? getOtherCopies(context.client(), { size: true }) : [],
+    ]);
+    volumes.sort((a, b) => naturalOrder(a.Name, b.Name));
+    printList(volumes, columns(context.clock.now(), volumes), ({ Name }) => Name, flags);
+    if (quiet || format) return;
+    for (const { Name, Problem } of volumes)
+      if (Problem)
+        printNote(
+          `Warning: volume ${Name}: ${Problem.Message}. See \`shoal volume inspect --pretty ${Name}\``,
+        );
+    volumes.forEach(warnOfDamage);
+    // Keep standard output to a single table, because programs parse it.
+    const leftOver = showsLeftOver && leftOverTable(volumes, copies);
+    if (leftOver) printNote(`\n${leftOver}`);
+  });
 }
 
 function columns(nowMs: number, volumes: readonly ListedVolume[]): Column<ListedVolume>[] {
@@ -87,17 +84,17 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Outcome &&
     `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
   const Schedule = volume.Backup?.Schedule;
+  // These remedies are shared with `doctor`, so a remedy may suggest the command that is already running. Omit that remedy.
+  const remedies = adviceOf(Problem ?? {})
+    .filter(({ Command }) => Command !== `shoal volume inspect --pretty ${Name}`)
+    .map((one) => remedyLine(one, nowMs));
   const fields = {
     Name,
     Stack,
     Node,
     Path: volume.Path,
     State: stateText(volume),
-    Problem:
-      Problem &&
-      [Problem.Message, ...adviceOf(Problem).map((one) => remedyLine(one, nowMs))].join(
-        `\n${' '.repeat(labelWidth)}→ `,
-      ),
+    Problem: Problem && [Problem.Message, ...remedies].join(`\n${' '.repeat(labelWidth)}→ `),
     Users: users.join(', ') || 'none',
     'Placed with': PlacedWith.join(', '),
     'Last backup': backupText(volume, nowMs),

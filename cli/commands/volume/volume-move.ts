@@ -5,30 +5,31 @@ import type { MovePlan } from '../../../proto/api/volumes.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
+import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { MoveRequest, StartedOperation } from '../../../proto/volumes/operations.ts';
-import { type Context, collect } from '../../client/command-context.ts';
+import { type Context, collect, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
-import { followOperation, outcomeOf, progressLine } from './operation-progress.ts';
+import { progressLine } from '../../output/progress-line.ts';
+import { followOperation, waitForOutcome } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
-import { explainOlderDaemon, getVolumes, volumePath } from './volume-requests.ts';
+import { getVolumes, volumePath } from './volume-requests.ts';
 
-interface MoveFlags {
-  readonly detach?: boolean;
+interface MoveFlags extends WaitFlags {
   readonly force?: boolean;
-  readonly quiet?: boolean;
   readonly with?: string[];
 }
 
 export function addMove(volume: Command, context: Context): void {
-  volume
-    .command('move')
+  waitOptions(volume.command('move'), 'the move')
     .description('copy a volume to another node, and run its tasks there')
     .argument('<volume>')
     .argument('<node>')
-    .option('-d, --detach', 'exit immediately instead of waiting for the move')
-    .option('-f, --force', 'keep other data of the same name on that node as an old copy')
-    .option('--with <volume>', 'also move this directory of the host, which is mounted with it', collect)
-    .option('-q, --quiet', 'suppress progress output')
+    .option('-f, --force', 'if the node has another volume of this name, keep it as an old copy and continue')
+    .option(
+      '--with <volume>',
+      'also move this host directory, which is mounted together with the volume',
+      collect,
+    )
     .action(async (name: string, Node: string, flags: MoveFlags) => {
       const started = await startMove(context, name, {
         Node,
@@ -42,42 +43,41 @@ export function addMove(volume: Command, context: Context): void {
       await waitForServices(context, started.Volumes, flags);
       if (flags.quiet) return;
       if (started.Volumes.some((one) => !isSlotPin(one) && !isDirectoryName(one)))
-        printNote('The former node keeps the data as an old copy for a week.');
+        printNote('The previous node keeps the data as an old copy for a week.');
       for (const path of started.Paths ?? [])
         printNote(
-          `The former node keeps ${path}, which is no longer used. Delete it there when you don't need it.`,
+          `The previous node keeps ${path}, which is no longer used. Delete it there when you don't need it.`,
         );
     });
   volume
     .command('cancel')
-    .description('cancel the move, import or other operation of a volume, unless it has replaced the data')
+    .description(
+      'cancel a move, import or other operation on a volume, if the data has not been replaced yet',
+    )
     .argument('<volume>')
     .action(async (name: string) => {
       const client = context.client();
-      const { ID } = await client
-        .post<StartedOperation>(`${volumePath(name)}/cancel`)
-        .catch(explainOlderDaemon);
-      // A volume that the operation was to create is removed with its outcome.
-      await outcomeOf(context, name, ID, progressLine(context, { quiet: true })).catch((error: unknown) => {
-        if (!(error instanceof ShoalError) || error.retriable) throw error;
-      });
+      const { ID } = await client.post<StartedOperation>(`${volumePath(name)}/cancel`);
+      // Cancelling an operation that would have created the volume also removes the volume's record and the outcome.
+      await waitForOutcome(context, name, ID, progressLine(context, { quiet: true })).catch(
+        (error: unknown) => {
+          if (!(error instanceof ShoalError) || error.retriable) throw error;
+        },
+      );
       print(name);
     });
 }
 
 function startMove(context: Context, name: string, request: MoveRequest): Promise<StartedOperation> {
-  return context
-    .client()
-    .post<StartedOperation>(`${volumePath(name)}/move`, request)
-    .catch(explainOlderDaemon);
+  return context.client().post<StartedOperation>(`${volumePath(name)}/move`, request);
 }
 
-/** "Volume db is" */
+/** Returns the start of a sentence, such as "Volume db is". */
 function subject({ Volumes }: StartedOperation): string {
-  return Volumes.length === 1 ? `Volume ${Volumes[0]} is` : `Volumes ${Volumes.join(', ')} are`;
+  return `${nounWithNames('Volume', Volumes)} ${plural(Volumes.length, 'is', 'are')}`;
 }
 
-/** As with services, an interrupt ends only the waiting. */
+/** As with services, Ctrl-C only stops the waiting. The operation continues. */
 async function follow(context: Context, { ID, Volumes: [name = ''] }: StartedOperation, flags: MoveFlags) {
   const line = progressLine(context, flags);
   const leave = (): void => {
@@ -89,27 +89,27 @@ async function follow(context: Context, { ID, Volumes: [name = ''] }: StartedOpe
   await followOperation(context, name, ID, line).finally(() => process.off('SIGINT', leave));
 }
 
-/** Moves a node's volumes, one group at a time, to nodes that the managers choose. Directories of the host stay. */
+/** Moves a node's volumes, one group at a time, to nodes that the managers choose. Host directories are not moved. */
 export async function moveVolumesAway(context: Context, nodeId: string): Promise<void> {
   const filters = JSON.stringify({ node: { [nodeId]: true } });
   const staying = new Set<string>();
   try {
     for (;;) {
-      // Volumes may have come or gone meanwhile. A reserved one has no data, and the drain releases it.
+      // Volumes may have been added or removed meanwhile. A reserved volume has no data, and the drain releases it.
       const volume = (await getVolumes(context.client(), { filters })).find(
         ({ Name, State }) => State !== 'reserved' && !staying.has(Name),
       );
       if (!volume) return;
       if (volume.Operation) {
-        await outcomeOf(context, volume.Name, volume.Operation.ID, progressLine(context));
+        await waitForOutcome(context, volume.Name, volume.Operation.ID, progressLine(context));
         continue;
       }
       const { Stays } = await context.client().post<MovePlan>(`${volumePath(volume.Name)}/move/plan`, {});
       if (Stays) {
         for (const name of [volume.Name, ...Stays.Volumes]) staying.add(name);
-        const [names, verb] = Stays.Volumes.length === 1 ? ['Volume', 'stays'] : ['Volumes', 'stay'];
+        const verb = plural(Stays.Volumes.length, 'stays', 'stay');
         printNote(
-          `${names} ${Stays.Volumes.join(', ')} ${verb} on node ${volume.Node}, because ${Stays.Reason}`,
+          `${nounWithNames('Volume', Stays.Volumes)} ${verb} on node ${volume.Node}, because ${Stays.Reason}`,
         );
         continue;
       }

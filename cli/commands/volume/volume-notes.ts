@@ -1,4 +1,4 @@
-/** What commands about nodes and tasks say about volumes. They succeed without it, for example with an older daemon. */
+/** Notes about volumes that other commands print. A failure to produce a note doesn't fail the command. */
 
 import type { ListedImage } from '../../../proto/api/images.ts';
 import {
@@ -14,6 +14,7 @@ import { isExcluded, isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { isDirectoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { ImageAnswer } from '../../../proto/volumes/image-volumes.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
@@ -25,10 +26,10 @@ function volumesWith(client: ApiClient, ...filters: string[]): Promise<ListedVol
   return getVolumes(client, { filters: filterQuery(filters) }).catch(() => []);
 }
 
-/** A service, or one of its slots, that runs only on a node because of these volumes. */
+/** A service or slot that can run on only one node, because its volumes are there. */
 interface BoundUser extends ListedVolumeUser {
   readonly volumes: readonly ListedVolume[];
-  /** Its label tells a drain to stop no task before a replacement runs. */
+  /** Whether the service has a label that keeps a drain from stopping a task before its replacement runs. */
   readonly staysOnDrain: boolean;
 }
 
@@ -46,7 +47,7 @@ async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[
   }));
 }
 
-/** Names the services that can't leave a node that is being drained. `isAtOnce`: the drain stops all tasks. */
+/** Warns about the services that can't leave a node that is being drained. `isAtOnce` means that the drain stops all tasks at once. */
 export async function warnOfWaitingServices(
   client: ApiClient,
   nodeId: string,
@@ -57,7 +58,7 @@ export async function warnOfWaitingServices(
   const { Node } = users[0]!.volumes[0]!;
   for (const user of users) {
     const names = user.volumes.map(({ Name }) => Name);
-    const subject = names.length === 1 ? `its volume ${names[0]} is` : `its volumes ${names.join(', ')} are`;
+    const subject = `its ${nounWithNames('volume', names)} ${plural(names.length, 'is', 'are')}`;
     const reason = names.every(isSlotPin) ? 'it is pinned to that node' : `${subject} there`;
     const effect =
       user.staysOnDrain && !isAtOnce
@@ -69,7 +70,7 @@ export async function warnOfWaitingServices(
     printNote(`To run ${users.length === 1 ? 'it' : 'them'} on other nodes: ${way}`);
 }
 
-/** A drain moves no directory of the host, and no volume that is mounted with one. */
+/** A drain moves neither host directories nor volumes that are mounted together with a host directory. */
 async function waysToLeave(client: ApiClient, users: readonly BoundUser[]): Promise<Set<string>> {
   const ways = new Set<string>();
   for (const { Name, Node } of new Set(users.map(({ volumes }) => volumes[0]!))) {
@@ -84,13 +85,13 @@ async function waysToLeave(client: ApiClient, users: readonly BoundUser[]): Prom
   return ways;
 }
 
-/** Throws when only tasks are left on a drained node that will never leave it, so that waiting would not end. */
+/** Throws when none of the remaining tasks can ever leave the drained node, because waiting would never end. */
 export async function requireSomeCanLeave(
   client: ApiClient,
   nodeId: string,
   left: readonly Task[],
 ): Promise<void> {
-  // A task has a reason once the leader has seen the drain.
+  // A task's status explains why it stays on the node only after the leader has noticed the drain.
   if (!left.every(({ DesiredState, Status }) => DesiredState === 'running' && Status.Err)) return;
   const users = (await boundUsers(client, nodeId)).filter(
     ({ staysOnDrain, volumes }) =>
@@ -101,7 +102,7 @@ export async function requireSomeCanLeave(
   if (!left.every(stays)) return;
   throw new ShoalError(
     'failed-precondition',
-    `the node is drained, but not empty: ${users.map(userName).join(', ')} can run only there, and shoal.drain=start-first stops no task without a replacement. Add --move-volumes to move them, or --now to stop them`,
+    `the node is drained, but not empty: ${users.map(userName).join(', ')} can run only there, and shoal.drain=start-first keeps a task running until it has a replacement. Add --move-volumes to move the volumes, or --now to stop the tasks`,
   );
 }
 
@@ -113,14 +114,14 @@ export async function noteVolumesLeft(client: ApiClient, nodeId: string): Promis
     Users.length > 0 ? `${Name} (used by ${Users.map(userName).join(', ')})` : Name;
   printNote(
     [
-      `Warning: these volumes stay recorded on node ${volumes[0]!.Node}, and tasks that use them wait: ${volumes.map(describe).join(', ')}`,
+      `Warning: these volumes stay recorded on node ${volumes[0]!.Node}, and tasks that use them can't start: ${volumes.map(describe).join(', ')}`,
       'Join that machine to the cluster again. If it is lost, "shoal doctor" shows the ways to continue,',
       'and "shoal volume rm --force NAME" forgets a volume that no service mounts.',
     ].join('\n'),
   );
 }
 
-/** Shows the copies between which the user has to choose before the tasks of a service, or of one slot, can start. */
+/** Lists a volume's copies when the user must choose one before the tasks of a service or slot can start. */
 export async function printChoices(context: Context, service: string, slot?: number): Promise<void> {
   const client = context.client();
   const states = ['ambiguous', 'node-down', 'node-removed', 'missing', 'replaced'].map(
@@ -137,8 +138,8 @@ export async function printChoices(context: Context, service: string, slot?: num
 }
 
 /**
- * Names the `VOLUME` paths of an image that a service's backup schedule does not save. The managers don't know them.
- * `compose up` gives them volumes by itself, and a dump is saved in place of all files.
+ * Warns about an image's `VOLUME` paths that the service's backup schedule doesn't save. The managers don't know these paths. No
+ * warning is needed for `compose up`, which creates volumes for them, or for dumps, which replace file backups.
  */
 export async function warnOfUnsavedImageVolumes(
   client: ApiClient,

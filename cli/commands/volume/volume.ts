@@ -1,4 +1,4 @@
-/** shoal volume: the volumes that the cluster records. In: command lines. Out: requests to /swarm/volumes. */
+/** shoal volume: manages the cluster's volumes. In: command lines. Out: requests to /swarm/volumes. */
 
 import type { Command } from 'commander';
 import type { Context } from '../../client/command-context.ts';
@@ -8,7 +8,7 @@ import { addAssign, addRemove, addVolumeHints } from './volume-changes.ts';
 import { addInspect, addList } from './volume-list.ts';
 import { addMove } from './volume-move.ts';
 
-/** Adds the noun with its verbs. An argument called `volume` or `node` is completed by shells. */
+/** Shell completion recognizes the arguments named `volume` and `node`. */
 export function addVolumeCommands(program: Command, context: Context): void {
   const volume = program.command('volume').description('manage the volumes of the cluster');
   addList(volume, context);

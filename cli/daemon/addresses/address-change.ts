@@ -1,9 +1,10 @@
 /** Decides which addresses a node has after a restart, when its host or its settings have changed. Pure. */
+import type { SwarmInfo } from '../../../proto/api/docker.ts';
 import type { NodeSettings } from '../directory/node-settings.ts';
 import { hostOf, isWildcard, portOf, withPort } from '../host-addresses.ts';
 
 export interface HostAtStart {
-  /** --advertise-addr as HOST or HOST:PORT, with the address in place of an interface's name; empty without the flag. */
+  /** The value of --advertise-addr as HOST or HOST:PORT, with an interface name resolved to its address. Empty without the flag. */
   readonly advertiseFlag: string;
   /** --listen-addr as host:port. */
   readonly listenFlag: string;
@@ -12,8 +13,8 @@ export interface HostAtStart {
 }
 
 /**
- * The stored addresses, or new ones when --advertise-addr has changed since the last start. An unchanged flag does not
- * count, because `swarm init` and `swarm join` may have overridden it.
+ * Returns the stored addresses, or new addresses when --advertise-addr has changed since the last start. An unchanged flag is
+ * ignored, because `swarm init` and `swarm join` may have overridden it.
  */
 export function settingsAtStart(stored: NodeSettings, host: HostAtStart): NodeSettings {
   const { advertiseFlag, listenFlag, isAbsent } = host;
@@ -28,19 +29,19 @@ export function settingsAtStart(stored: NodeSettings, host: HostAtStart): NodeSe
   const listenerMoves =
     !isWildcard(listenHost) && (listenHost === hostOf(stored.advertiseAddress) || isAbsent(listenHost));
   const newHost = isAbsent(hostOf(advertiseAddress)) ? hostOf(listenFlag) : hostOf(advertiseAddress);
-  // A port that differs from the advertised one is behind a port forwarding, which has not necessarily changed.
+  // If the listening and advertised ports differ, the node is behind port forwarding, which may not have changed.
   const isForwarded = portOf(stored.listenAddress) !== portOf(stored.advertiseAddress);
   const listenPort = portOf(isForwarded ? stored.listenAddress : advertiseAddress);
   const listenAddress = `${listenerMoves ? newHost : listenHost}:${listenPort}`;
   return { ...recorded, advertiseAddress, listenAddress };
 }
 
-/** What to tell the administrator when the advertised address is not on this host; undefined when it is. */
+/** Returns a warning for the administrator if the advertised address is not on this host, and otherwise undefined. */
 export function absentAddressWarning(
   { advertiseAddress, advertiseFlag = '' }: NodeSettings,
   isAbsent: HostAtStart['isAbsent'],
   settingsPath: string,
-): string | undefined {
+): SwarmInfo['AddressProblem'] {
   const host = hostOf(advertiseAddress);
   if (!isAbsent(host)) return undefined;
   const isFlagOverridden =
@@ -48,5 +49,11 @@ export function absentAddressWarning(
   const setting = isFlagOverridden
     ? `write the new address into ${settingsPath}`
     : 'set "advertise-addr" in /etc/shoal/shoald.json (or --advertise-addr) to the new address';
-  return `this node advertises ${host}, which is not an address of this host. Unless that address is forwarded to this host, ${setting} and run \`systemctl restart shoald\`. If this node is the only manager, then run on each worker the command that \`shoal swarm join-token worker\` prints`;
+  return {
+    Cause: `this node advertises ${host}, which is not an address of this host`,
+    Remedies: [
+      `Unless that address is forwarded to this host, ${setting} and run \`systemctl restart shoald\``,
+      'If this node is the only manager, also run `shoal swarm join-token worker`, and run the printed command on each worker',
+    ],
+  };
 }

@@ -1,12 +1,17 @@
 /**
- * The addresses of this node. In: requests to init and join, the daemon's flags, the host's interfaces. Out: the
- * addresses to use, which it keeps in the data directory.
+ * Manages this node's addresses. In: requests to init and join, the daemon's flags, the host's interfaces. Out: the addresses to
+ * use, which are stored in the data directory.
  */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { connect } from 'node:tls';
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import type { SwarmInitRequest } from '../../../manager/api/api-host.ts';
+import { duplicateNode } from '../../../proto/rpc/duplicate-node.ts';
+import { clientContext } from '../../../proto/rpc/tls-context.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { splitHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DaemonOptions } from '../daemon-options.ts';
 import {
   chooseSettings,
@@ -18,7 +23,9 @@ import {
 import { requireSettings } from '../directory/stored-state.ts';
 import { hostOf, isAbsentAddress, isOwnAddress, ofInterface } from '../host-addresses.ts';
 import { absentAddressWarning, settingsAtStart } from './address-change.ts';
-import { refuseCopiedManager } from './original-manager.ts';
+
+/** This timeout limits how long the check for a cloned host delays the start of a manager whose address has changed. */
+const answerTimeoutMs = 2_000;
 
 export class NodeAddresses {
   readonly #options: DaemonOptions;
@@ -30,28 +37,31 @@ export class NodeAddresses {
     this.#path = join(options.dataDir, settingsFile);
   }
 
-  /** Throws when the node is in no cluster. */
+  /** The node's current addresses. Throws when the node is not in a cluster. */
   get current(): NodeSettings {
     if (this.#settings) return this.#settings;
     throw new ShoalError('internal', 'this node has no addresses yet');
   }
 
-  /** Empty when the node is in no cluster. */
+  /** The host that this node advertises. Empty when the node is not in a cluster. */
   get advertisedHost(): string {
     return this.#settings ? hostOf(this.#settings.advertiseAddress) : '';
   }
 
   /** Says what to do when the advertised address is not on this host. */
-  get warning(): string | undefined {
+  get warning() {
     return this.#settings && absentAddressWarning(this.#settings, isAbsentAddress, this.#path);
   }
 
-  /** See readSettings for the errors. */
+  /** Loads the stored addresses. Throws the errors of readSettings. */
   async load(): Promise<void> {
     this.#settings = await readSettings(this.#options.dataDir);
   }
 
-  /** Applies a changed --advertise-addr to the stored addresses. Throws when they are missing, and on a copied manager. */
+  /**
+   * Applies a changed --advertise-addr to the stored addresses. Throws when they are missing, or when this host is a copy of a
+   * running manager.
+   */
   async resume(held: HeldIdentity): Promise<void> {
     const { dataDir, listenAddress: listenFlag, clock, log } = this.#options;
     requireSettings(dataDir, this.#settings);
@@ -65,16 +75,16 @@ export class NodeAddresses {
     const [from, to] = [stored.advertiseAddress, settings.advertiseAddress];
     if (from !== to) log.info({ from, to }, 'the advertised address of this node has changed');
     const { warning } = this;
-    if (warning) log.warn({}, warning);
+    if (warning) log.warn({}, [warning.Cause, ...warning.Remedies].join('. '));
   }
 
-  /** The addresses for a request. `routeSource`: this host's address towards the managers that it joins. */
+  /** Chooses the addresses for an init or join request. `sourceAddress` is the address from which this host reaches the managers. */
   choose(
     request: Pick<SwarmInitRequest, 'ListenAddr' | 'AdvertiseAddr' | 'DataPathAddr'>,
-    routeSource?: string,
+    sourceAddress?: string,
   ): NodeSettings {
     const { ListenAddr: listen, AdvertiseAddr: advertise, DataPathAddr: dataPath } = request;
-    const chosen = chooseSettings({ listen, advertise, dataPath, routeSource }, this.#options);
+    const chosen = chooseSettings({ listen, advertise, dataPath, sourceAddress }, this.#options);
     const advertiseFlag = this.#advertiseFlag();
     return advertiseFlag === undefined ? chosen : { ...chosen, advertiseFlag };
   }
@@ -89,7 +99,7 @@ export class NodeAddresses {
     rmSync(this.#path, { recursive: true, force: true });
   }
 
-  /** A full disk must not prevent the start. The next start comes to the same result. */
+  /** Errors are not fatal, because a full disk must not prevent the start. The next start computes the same addresses. */
   async #saveAtStart(settings: NodeSettings): Promise<void> {
     try {
       await this.save(settings);
@@ -99,7 +109,7 @@ export class NodeAddresses {
     }
   }
 
-  /** Undefined when the flag names an interface that is down, or has no address or several at the moment. */
+  /** Resolves --advertise-addr. Returns undefined if it names an interface that is down or doesn't have exactly one address. */
   #advertiseFlag(): string | undefined {
     try {
       const flag = ofInterface(this.#options.advertiseAddress ?? '', '--advertise-addr');
@@ -110,8 +120,34 @@ export class NodeAddresses {
   }
 }
 
-/** Node lists only interfaces that are up and have an address, so the name of another one would pass for a host name. */
+/** Node.js lists only interfaces that are up and have an address, so any other interface's name would be mistaken for a host name. */
 function isIdleInterface(flag: string): boolean {
   const name = flag.replace(/:\d+$/, '');
   return name !== '' && existsSync(join('/sys/class/net', name));
+}
+
+/**
+ * Throws when a manager with this node's id answers at `address`. This host is then a copy, which would vote under the
+ * original's name or lead a second cluster. Call it before this node listens, so that it does not reach itself.
+ */
+async function refuseCopiedManager(address: string, held: HeldIdentity, clock: Clock): Promise<void> {
+  const { identity, certificate } = held;
+  const isOriginalThere = await new Promise<boolean>((resolve) => {
+    const socket = connect({
+      ...splitHostPort(address),
+      // A node's certificate has its id as a DNS name.
+      servername: certificate.nodeId,
+      ALPNProtocols: ['h2'],
+      secureContext: clientContext(identity.rootsPem, identity),
+    });
+    const finish = (isVerified: boolean): void => {
+      timer.cancel();
+      socket.destroy();
+      resolve(isVerified);
+    };
+    const timer = clock.after(answerTimeoutMs, () => finish(false));
+    socket.on('error', () => finish(false));
+    socket.on('secureConnect', () => finish(true));
+  });
+  if (isOriginalThere) throw duplicateNode(certificate.nodeId, hostOf(address), 'manager');
 }

@@ -11,7 +11,7 @@ import { maxMessageBytes, maxQueuedBytes, remoteSyslog, type SyslogServer } from
 type AuditTarget = { readonly path: string } | 'syslog' | SyslogServer;
 
 /** Reads the flag's value. Throws UsageError. */
-export function auditTargetOf(text: string): AuditTarget {
+export function parseAuditTarget(text: string): AuditTarget {
   if (text.startsWith('/')) return { path: text };
   if (text === 'syslog') return text;
   const [, protocol, host, port] = /^syslog\+(udp|tcp):\/\/(\w[\w.-]*):(\d{1,5})$/.exec(text) ?? [];
@@ -21,13 +21,13 @@ export function auditTargetOf(text: string): AuditTarget {
   );
 }
 
-/** Throws UsageError when the target can't be used. Later errors are logged: they must not keep anyone from a repair. */
+/** Throws UsageError when the target can't be used. Later errors are only logged, so that they never block an administrator's repair. */
 export function openAuditOutput(text: string, clock: Clock, log: Log): (record: AuditRecord) => void {
-  const target = auditTargetOf(text);
+  const target = parseAuditTarget(text);
   const report = (error: unknown, line?: string) =>
     log.error(
       { error: messageOf(error), record: line && JSON.parse(line) },
-      `can't write to --audit-log ${text}; records are missing there`,
+      `can't write to --audit-log ${text}; that log will lack some records`,
     );
   let write: (line: string) => void;
   try {
@@ -53,7 +53,7 @@ function fileWriter(path: string): (line: string) => void {
   return (line) => append(`${line}\n`);
 }
 
-/** Through util-linux's `logger`, because Node has no datagram unix sockets. It is started again after it has ended. */
+/** Writes through util-linux's `logger`, because Node has no unix datagram sockets. `logger` is restarted after it exits. */
 function localSyslog(report: (error: unknown) => void): (line: string) => void {
   if (spawnSync('logger', ['--version']).error)
     throw new Error('the program logger is missing; install bsdutils or util-linux');
@@ -69,7 +69,7 @@ function localSyslog(report: (error: unknown) => void): (line: string) => void {
   };
   return (line) => {
     input ??= start();
-    if (input.writableLength > maxQueuedBytes) throw new Error('syslog takes no more records');
+    if (input.writableLength > maxQueuedBytes) throw new Error('too many records are waiting for syslog');
     input.write(`${line}\n`);
   };
 }

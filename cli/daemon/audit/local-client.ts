@@ -1,13 +1,13 @@
 /**
- * Finds the uid of the client of a unix socket, for the audit log. Node can't read SO_PEERCRED, so one perl process,
- * which every Debian and Ubuntu can run, gets the sockets over Node's IPC channel. It starts with the first question
- * and exits with this process.
+ * Finds the uid of a unix socket's client, for the audit log. Node can't read SO_PEERCRED, so a perl process does it and receives
+ * the sockets over Node's IPC channel. Every Debian and Ubuntu has perl. The process starts with the first lookup and exits with
+ * the daemon.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 
-/** Perl has no function for recvmsg(2). These are its numbers where it isn't Linux's usual 212. */
+/** Perl has no function for recvmsg(2). These are its syscall numbers on architectures that don't use Linux's usual 212. */
 const recvmsgNumbers: Record<string, number> = { x64: 47, arm: 297, ia32: 372, ppc64: 342, s390x: 372 };
 const script = String.raw`
   open CHANNEL, ">&=0";
@@ -30,13 +30,13 @@ export function localClientNames(clock: Clock): (connection: Socket) => Promise<
   let lastQuestion = 0;
   let perl: ChildProcess | undefined;
   const start = (): ChildProcess => {
-    // Detached, so that Ctrl-C in a terminal doesn't end it before the daemon.
+    // The child is detached, so that Ctrl-C in a terminal doesn't stop it before the daemon.
     const child = spawn('perl', ['-MSocket', '-e', script], {
       stdio: ['ipc', 'ignore', 'ignore'],
       detached: true,
     });
     child.on('message', ([question, uid]: [number, number]) => waiting.get(question)?.(uid));
-    // Without perl the channel stays closed, and no further attempt is made.
+    // If perl is missing, the channel stays closed and perl is not started again.
     child.on('error', () => {});
     child.on('exit', () => {
       perl = undefined;
@@ -55,12 +55,12 @@ export function localClientNames(clock: Clock): (connection: Socket) => Promise<
       };
       const timer = clock.after(timeoutMs, answer);
       waiting.set(question, answer);
-      // The handle is sent in place of the socket, which Node would hand over to the child.
+      // Send the raw handle, because sending the socket would transfer its ownership to the child.
       const handle = (connection as unknown as { _handle: Socket | null })._handle;
       perl ??= start();
       if (!handle || perl.pid === undefined) return answer();
       perl.send(question, handle, (error) => error && answer());
-      // Node would hold further handles back until the child confirms this one. By then their clients may have left.
+      // Node would queue further handles until the child acknowledges this handle. By then their clients may have disconnected.
       Object.assign(perl, { _handleQueue: null });
     });
 }

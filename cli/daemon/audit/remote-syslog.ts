@@ -1,6 +1,7 @@
 /**
- * Sends lines to a syslog server (RFC 5424). Syslog has no acknowledgements, and a write to a connection that the server
- * has closed or forgotten succeeds. So each batch of lines has a socket of its own, whose end tells whether it arrived.
+ * Sends lines to a syslog server (RFC 5424). Syslog has no acknowledgements, and a write succeeds even on a connection that the
+ * server has closed or forgotten. So each batch of lines gets its own socket, and the way that socket closes shows whether the
+ * batch arrived.
  */
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
@@ -18,13 +19,13 @@ export interface SyslogServer {
 /** Longer lines are split, because a datagram can't carry them. */
 export const maxMessageBytes = 60_000;
 export const maxQueuedBytes = 4 * 2 ** 20;
-/** Facility authpriv, severity info. */
+/** The syslog priority for facility authpriv and severity info. */
 const priority = 86;
 const timeoutMs = 10_000;
-/** How long a host has to report that nothing listens on the UDP port. */
+/** How long to wait for a host to report that nothing listens on the UDP port. */
 const refusalMs = 100;
 
-/** `report` gets each line that may not have arrived, also those that still wait when the process exits. */
+/** `report` receives each line that may not have arrived, including lines that are still queued when the process exits. */
 export function remoteSyslog(
   server: SyslogServer,
   clock: Clock,
@@ -42,9 +43,9 @@ export function remoteSyslog(
       for (const { line } of queue.splice(0, batch.length)) queuedBytes -= line.length;
     }
   };
-  // Before the listener that flushes the daemon's log.
+  // This must run before the exit listener that flushes the daemon's log.
   process.prependListener('exit', () => {
-    for (const { line } of queue) report('the daemon exited before the server had the record', line);
+    for (const { line } of queue) report('the daemon exited before the server received the record', line);
   });
   return (line) => {
     if (queuedBytes > maxQueuedBytes) throw new Error('too many records are waiting for the server');
@@ -63,7 +64,7 @@ function messagesOf(line: string, timeMs: number): Buffer[] {
   );
 }
 
-/** A server that has read everything closes the connection after us. One that leaves bytes unread resets it. */
+/** A server that has read everything closes the connection normally. A server that leaves bytes unread resets it. */
 async function sendTcp({ host, port }: SyslogServer, messages: Buffer[], clock: Clock): Promise<void> {
   const socket = connect(port, host).resume();
   const timer = clock.after(timeoutMs, () =>

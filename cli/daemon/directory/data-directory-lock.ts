@@ -1,10 +1,10 @@
 /**
- * Only one daemon may use a data directory. It takes two locks, which leave no file and which the kernel releases when
- * the process ends, however it ends:
+ * Only one daemon may use a data directory. The daemon takes two locks, which leave no file and which the kernel releases however
+ * the process exits:
  *
  * - flock(2) on the directory holds across network namespaces, for example against a daemon in a container.
- * - An abstract Unix socket holds within one network namespace. It is the only lock that version 0.2.0 takes, and it
- *   also works where the program `flock` is missing or the file system has no locks.
+ * - An abstract Unix socket holds within one network namespace. It is the only lock that version 0.2.0 takes, and it also works
+ * where the program `flock` is missing or the file system has no locks.
  */
 import { spawnSync } from 'node:child_process';
 import { closeSync, openSync, statSync } from 'node:fs';

@@ -1,7 +1,7 @@
 /**
- * Keeps the state of a swarm that a manager left by force, for a week: its Raft log with the log's keys, its certificate
- * and its addresses. They are moved unchanged (sealed ones stay sealed) into a directory of their own, and back on request.
- * The next start completes a move that a power cut interrupted (finishMoves).
+ * Keeps a manager's state for a week after the manager has left its swarm by force: the Raft log with its keys, the certificate
+ * and the addresses. The files are moved unchanged into a separate directory, so encrypted files stay encrypted, and are moved
+ * back on request. The next start completes a move that a power cut interrupted (finishMoves).
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ import { settingsFile } from './node-settings.ts';
 const directoryName = 'left';
 const leaving = '.leaving';
 const returning = '.returning';
-/** The log is moved first: when that fails, nothing else has moved. */
+/** The Raft log is moved first, so that nothing else has moved if that step fails. */
 const parts = ['raft', 'certificates', settingsFile];
 const keptMs = 7 * 24 * 3_600_000;
 const removalIntervalMs = 3_600_000;
@@ -22,11 +22,11 @@ const removalIntervalMs = 3_600_000;
 export interface LeftSwarm {
   readonly name: string;
   readonly path: string;
-  /** When it is removed, in milliseconds since the Unix epoch. */
+  /** When the saved state expires, in milliseconds since the Unix epoch. */
   readonly untilMs: number;
 }
 
-/** Moves the node's state of its swarm to the kept ones. Throws 'failed-precondition' when that fails; nothing has changed then. */
+/** Moves the node's swarm state into the directory of saved states. On failure, throws 'failed-precondition' and changes nothing. */
 export async function setAside(dataDir: string, nowMs: number): Promise<LeftSwarm> {
   let leftMs = nowMs;
   while (existsSync(join(dirOf(dataDir), nameOf(leftMs)))) leftMs += 1_000;
@@ -47,10 +47,7 @@ export async function setAside(dataDir: string, nowMs: number): Promise<LeftSwar
   return { name, path, untilMs: leftMs + keptMs };
 }
 
-/**
- * Moves the state that is kept as `name` back, or the newest for an empty name. The node must be in no swarm. Throws
- * 'not-found'.
- */
+/** Restores the saved state `name`, or the newest state for an empty name. The node must not be in a swarm. Throws 'not-found'. */
 export async function bringBack(dataDir: string, name: string): Promise<void> {
   const names = leftSwarms(dataDir);
   const found = name === '' ? names.at(-1) : names.find((one) => one === name);
@@ -58,7 +55,7 @@ export async function bringBack(dataDir: string, name: string): Promise<void> {
     const kept = names.length === 0 ? 'nothing' : names.join(', ');
     throw new ShoalError(
       'not-found',
-      `there is no state ${name === '' ? 'of a swarm' : `"${name}"`} to return to: ${dirOf(dataDir)} keeps the state from forced leaves for 7 days, and contains ${kept}`,
+      `there is no saved state ${name === '' ? 'of a swarm' : `"${name}"`} to return to: ${dirOf(dataDir)} keeps the state from forced leaves for 7 days, and contains ${kept}`,
     );
   }
   const path = join(dirOf(dataDir), found);
@@ -75,13 +72,13 @@ export async function finishMoves(dataDir: string): Promise<void> {
   }
 }
 
-/** Removes kept states after their week, now and from then on every hour. */
+/** Removes saved states that are older than a week, immediately and then every hour. */
 export function removeExpired(dataDir: string, clock: Clock, log: Log): void {
   for (const name of leftSwarms(dataDir)) {
     if (leftAt(name) + keptMs > clock.now()) continue;
     const path = join(dirOf(dataDir), name);
     rmSync(path, { recursive: true, force: true });
-    log.info({ path }, 'removed the kept state of a swarm that this node had left');
+    log.info({ path }, 'removed the saved state of a swarm that this node had left');
   }
   clock.after(removalIntervalMs, () => removeExpired(dataDir, clock, log));
 }
@@ -107,7 +104,7 @@ function move(from: string, to: string): void {
   }
 }
 
-/** The names of the kept states, the oldest first. */
+/** Returns the names of the saved states, oldest first. */
 function leftSwarms(dataDir: string): string[] {
   return entriesOf(dirOf(dataDir)).filter((name) => !Number.isNaN(leftAt(name)));
 }
@@ -120,12 +117,12 @@ function entriesOf(path: string): string[] {
   return existsSync(path) ? readdirSync(path).sort() : [];
 }
 
-/** E.g. 2026-05-31T09-30-00Z: a time without colons, which some shells and archive programs treat specially. */
+/** Formats a time like 2026-05-31T09-30-00Z. Colons are avoided, because some shells and archive programs treat them specially. */
 function nameOf(leftMs: number): string {
   return `${new Date(leftMs).toISOString().slice(0, 19).replaceAll(':', '-')}Z`;
 }
 
-/** The time that a name stands for; NaN for any other name. */
+/** Parses the time in a saved state's name. Returns NaN for any other name. */
 function leftAt(name: string): number {
   const match = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d)Z$/.exec(name);
   return match ? Date.parse(`${match[1]}:${match[2]}:${match[3]}Z`) : Number.NaN;

@@ -1,6 +1,6 @@
 /**
- * Detects a Raft log that became shorter while its manager was stopped, for example in an incomplete copy. The log can't
- * tell that from a last write that a power failure interrupted, and would start without acknowledged changes.
+ * Detects a Raft log that was truncated while its manager was stopped, for example by an incomplete copy. To the log itself this
+ * looks like a write interrupted by a power failure, so the manager would start without some acknowledged changes.
  */
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import { logFilesIn } from './stored-state.ts';
 
 const endFile = 'end-of-log.json';
 
-/** The last segment, and its length without the zeros that are written ahead. */
+/** The log's last segment, and its length without the preallocated zeros. */
 type LogEnd = { readonly segment: string; readonly bytes: number };
 
 /** Records where the log in the directory `raft` ends. The manager must have stopped. */
@@ -21,7 +21,7 @@ export async function recordLogEnd(raft: string): Promise<void> {
   if (end) await writeJsonFile(join(raft, endFile), end);
 }
 
-/** Throws 'corrupted' when the log ends before the recorded place. */
+/** Throws 'corrupted' when the log is shorter than its recorded length. */
 export async function requireWholeLog(raft: string, log: Log): Promise<void> {
   const path = join(raft, endFile);
   const was = await readRebuildableJsonFile<LogEnd>(path, log, 'the length of the Raft log is not checked');
@@ -34,7 +34,7 @@ export async function requireWholeLog(raft: string, log: Log): Promise<void> {
   }
 }
 
-/** To be called once the manager runs: it cuts off an interrupted write, which the record may have counted. */
+/** Call this once the manager runs. Opening the log truncates an interrupted write, which the recorded end may have included. */
 export function forgetLogEnd(raft: string): Promise<void> {
   return rm(join(raft, endFile), { force: true });
 }

@@ -6,13 +6,13 @@ import { readJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts
 import { refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import { guessAdvertiseAddress, hostOf, ofInterface, portOf, withPort } from '../host-addresses.ts';
 
-/** Listen and advertise address are host:port. */
+/** A node's stored addresses. The listen and advertise addresses have the form host:port. */
 export interface NodeSettings {
   readonly listenAddress: string;
   readonly advertiseAddress: string;
-  /** Host only; absent where it is the advertised one. */
+  /** The address for overlay traffic, without a port. Absent when it equals the advertised host. */
   readonly dataPathAddress?: string;
-  /** The daemon's --advertise-addr at its last start, by which a change is noticed; empty without the flag. */
+  /** The daemon's --advertise-addr at its last start, stored to detect a change. Empty without the flag. */
   readonly advertiseFlag?: string;
 }
 
@@ -22,10 +22,7 @@ export const settingsFile = 'node.json';
 export const settingsExample =
   'write {"listenAddress":"HOST:PORT","advertiseAddress":"HOST:PORT"} into it, with this node\'s addresses';
 
-/**
- * Undefined when there is no file. Throws 'corrupted' when it is damaged, and 'not-supported' when a newer version
- * wrote it.
- */
+/** Returns undefined if the file is missing. Throws 'corrupted' if it is damaged, and 'not-supported' if a newer version wrote it. */
 export function readSettings(dataDir: string): Promise<NodeSettings | undefined> {
   const path = join(dataDir, settingsFile);
   return readJsonFile(path, settingsExample, (text) => {
@@ -47,7 +44,7 @@ export function writeSettings(dataDir: string, settings: NodeSettings): Promise<
 /** Docker's CLI always sends this default, which must not replace this daemon's --listen-addr. */
 const stockListenAddress = '0.0.0.0:2377';
 
-/** Whether a request names an address of the node other than that default. */
+/** Whether a request names a node address other than the docker CLI's default. */
 export function namesAddress(asked: {
   readonly ListenAddr?: string | undefined;
   readonly AdvertiseAddr?: string | undefined;
@@ -57,20 +54,20 @@ export function namesAddress(asked: {
   return Boolean(listens || asked.AdvertiseAddr || asked.DataPathAddr);
 }
 
-/** The addresses that a request asks for; those that it leaves open come from the daemon's flags. */
+/** Returns the addresses that a request asks for. Omitted addresses come from the daemon's flags. */
 export function chooseSettings(
   asked: {
     readonly listen: string | undefined;
     readonly advertise: string | undefined;
     readonly dataPath?: string | undefined;
-    /** This host's address towards the managers that it joins. */
-    readonly routeSource?: string | undefined;
+    /** The address from which this host reaches the managers that it joins. */
+    readonly sourceAddress?: string | undefined;
   },
   flags: { readonly listenAddress: string; readonly advertiseAddress: string | undefined },
 ): NodeSettings {
   const isDefault = !asked.listen || asked.listen === stockListenAddress;
   const listenAddress = isDefault ? flags.listenAddress : listenOn(asked.listen);
-  const advertiseAddress = advertised(asked.advertise, listenAddress, flags, asked.routeSource);
+  const advertiseAddress = advertised(asked.advertise, listenAddress, flags, asked.sourceAddress);
   const dataPath = asked.dataPath ? ofInterface(asked.dataPath, 'DataPathAddr') : '';
   const isOwn = dataPath === '' || dataPath === hostOf(advertiseAddress);
   if (!isOwn && isIP(dataPath) === 0) {
@@ -86,16 +83,19 @@ function listenOn(asked: string): string {
   return withPort(ofInterface(asked, 'ListenAddr'), 'ListenAddr');
 }
 
-/** The port is the listening one unless the address names another; that of --advertise-addr counts only with --listen-addr's. */
+/**
+ * Returns the advertised address, whose port defaults to the listening port. A port in --advertise-addr applies only while the
+ * node listens on the address of --listen-addr.
+ */
 function advertised(
   asked: string | undefined,
   listenAddress: string,
   flags: { readonly listenAddress: string; readonly advertiseAddress: string | undefined },
-  routeSource: string | undefined,
+  sourceAddress: string | undefined,
 ): string {
   const port = portOf(listenAddress);
   if (asked) return withPort(ofInterface(asked, 'AdvertiseAddr'), 'AdvertiseAddr', port);
-  if (!flags.advertiseAddress) return guessAdvertiseAddress(listenAddress, routeSource);
+  if (!flags.advertiseAddress) return guessAdvertiseAddress(listenAddress, sourceAddress);
   const flag = withPort(ofInterface(flags.advertiseAddress, '--advertise-addr'), '--advertise-addr', port);
   return listenAddress === flags.listenAddress ? flag : `${hostOf(flag)}:${port}`;
 }

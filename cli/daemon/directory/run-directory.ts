@@ -1,11 +1,11 @@
-/** The directory of what a daemon must keep in memory only. Its path follows from the data directory's. */
+/** The run directory holds the files that a daemon must never write to disk. Its path is derived from the data directory's path. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** One directory below /run for each data directory, so that several daemons can share a host. */
+/** Returns a separate directory below /run for each data directory, so that several daemons can share a host. */
 export function runDirectoryOf(dataDir: string): string {
   const name = createHash('sha256').update(dataDir).digest('hex').slice(0, 12);
   return process.getuid?.() === 0
@@ -13,7 +13,7 @@ export function runDirectoryOf(dataDir: string): string {
     : join(tmpdir(), `shoal-${process.getuid?.()}`, name);
 }
 
-/** Removes the directory of a daemon that was killed, and unmounts its file systems. The daemon must have ended. */
+/** Removes the run directory of a killed daemon, and unmounts its file systems. The daemon must have exited. */
 export function clearRunDirectory(dataDir: string): void {
   const directory = runDirectoryOf(dataDir);
   const mounts = readFileSync('/proc/self/mounts', 'utf8')

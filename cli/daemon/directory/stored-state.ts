@@ -1,6 +1,6 @@
 /**
- * Checks a data directory before the node opens any file in it, because opening a file may change it: whether this version
- * can read the files, and whether all that a node needs are there.
+ * Checks that this version can read a data directory's files, and that no required file is missing. The checks run before the
+ * node opens any file, because opening a file may change it.
  */
 
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
@@ -17,19 +17,19 @@ import { formatOfMagic, refuseNewerFormat } from '../../../proto/runtime/stored-
 import { type NodeSettings, settingsExample, settingsFile } from './node-settings.ts';
 
 /** The paths of the parts of a data directory. */
-export function directoriesOf(dataDir: string) {
+export function statePaths(dataDir: string) {
   return {
     raft: join(dataDir, 'raft'),
     certificates: join(dataDir, 'certificates'),
     agent: join(dataDir, 'agent'),
-    /** Below `images`, so that a disk of its own can be mounted there. */
+    /** The blobs are below `images`, so that a separate disk can be mounted there. */
     blobs: join(dataDir, 'images', 'sha256'),
   };
 }
 
 /** Throws 'not-supported', with both format numbers, when a newer version wrote one of the files. */
 export async function refuseNewerState(dataDir: string): Promise<void> {
-  const { raft, agent } = directoriesOf(dataDir);
+  const { raft, agent } = statePaths(dataDir);
   for (const name of logFilesIn(raft)) {
     const magic = name.startsWith('log-') ? segmentMagic : snapshotMagic;
     const path = join(raft, name);
@@ -40,36 +40,36 @@ export async function refuseNewerState(dataDir: string): Promise<void> {
 
 /** Throws when the key file of the Raft log is damaged. It needs no unlock key. */
 export async function checkKeyFile(dataDir: string, clock: Clock): Promise<void> {
-  if (holdsLog(dataDir)) await keyFileState(await openDisk(directoriesOf(dataDir).raft, clock));
+  if (holdsLog(dataDir)) await keyFileState(await openDisk(statePaths(dataDir).raft, clock));
 }
 
 /** Whether there is a Raft log, or a snapshot of one. */
 export function holdsLog(dataDir: string): boolean {
-  return logFilesIn(directoriesOf(dataDir).raft).length > 0;
+  return logFilesIn(statePaths(dataDir).raft).length > 0;
 }
 
 /** A node that is not a manager must not keep the cluster's state, which includes its keys. */
 export function removeLog(dataDir: string): void {
-  rmSync(directoriesOf(dataDir).raft, { recursive: true, force: true });
+  rmSync(statePaths(dataDir).raft, { recursive: true, force: true });
 }
 
-/** host:port of the other managers that the node, itself the manager `nodeId`, last knew. */
-export async function otherManagersOf(
+/** Returns the last known addresses (host:port) of all managers except `nodeId`, which is this node. */
+export async function readOtherManagers(
   dataDir: string,
   nodeId: string | undefined,
 ): Promise<readonly string[]> {
-  const known = await storedManagers(directoriesOf(dataDir).agent);
-  // The node is one of them even when its certificate, and with it its id, can't be read.
+  const known = await storedManagers(statePaths(dataDir).agent);
+  // The list includes this node even when its id is unknown because its certificate can't be read.
   if (nodeId === undefined && known.length === 1) return [];
   return known.filter((manager) => manager.nodeId !== nodeId).map(({ address }) => address);
 }
 
 /** Throws 'failed-precondition' when the node has a Raft log and no certificate. */
 export function requireNoLog(dataDir: string): void {
-  const { raft, certificates } = directoriesOf(dataDir);
+  const { raft, certificates } = statePaths(dataDir);
   if (!holdsLog(dataDir)) return;
   throw missing(
-    `${raft} contains the log of a swarm that this node managed, and ${certificates} contains no certificate of this node: restore that directory from a copy and restart shoald`,
+    `${raft} contains the log of a swarm that this node managed, but ${certificates} contains no certificate of this node: restore the certificate directory from a copy and restart shoald`,
   );
 }
 
@@ -80,16 +80,16 @@ export function requireSettings(dataDir: string, settings: NodeSettings | undefi
 }
 
 /**
- * For a node without a Raft log, which depends on other managers. When it knows none, a manager throws
- * 'failed-precondition'. A worker only logs the remedy, for which its agent must run.
+ * Checks that a node without a Raft log knows other managers. If it knows none, this throws 'failed-precondition' on a manager.
+ * On a worker it only logs the remedy, because the remedy needs a running agent.
  */
 export async function requireOtherManagers(
   dataDir: string,
   { role, nodeId }: NodeCertificate,
   log: Log,
 ): Promise<void> {
-  const { raft, agent } = directoriesOf(dataDir);
-  const knowsOthers = (await otherManagersOf(dataDir, nodeId)).length > 0;
+  const { raft, agent } = statePaths(dataDir);
+  const knowsOthers = (await readOtherManagers(dataDir, nodeId)).length > 0;
   if (role === 'manager' && !knowsOthers) {
     throw missing(
       `${raft} contains no Raft log, and no other manager of this node's swarm is known: restore that directory from a copy and restart shoald, or restore a backup of the swarm (\`shoal swarm leave --force\`, then \`shoal backup restore\`)`,

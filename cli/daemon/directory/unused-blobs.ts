@@ -1,6 +1,6 @@
 /**
- * Removes the blobs of images a week after the node has ceased to be a manager. They may be the last copy: when the node was
- * down while it was demoted, or has left by mistake.
+ * Removes the image blobs a week after the node has stopped being a manager. The delay protects what may be the last copy, if the
+ * node was demoted while it was down or left by mistake.
  */
 import { existsSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';
@@ -8,29 +8,29 @@ import { join } from 'node:path';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import { directoriesOf, holdsLog } from './stored-state.ts';
+import { holdsLog, statePaths } from './stored-state.ts';
 
 const keptMs = 7 * 24 * 3_600_000;
 const intervalMs = 3_600_000;
 
-/** Looks now, and from then on every hour. */
+/** Checks immediately and then every hour. */
 export function watchUnusedBlobs(dataDir: string, clock: Clock, log: Log): void {
   removeUnusedBlobs(dataDir, clock.now()).catch((error) =>
     log.warn(
       { reason: messageOf(error) },
-      'the layers that this node kept as a manager could not be removed',
+      'could not remove the image layers that this node stored while it was a manager',
     ),
   );
   clock.after(intervalMs, () => watchUnusedBlobs(dataDir, clock, log));
 }
 
 export async function removeUnusedBlobs(dataDir: string, nowMs: number): Promise<void> {
-  const { blobs } = directoriesOf(dataDir);
+  const { blobs } = statePaths(dataDir);
   if (!existsSync(blobs)) return;
   const marker = join(blobs, 'unused-since');
   if (holdsLog(dataDir)) return rm(marker, { force: true });
   const sinceMs = Date.parse(await readFile(marker, 'utf8').catch(() => ''));
-  // A time that is missing, damaged or in the future starts the week again.
+  // Restart the one-week wait if the stored time is missing, damaged or in the future.
   if (!(sinceMs <= nowMs)) await replaceFile(marker, new Date(nowMs).toISOString());
   else if (nowMs - sinceMs >= keptMs) await rm(blobs, { recursive: true, force: true });
 }

@@ -1,6 +1,6 @@
 /**
- * The dashboard. In: requests of browsers. Out: the page, and the responses of the API that it calls. This file serves
- * it from the daemon, local-server.ts from the client.
+ * Serves the dashboard from the daemon. In: browsers' requests. Out: the page, and the responses of the API that it calls.
+ * local-server.ts does the same in the client.
  */
 import type { Api } from '../../../manager/api/server.ts';
 import { isApiPath, originFault, protect, refuse, refuseUpgrade } from '../../dashboard/browser-requests.ts';
@@ -8,7 +8,10 @@ import { loadPage } from '../../dashboard/page-files.ts';
 
 export const dashboardPort = 9443;
 
-/** `api` with the page, for a TLS listener. Browsers send client certificates also in requests of other sites. */
+/**
+ * Adds the dashboard's page to `api`, for a TLS listener. Origins are checked, because browsers also send client certificates
+ * with cross-site requests.
+ */
 export function withDashboard(api: Api): Api {
   const servePage = loadPage();
   return {
@@ -21,7 +24,7 @@ export function withDashboard(api: Api): Api {
       if (fault) refuse(response, 403, fault);
       else api.respond(request, response);
     },
-    // A hijacked connection would skip the check of its origin.
+    // Refuse hijacking, because a hijacked connection would bypass the Origin check.
     hijack: () => false,
     upgrade(request, connection, rest) {
       const fault = originFault(request.headers, 'https');

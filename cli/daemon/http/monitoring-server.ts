@@ -1,6 +1,6 @@
 /**
- * What monitoring asks of a daemon, over HTTP: /metrics for Prometheus, /health and /ready for load balancers and
- * service managers. In: its address, metrics and state. It answers anyone who reaches it, and nothing secret.
+ * The daemon's monitoring endpoints: /metrics for Prometheus, and /health and /ready for load balancers and service managers. In:
+ * the listen address, metrics and state. The server has no authentication and exposes nothing secret.
  */
 import { createServer, type Server } from 'node:http';
 import { Counter, Gauge, type Registry } from 'prom-client';
@@ -13,11 +13,11 @@ const defaultPort = 9323;
 
 export interface Monitored {
   readonly metrics: { readonly registry: Registry };
-  /** Why the node can't do its work at present; undefined while it can. */
+  /** Returns the reason why the node is not ready, or undefined when it is ready. */
   unreadiness(): string | undefined;
 }
 
-/** Serves `daemon` at `address`; not at all when that is empty. */
+/** Serves the monitoring endpoints at `address`, unless `address` is empty. */
 export function serveMonitoring(address: string, daemon: Monitored, log: Log): Server | undefined {
   if (address === '') return undefined;
   const { registry } = daemon.metrics;
@@ -49,8 +49,8 @@ export function serveMonitoring(address: string, daemon: Monitored, log: Log): S
   return server;
 }
 
-/** With the names that Prometheus gives them for all programs. */
-function addProcessMetrics(registry: Registry): void {
+/** Adds the process metrics, under Prometheus's standard names. */
+export function addProcessMetrics(registry: Registry): void {
   new Counter({
     name: 'process_cpu_seconds_total',
     help: 'CPU time used by the daemon',

@@ -9,10 +9,10 @@ import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import type { NodeAddresses } from '../addresses/node-addresses.ts';
 import type { DaemonOptions } from '../daemon-options.ts';
 import { forgetLogEnd, recordLogEnd, requireWholeLog } from '../directory/log-end.ts';
-import { directoriesOf, holdsLog } from '../directory/stored-state.ts';
+import { holdsLog, statePaths } from '../directory/stored-state.ts';
 import { hostOf } from '../host-addresses.ts';
 
-/** What the node's agent and manager share. It lasts as long as the daemon. */
+/** The state that the node's agent and manager share. It lasts as long as the daemon. */
 export interface LocalNode extends DaemonOptions {
   readonly identity: AgentIdentity;
   readonly addresses: NodeAddresses;
@@ -33,8 +33,8 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
     listenAddress,
     advertiseAddress,
     gossipAddress: node.gossipAddress ?? `${hostOf(advertiseAddress)}:${gossipPort}`,
-    folder: directoriesOf(node.dataDir).raft,
-    blobFolder: directoriesOf(node.dataDir).blobs,
+    folder: statePaths(node.dataDir).raft,
+    blobFolder: statePaths(node.dataDir).blobs,
     clock,
     random,
     log,
@@ -44,10 +44,10 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
   });
 }
 
-/** Starts the manager from its disk; undefined when it has no log, because it was promoted and had not joined yet. */
+/** Starts the manager from its disk. Returns undefined when there is no log, because the node was promoted but had not joined yet. */
 export async function resumeManager(node: LocalNode, unlockKey?: string): Promise<ManagerServer | undefined> {
   if (!holdsLog(node.dataDir)) return undefined;
-  const { raft } = directoriesOf(node.dataDir);
+  const { raft } = statePaths(node.dataDir);
   await requireWholeLog(raft, node.log);
   let server: ManagerServer;
   try {
@@ -58,14 +58,14 @@ export async function resumeManager(node: LocalNode, unlockKey?: string): Promis
   }
   const report = (error: unknown) => node.log.error({}, messageOf(error));
   await forgetLogEnd(raft).catch(report);
-  // After a power cut the log may be sealed and the certificate not, or the other way round: both must be the same.
+  // After a power cut, only one of the log and the certificate may be encrypted. Bring both to the same state.
   await node.identity.sealUnder(unlockKey).catch(report);
   return server;
 }
 
 export async function stopManager(node: LocalNode, server: ManagerServer, orderly: boolean): Promise<void> {
   await server.stop({ orderly });
-  await recordLogEnd(directoriesOf(node.dataDir).raft).catch((error) =>
+  await recordLogEnd(statePaths(node.dataDir).raft).catch((error) =>
     node.log.warn({ reason: messageOf(error) }, 'the length of the Raft log could not be recorded'),
   );
 }

@@ -1,5 +1,5 @@
 /**
- * Runs a node while it is part of a cluster: its agent, and its manager as long as its certificate is a manager's.
+ * Runs a node while it is part of a cluster: the agent, and also the manager while the node's certificate has the manager role.
  * Whatever runs on every node of a cluster is started in `start` and stopped in `stop`.
  */
 
@@ -9,6 +9,7 @@ import { awaitReplacements } from '../../../manager/last-manager-shutdown.ts';
 import { keepAddressCurrent } from '../../../manager/manager-address.ts';
 import type { ManagerServer } from '../../../manager/server.ts';
 import type { SessionMessage__Output as SessionMessage } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
+import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { messageOf, type ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
 import { removeLog } from '../directory/stored-state.ts';
@@ -23,7 +24,7 @@ const roleEndTimeoutMs = 5_000;
 
 interface MemberOptions {
   readonly manager: ManagerServer | undefined;
-  /** Addresses of managers, besides the stored ones. */
+  /** Manager addresses to try in addition to the stored addresses. */
   readonly remotes: readonly string[];
   /** False once the daemon stops or leaves, or has replaced this member. The role no longer changes then. */
   readonly isActive: () => boolean;
@@ -62,13 +63,13 @@ export class Member {
     const { manager } = this;
     identity.startRenewing();
     void removeStaleContainers(engine, runDir, held().certificate.nodeId, log);
-    // Nothing would update the tasks of an HAProxy that an earlier daemon has started.
+    // Stop an HAProxy left by an earlier daemon, because without a data plane nothing would update its list of tasks.
     if (!this.#node.hostNetwork?.dataPlane) await endHaproxy(runDir, this.#node.clock);
     await this.agent.start();
     if (manager) this.#followLeader(manager);
   }
 
-  /** Containers keep running. `orderly`: a leader hands over first. `end`: see Agent.stop. */
+  /** Stops the node's parts, but not its containers. With `orderly`, a leader first transfers its leadership. See Agent.stop for `end`. */
   async stop(orderly = false, end?: Parameters<Agent['stop']>[0]): Promise<void> {
     const { clock } = this.#node;
     const sinceMs = clock.now();
@@ -76,11 +77,11 @@ export class Member {
     const { manager } = this;
     if (end === 'host' && manager) await awaitReplacements(manager.manager, sinceMs, clock);
     if (manager) await stopManager(this.#node, manager, orderly);
-    // A manager that is just starting writes to the directory that the next daemon will open.
+    // Wait for a manager that is still starting, because it writes to the directory that the next daemon will open.
     if (orderly && this.#changingRole) await within(clock, roleEndTimeoutMs, this.#changingRole);
   }
 
-  /** Takes the role of the node's certificate, and retries until that succeeds. */
+  /** Switches to the role in the node's certificate, and retries until that succeeds. */
   pursueRole(): void {
     this.#changingRole ??= this.#changeRole().finally(() => {
       this.#changingRole = undefined;
@@ -99,7 +100,7 @@ export class Member {
     }
   }
 
-  /** Tells the agent which leader this node's manager knows. */
+  /** Tells the agent which manager is the leader, according to this node's own manager. */
   #followLeader({ manager }: ManagerServer): void {
     const { agent } = this;
     const { addresses, held, clock, log } = this.#node;
@@ -123,12 +124,12 @@ export class Member {
 
   async #changeRole(): Promise<void> {
     const { clock, log } = this.#node;
-    for (let waitMs = roleRetryFirstMs; this.#isActive(); waitMs = Math.min(2 * waitMs, roleRetryMaxMs)) {
+    for (let attempts = 0; this.#isActive(); attempts++) {
       try {
         if (!(await this.#changeRoleOnce())) return;
       } catch (error) {
         log.warn({ error: messageOf(error) }, 'this node could not change its role yet; trying again');
-        await delay(clock, waitMs);
+        await delay(clock, backoffMs(attempts, roleRetryFirstMs, roleRetryMaxMs));
       }
     }
   }
@@ -137,7 +138,7 @@ export class Member {
   async #changeRoleOnce(): Promise<boolean> {
     const { role } = this.#node.held().certificate;
     const { manager } = this;
-    // A manager that was removed and has a manager's certificate joins again as a new member, if the others allow it.
+    // A removed manager that still has a manager certificate rejoins as a new member, if the other managers allow it.
     if (manager && (role === 'worker' || manager.manager.raft.status().role === 'removed')) {
       this.manager = undefined;
       await stopManager(this.#node, manager, true);

@@ -1,12 +1,23 @@
-/** What Shoal's programs exchange with systemd when it runs them as a service. Without systemd, nothing here has an effect. */
+/** Communication with systemd when it runs Shoal's programs as a service. Without systemd, nothing here has an effect. */
 import { execFile } from 'node:child_process';
-import { fstatSync } from 'node:fs';
+import { existsSync, fstatSync } from 'node:fs';
 import { promisify } from 'node:util';
+import type { OrderlyEnd } from '../../../agent/shutdown-announcement.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 
+/** This directory exists only on hosts that run systemd. */
+const systemdFolder = '/run/systemd/system';
+/**
+ * The timeout is long because a host is busy while it shuts down. Without systemd's answer, managers would wait for this daemon
+ * to return.
+ */
+const askTimeoutMs = 15_000;
 const run = promisify(execFile);
 
-/** Whether standard error goes to the journal. The variable alone does not say so: programs inherit it and redirect their output. */
+/**
+ * Whether standard error goes to the journal. systemd's variable alone is not proof, because child programs inherit it and may
+ * redirect their output.
+ */
 export function writesToJournal(): boolean {
   if (!process.env.JOURNAL_STREAM) return false;
   const { dev, ino } = fstatSync(process.stderr.fd, { bigint: true });
@@ -28,4 +39,26 @@ export function takeReadyNotifier(): () => Promise<void> {
       throw new ShoalError('unavailable', message, { cause: error });
     });
   };
+}
+
+/** Asks the service manager whether the whole host is shutting down, or only the daemon. */
+export async function findShutdownReason(): Promise<OrderlyEnd> {
+  const state = existsSync(systemdFolder) ? await outputOf('systemctl', ['is-system-running']) : undefined;
+  const runlevel = state === undefined ? await outputOf('runlevel', []) : undefined;
+  return parseShutdownReason(state, runlevel);
+}
+
+/** `state` is the output of `systemctl is-system-running`. `runlevel` is the output of `runlevel`: the previous and current levels. */
+export function parseShutdownReason(state: string | undefined, runlevel: string | undefined): OrderlyEnd {
+  const isHost = state?.trim() === 'stopping' || /^\S+ [06]$/.test(runlevel?.trim() ?? '');
+  return isHost ? 'host' : 'daemon';
+}
+
+/** Returns the program's output, whatever its exit status. Returns undefined when the program can't be run or takes too long. */
+function outputOf(program: string, args: readonly string[]): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    execFile(program, args, { timeout: askTimeoutMs }, (error, stdout) => {
+      resolve(error && typeof error.code !== 'number' ? undefined : stdout);
+    });
+  });
 }

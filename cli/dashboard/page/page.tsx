@@ -1,13 +1,13 @@
-/** The dashboard's page. In: the public HTTP API and the address. Out: the views, and requests for the user's actions. */
+/** The dashboard's page. In: the public HTTP API and the URL. Out: the views, and requests for the user's actions. */
 
 import { effect, type ReadonlySignal, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
 import { notice, openDialog } from './actions/dialog.tsx';
 import { connectionProblem, followCluster, isAdmin, mayDeploy, user } from './data/cluster.ts';
-import { href, route } from './data/route.ts';
+import { href, viewPath } from './data/view-path.ts';
 import { Users } from './objects/users.tsx';
 import { VolumeView } from './objects/volume-view.tsx';
-import { Badge, Missing, Problem } from './parts/elements.tsx';
+import { Badge, Missing, Problem, Sentence } from './parts/elements.tsx';
 import { Audit } from './views/audit.tsx';
 import { Configs, Networks, Secrets } from './views/networks-secrets.tsx';
 import { Nodes, NodeView } from './views/nodes.tsx';
@@ -42,7 +42,7 @@ const sections: readonly Section[] = [
   { path: 'audit', title: 'Audit log', List: Audit, isOffered: isAdmin },
 ];
 
-// First, so that the manager answers while the browser reads its storage and draws the frame.
+// Start this request first, so that the manager answers while the browser reads its storage and draws the frame.
 followCluster();
 
 const colorScheme = signal(localStorage.getItem('colorScheme') ?? 'light dark');
@@ -61,7 +61,7 @@ function Sidebar() {
         {sections
           .filter(({ isOffered }) => isOffered?.value ?? true)
           .map(({ path, title }) => (
-            <a key={path} href={href(path)} aria-current={path === route.value[0] && 'page'}>
+            <a key={path} href={href(path)} aria-current={path === viewPath.value[0] && 'page'}>
               {title}
             </a>
           ))}
@@ -88,7 +88,7 @@ function Sidebar() {
 }
 
 function View() {
-  const [path = '', name] = route.value;
+  const [path = '', name] = viewPath.value;
   const section = sections.find((one) => one.path === path);
   if (!section) return <Missing what="such page" />;
   return name && section.One ? <section.One key={name} name={name} /> : <section.List />;
@@ -107,7 +107,11 @@ function Page() {
       </main>
       {openDialog.value}
       <div class="notice" role="status">
-        {notice.value.text && <p>{notice.value.text}</p>}
+        {notice.value.text && (
+          <p>
+            <Sentence text={notice.value.text} />
+          </p>
+        )}
       </div>
     </>
   );

@@ -1,6 +1,6 @@
 /**
- * Access control of the API. In: a request on a connection that a listener registered. Out: the caller's scope for
- * the routes, or a refusal; both end up in the audit log. The rules are in route-rights.ts and in model/access.
+ * Access control of the API. In: a request on a connection that a listener registered. Out: the caller's scope for the handlers,
+ * or a refusal. Both outcomes are recorded in the audit log. The rules are in request-rights.ts and in model/access.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
@@ -13,22 +13,22 @@ import { refusalOfExec } from '../../model/access/change-rights.ts';
 import type { ApiHost } from '../api-host.ts';
 import { unrestrictedCluster } from '../http/request.ts';
 import { whenClosed } from '../http/response-stream.ts';
-import { readTarget } from '../request-routing.ts';
+import { readTarget } from '../request-destination.ts';
 import type { AuditTrail } from './audit-trail.ts';
 import { authenticate } from './authentication.ts';
 import { CallerScope } from './caller-scope.ts';
 import { peerOf } from './connections.ts';
 import {
+  findHandler,
+  type Handler,
   mayUseEngine,
   missingEngineObject,
-  type Route,
   refusalOfRight,
   rightForEngine,
-  routeOf,
-} from './route-rights.ts';
+} from './request-rights.ts';
 import { refusalOfTarget } from './target-check.ts';
 
-/** Who handles a request. On a raw connection to the engine, the client could send any further request. */
+/** Who handles a request. `raw-engine` is a raw connection to the engine, on which the client could send any further request. */
 export type Destination = 'cluster' | 'engine' | 'raw-engine';
 
 export type RequestHead = Pick<IncomingMessage, 'method' | 'url' | 'headers'>;
@@ -47,7 +47,7 @@ export class Access {
     this.#trail = trail;
   }
 
-  /** Rejects with the ShoalError to respond with. */
+  /** Checks the caller's access. Rejects with the ShoalError that the client must get as the response. */
   async admit(
     { method = '', url = '', headers }: RequestHead,
     socket: Duplex,
@@ -55,7 +55,7 @@ export class Access {
     exchange: ServerResponse | Duplex,
   ): Promise<Admission> {
     const peer = peerOf(socket);
-    if (!peer) throw new ShoalError('unauthenticated', 'this connection came through no listener of the API');
+    if (!peer) throw new ShoalError('unauthenticated', 'this connection is not from an API listener');
     const { path } = readTarget(url);
     const isRead = method === 'GET' || method === 'HEAD';
     const origin = { User: peer.name, Address: peer.address, Request: `${method} ${path}` };
@@ -67,7 +67,7 @@ export class Access {
       const caller: Caller = { Name: peer.name, Role: 'admin', Stacks: [], Grants: [] };
       return { scope: new CallerScope(caller, exact, this.#trail, isRead), isForEngine };
     }
-    // This waits for all that the leader has committed, so a removal counts at once on every manager.
+    // This call waits for everything the leader has committed, so a user's removal takes effect at once on every manager.
     const { store, commands } = await unrestrictedCluster(this.#host);
     const currentUser = () => authenticate(store, peer, this.#host.clock.now());
     const user = currentUser();
@@ -76,20 +76,22 @@ export class Access {
       throw new ShoalError('unauthenticated', user);
     }
     const scope = new CallerScope(user, Promise.resolve(origin), this.#trail, isRead);
-    // A browser that has the certificate for the dashboard also offers it to the API's other ports.
+    // Cross-site requests are refused, because a browser presents the dashboard's client certificate to the API's other ports
+    // too.
     if (isFromOtherSite(headers, 'https'))
       scope.require('the API accepts no requests from pages of other sites');
-    const route = routeOf(method, path);
-    // Without the engine, a task's container on this node is reached as those on other nodes are.
+    const handler = findHandler(method, path);
+    // For users without engine access, requests for a task's container are handled by the cluster even if the task is on this
+    // node.
     const isForEngine =
-      destination === 'raw-engine' || (destination === 'engine' && (mayUseEngine(user) || !route));
+      destination === 'raw-engine' || (destination === 'engine' && (mayUseEngine(user) || !handler));
     const missing = isForEngine && !mayUseEngine(user) ? missingEngineObject(method, path) : undefined;
     if (missing !== undefined) throw new ShoalError('not-found', missing);
     const engineRight = destination === 'engine' ? rightForEngine(method, path) : 'engine';
     scope.require(
-      refusalOfRight(user, isForEngine ? engineRight : (route?.right ?? 'admin'), origin.Request),
+      refusalOfRight(user, isForEngine ? engineRight : (handler?.right ?? 'admin'), origin.Request),
     );
-    const name = isForEngine ? undefined : parameterOf(route);
+    const name = isForEngine ? undefined : parameterOf(handler);
     const resource = path.replace(/^\/swarm(?=\/volumes\/)/, '').split('/')[1]!;
     if (name !== undefined && resource === 'exec') {
       const { task, command } = commands.inspect(name);
@@ -97,7 +99,7 @@ export class Access {
     } else if (name !== undefined && user.Role !== 'admin') {
       scope.require(refusalOfTarget(store, user, { resource, name, isRead }));
     }
-    // Streams end when the user's rights change. But admins who renew their own certificate need the response.
+    // A change of a user's rights closes that user's streams, but admins who renew their own certificate need the response.
     const isOwnChange = () => resource === 'users' && scope.isRecorded;
     const stop = store.onCommit(() => {
       if (!sameValue(currentUser(), user) && !isOwnChange()) socket.destroy();
@@ -107,6 +109,6 @@ export class Access {
   }
 }
 
-function parameterOf(route: Route | undefined): string | undefined {
-  return route?.parameter === undefined ? undefined : decodeParameter(route.parameter);
+function parameterOf(handler: Handler | undefined): string | undefined {
+  return handler?.parameter === undefined ? undefined : decodeParameter(handler.parameter);
 }

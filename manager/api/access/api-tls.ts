@@ -1,4 +1,4 @@
-/** TLS of the API's TCP listeners: the certificate that they show, and which clients they accept. */
+/** TLS for the API's TCP listeners: which certificate they present, and which clients they accept. */
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { leadsToRoots } from '../../../proto/pki/certificate.ts';
 import { roleOfUnit } from '../../../proto/pki/credentials.ts';
@@ -33,7 +33,7 @@ export class ApiTls {
     this.#material = material;
   }
 
-  /** For the next connection; the same object as long as nothing changed. Rejects when there is no certificate. */
+  /** Returns the TLS options for the next connection. Unchanged options are the same object. Rejects without a certificate. */
   async context(): Promise<SecureContextOptions> {
     const material = this.#material;
     if (material) return this.#cached('', async () => material);
@@ -64,8 +64,8 @@ export class ApiTls {
   #cached(key: string, materialOf: () => Promise<TlsMaterial>): Promise<SecureContextOptions> {
     const contextOf = async (): Promise<SecureContextOptions> => {
       const { ca, ...own } = await materialOf();
-      // Clients only send a certificate whose issuer the server names. This root has the name of the cluster's but
-      // signs nothing, so TLS itself accepts only the clients of --tlscacert.
+      // Clients only send a certificate whose issuer the server names. This dummy root has the same name as the cluster's root
+      // but signs nothing, so TLS itself accepts only the clients of --tlscacert.
       const { certificatePem } = await createRoot({ now: this.#host.clock.now(), random: this.#host.random });
       return { ...own, ca: [...(ca ? [ca] : []), certificatePem], minVersion: 'TLSv1.2' };
     };
@@ -74,8 +74,8 @@ export class ApiTls {
   }
 
   /**
-   * The client of a connection. Rejects with a ShoalError for the client. Undefined: the connection is to be closed
-   * without a response, as clients expect of a listener with --tlscacert.
+   * Identifies the client of a connection, or rejects with a ShoalError to send to the client. Returns undefined when the
+   * connection must be closed without a response, as clients expect of a listener with --tlscacert.
    */
   async peerOf(socket: TLSSocket): Promise<Peer | undefined> {
     const address = socket.remoteAddress?.replace(/^::ffff:/, '') ?? '';
@@ -98,7 +98,7 @@ export class ApiTls {
       unit === userUnit
         ? user
         : `this is the certificate of ${whose}, but the API needs a user certificate. ${remedy}`;
-    // Anyone can make a certificate with any name, so only those of the cluster are recorded.
+    // Anyone can create a certificate with any name, so a refusal is recorded only if the cluster issued the certificate.
     if (leadsToRoots(certificate.toString(), store.cluster()?.TLSInfo.TrustRoot ?? '')) {
       this.#trail.add({ User: name, Address: address, Request: 'connect' }, { Result: 'refused', Reason });
     }

@@ -1,4 +1,4 @@
-/** Makes the records of the audit log, and passes them to the cluster's log and to this daemon's file or syslog. */
+/** Creates the records of the audit log, and passes them to the cluster's log and to this daemon's file or syslog. */
 import type { AuditRecord } from '../../../proto/objects/access.ts';
 import { newId } from '../../../proto/objects/ids.ts';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
@@ -13,13 +13,13 @@ export type Outcome = Pick<AuditRecord, 'Result' | 'Reason'> & Partial<Pick<Audi
 export interface AuditOptions {
   /** This host's name. */
   readonly node: string;
-  /** Gets the record of each request that this daemon handled. */
+  /** Receives the audit record of each request that this daemon handled. */
   readonly output?: ((record: AuditRecord) => void) | undefined;
 }
 
 const maxQueued = 200;
 const longestText = 500;
-/** One stored record, such as that of an import, must not take the room of all others. */
+/** Limits the size of a record's changes, so that one large record, such as an import's, can't displace all other records. */
 const longestChanges = 32_000;
 
 export class AuditTrail {
@@ -34,12 +34,12 @@ export class AuditTrail {
     this.#options = options;
   }
 
-  /** Workers have no log of the cluster. */
+  /** Whether this node stores audit records. Workers don't, because they have no copy of the cluster's log. */
   keepsRecords(): boolean {
     return this.#options.output !== undefined || this.#host.membership().kind === 'manager';
   }
 
-  /** Commits changes and their record in one log entry, so that there is never one without the other. */
+  /** Commits changes and their audit record in one log entry, so that neither is ever stored alone. */
   async commit(cluster: ManagedCluster, origin: Origin, changes: readonly Change[]): Promise<number> {
     const record = this.#recordOf(origin, {
       Result: 'done',
@@ -50,7 +50,7 @@ export class AuditTrail {
       this.#options.output?.(record);
       return index;
     } catch (error) {
-      // After the other errors it is certain that nothing changed.
+      // After a 503 the changes may still have been applied. All other errors guarantee that nothing changed.
       if (isShoalError(error) && error.httpStatus === 503) {
         this.add(origin, { Result: 'failed', Reason: error.message, Changes: record.Changes });
       }
@@ -58,7 +58,7 @@ export class AuditTrail {
     }
   }
 
-  /** Records a request that made no log entry. The response does not wait for it, so it works without a quorum. */
+  /** Records a request that wrote no log entry. The response doesn't wait for the record, so the request works without a quorum. */
   add(origin: Origin, outcome: Outcome): void {
     const record = this.#recordOf(origin, outcome);
     this.#options.output?.(record);
@@ -81,7 +81,7 @@ export class AuditTrail {
     };
   }
 
-  /** One entry at a time, however many requests are refused. */
+  /** Stores the queued records. Only one log entry is proposed at a time, so a flood of refused requests can't flood the log. */
   async #store(): Promise<void> {
     this.#isStoring = true;
     while (this.#waiting.length > 0) {
@@ -92,7 +92,7 @@ export class AuditTrail {
       } catch (error) {
         this.#warn(records.length, messageOf(error));
       }
-      if (this.#dropped > 0) this.#warn(this.#dropped, 'too many at once');
+      if (this.#dropped > 0) this.#warn(this.#dropped, 'too many records arrived at once');
       this.#dropped = 0;
     }
     this.#isStoring = false;
@@ -101,7 +101,7 @@ export class AuditTrail {
   #warn(records: number, error: string): void {
     this.#host.log.warn(
       { records, error },
-      "records may be missing in the cluster's audit log; shoald --audit-log keeps all of them",
+      "records may be missing from the cluster's audit log; shoald --audit-log keeps all of them",
     );
   }
 }

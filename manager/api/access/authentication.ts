@@ -1,12 +1,12 @@
 /**
- * Finds the user of a certificate. Pure. The cluster's record of the certificate counts, not the root that signed it:
- * a removal needs no revocation list, and whoever has the key of a replaced root can't make up users.
+ * Finds the user that a certificate belongs to. Pure. A certificate is valid because the cluster has a record of it, not because
+ * a root signed it. So removing a user needs no revocation list, and the key of a replaced root can't be used to forge users.
  */
 import type { User } from '../../../proto/objects/access.ts';
 import { findUser } from '../../model/access/users.ts';
 import type { View } from '../../model/view.ts';
 
-/** The user, or why the certificate is refused. `now` in ms since the epoch. */
+/** Returns the user, or the reason why the certificate is refused. `now` is in ms since the epoch. */
 export function authenticate(
   view: View,
   { name, fingerprint }: { readonly name: string; readonly fingerprint: string },

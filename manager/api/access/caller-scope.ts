@@ -1,4 +1,4 @@
-/** One request of a known caller: its routes get a cluster that enforces the caller's rights and records what is done. */
+/** The scope of one request by a known caller. Handlers get a cluster that enforces the caller's rights and audits changes. */
 
 import type { Caller } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -26,19 +26,19 @@ export class CallerScope implements RequestScope {
     this.#isRead = isRead;
   }
 
-  /** Throws 'permission-denied' when there is a refusal. */
+  /** Throws 'permission-denied' with the message `refusal`, unless it is undefined. */
   require(refusal: string | undefined): void {
     if (refusal === undefined) return;
     this.record({ Result: 'refused', Reason: refusal });
     throw new ShoalError('permission-denied', refusal);
   }
 
-  /** Whether the request has its record, or is committing changes with it. */
+  /** Whether the request's audit record is already written, or is being committed together with its changes. */
   get isRecorded(): boolean {
     return this.#isRecorded;
   }
 
-  /** Records the request, unless it has its record. */
+  /** Writes the request's audit record, unless the request is already recorded. */
   record(outcome: Outcome): void {
     if (!this.#isRecorded) void this.#origin.then((origin) => this.#trail.add(origin, outcome));
     this.#isRecorded = true;
@@ -70,7 +70,7 @@ export class CallerScope implements RequestScope {
     };
   }
 
-  /** Requests for a session that exists are checked by their path, because some of them reach no route. */
+  /** Checks access for `create` only. Requests for existing exec sessions are checked by path, because some bypass the handlers. */
   #commands({ commands, store }: ManagedCluster): TaskExec {
     return {
       has: (id) => commands.has(id),
@@ -82,7 +82,7 @@ export class CallerScope implements RequestScope {
         this.require(refusalOfExec(store, this.caller, task, command.privileged));
         const id = await commands.create(target, command);
         const Name = `${store.get('service', task?.ServiceID)?.Spec.Name}.${task?.Slot ?? target.nodeName}`;
-        // The arguments may have passwords.
+        // Only the program is recorded, because its arguments may contain passwords.
         const program = /^[\w./-]{0,100}/.exec(command.command[0] ?? '')![0];
         this.record({
           Result: 'done',

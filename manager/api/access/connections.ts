@@ -1,11 +1,11 @@
-/** Who is at the other end of each connection. Listeners register it; requests on other connections are refused. */
+/** Tracks the client of each connection. Listeners register the client, and requests on unregistered connections are refused. */
 import type { Duplex } from 'node:stream';
 
 export type Peer = { readonly name: string; readonly address: string } & (
   | {
-      /** Of a local socket, or accepted by --tlscacert: it has full access. */
+      /** A client of a local socket, or a client that --tlscacert accepts. Both have full access. */
       readonly kind: 'trusted';
-      /** A more exact name for the audit log. Finding a local client's uid takes some milliseconds. */
+      /** Returns a more exact client name for the audit log. It is asynchronous because finding a local uid takes milliseconds. */
       readonly identify?: () => Promise<string> | undefined;
     }
   | { readonly kind: 'user'; readonly fingerprint: string }

@@ -1,14 +1,14 @@
-/** The store as routes get it for a caller who is no admin. */
+/** The filtered view of the store that handlers get when the caller is not an admin. */
 import type { Caller } from '../../../proto/objects/access.ts';
 import { isVisibleEvent, visibleObject } from '../../model/access/visibility.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
 import { type Kind, type ObjectOf, tables } from '../../model/tables.ts';
-import { watchOf } from '../../store/watch-queue.ts';
+import { watchCommits } from '../../store/watch-queue.ts';
 import type { ApiStore } from '../api-host.ts';
 
 /**
- * For `changing`, only confidential kinds are filtered: names, ports and subnets must be checked against all objects,
- * but a plan must not say whether a guess equals another stack's secret.
+ * With the purpose `changing`, only confidential kinds are filtered. Names, ports and subnets must be checked against all
+ * objects, but a plan must not reveal whether a guessed value equals another stack's secret.
  */
 export function filteredStore(store: ApiStore, caller: Caller, purpose: 'reading' | 'changing'): ApiStore {
   const shown = <K extends Kind>(kind: K, object: ObjectOf[K] | undefined): ObjectOf[K] | undefined => {
@@ -46,6 +46,6 @@ export function filteredStore(store: ApiStore, caller: Caller, purpose: 'reading
     recentEvents: () => store.recentEvents().filter((event) => isVisibleEvent(caller, event)),
     auditRecords: () => [],
     onCommit,
-    watch: (limit) => watchOf({ onCommit }, limit),
+    watch: (limit) => watchCommits({ onCommit }, limit),
   };
 }

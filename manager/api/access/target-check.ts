@@ -1,6 +1,6 @@
 /**
- * Checks the object that a path names. Pure. Without this, another stack's object would be reported as missing, and
- * a plan would say whether a guess equals its spec.
+ * Checks the caller's access to the object that a path names. Pure. Without this check, another stack's object would be reported
+ * as missing, and a plan would reveal whether a guess equals that object's spec.
  */
 
 import type { Caller } from '../../../proto/objects/access.ts';
@@ -29,7 +29,7 @@ const kindOfResource: Readonly<Record<string, Kind>> = {
   configs: 'config',
 };
 
-/** Why the caller has no access to the object `name` of `resource`, the path's first part. */
+/** Returns why the caller may not access the object `name`. `resource` is the first segment of the request path. */
 export function refusalOfTarget(
   view: View,
   caller: Caller,
@@ -40,22 +40,22 @@ export function refusalOfTarget(
   if (resource === 'volumes') return refusalOfVolume(view, caller, name, isRead);
   const kind = kindOfResource[resource];
   const [object, another] = kind ? search(view, kind, name) : [];
-  // The route reports names that are unknown or ambiguous.
+  // The handler reports names that are unknown or ambiguous.
   if (!kind || !object || another) return undefined;
   const stack = stackOf(view, kind, object);
   if (isRead ? visibleObject(view, caller, kind, object) : hasStack(caller, stack)) return undefined;
   const found = nameOf(kind, object as never) ?? object.ID;
-  // The docker CLI reads the external objects of a stack before it deploys it.
+  // The docker CLI needs to read a stack's external objects before it deploys the stack.
   const canShare = isRead && caller.Role === 'deploy' && kind !== 'service' && kind !== 'task';
   return outsideOfStacks(caller, `${kind} ${found}`, stack, canShare ? grantFor(kind, found) : undefined);
 }
 
-/** Names without a record are checked too, because nodes may have data under them. */
+/** Volume names without a record are checked too, because nodes may have data under those names. */
 function refusalOfVolume(view: View, caller: Caller, input: string, isRead: boolean): string | undefined {
   const name = view.get('volume', asId<VolumeId>(input))?.Spec.Name ?? input;
   if (isRead ? seesVolume(view, caller, name) : hasStack(caller, stackOfVolume(view, name)))
     return isRead ? undefined : missingGrant(caller, `volume ${name}`, directoryNeeds(name));
-  // For another stack's name, the refusal is the same whether or not the volume exists.
+  // If the name belongs to another stack, the refusal must not reveal whether the volume exists.
   const named = stackOfName(view, input);
   return outsideOfStacks(
     caller,

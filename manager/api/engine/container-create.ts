@@ -1,8 +1,8 @@
 /**
- * Containers that a client creates on this node's engine (`docker run`) and attaches to networks of the cluster. In:
- * requests to create a container. Out: the engine's response. When the request names an attachable network of the
- * cluster, it is changed to the engine's name for that network, the addresses that the managers reserved, and the
- * network's DNS servers. All other requests are forwarded unchanged.
+ * Attaches containers that a client creates on this node's engine (`docker run`) to cluster networks. In: requests to create a
+ * container. Out: the engine's response. A request that names an attachable cluster network is rewritten with the engine's name
+ * for that network, the addresses that the managers reserved, and the network's DNS servers. All other requests are forwarded
+ * unchanged.
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -14,7 +14,7 @@ import { hostOf, isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.t
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
 import { proxyRequest, refuseRequest } from './engine-proxy.ts';
 
-/** More than any container's configuration needs. */
+/** This limit is larger than any container's configuration. */
 const maximumBodyBytes = 4 * 1024 * 1024;
 const engineModes: ReadonlySet<string> = new Set(['', 'default', 'bridge', 'host', 'none', 'nat']);
 const containerIdPattern = /^[0-9a-f]{12,64}$/;
@@ -33,7 +33,7 @@ export interface EndpointConfig {
 
 /** The fields of the body of POST /containers/create that matter here. */
 interface ContainerCreate {
-  /** That of the first network, as clients before API 1.44 send it. */
+  /** The MAC address on the first network. Clients before API 1.44 send it here. */
   readonly MacAddress?: string | null;
   readonly HostConfig?: { readonly NetworkMode?: string; readonly Dns?: readonly string[] | null } | null;
   readonly NetworkingConfig?: {
@@ -41,7 +41,7 @@ interface ContainerCreate {
   } | null;
 }
 
-/** Whether this is the request that may name networks of the cluster. */
+/** Whether the request creates a container, and so may name cluster networks. */
 export function makesContainer(method: string, path: string): boolean {
   return method === 'POST' && path === '/containers/create';
 }
@@ -85,7 +85,7 @@ interface AttachAllRequest {
   readonly body: ContainerCreate;
   readonly container: string;
   readonly requested: readonly string[];
-  /** By the name in the request. attachAll fills it. */
+  /** The attached networks, keyed by their names in the request. attachAll fills this map. */
   readonly attached: Map<string, ContainerNetwork>;
 }
 
@@ -133,8 +133,7 @@ export async function attachOne(
     if (!IPv4Address && !IPv6Address) return network;
     network.release();
   } catch (error) {
-    // The engine reports a network that neither has, and any network when this node has no data plane, in its own
-    // words.
+    // If the cluster lacks the network or this node has no data plane, the engine gets the request and reports any error.
     const isUnknown = isShoalError(error, 'not-found') || isShoalError(error, 'failed-precondition');
     if (id === undefined && isUnknown && error.details.network === undefined) return undefined;
     throw error;
@@ -146,14 +145,14 @@ export async function attachOne(
 }
 
 /**
- * The endpoint configuration for the engine: as requested, with the reserved addresses. Engines since 28 would choose
- * another MAC address at each start and announce it only then. After a reboot that is before the network reaches other
- * hosts, whose containers would keep sending to the former one. So the MAC address is derived from the IP address.
+ * Returns the requested endpoint configuration with the reserved addresses added. The MAC address is derived from the IP address,
+ * because engines since 28 would choose a new MAC address at each start and announce it only once. After a reboot, that
+ * announcement comes before the network reaches other hosts, so their containers would keep using the old MAC address.
  */
 export function endpointConfigFor(network: ContainerNetwork, requested: EndpointConfig): EndpointConfig {
   const bare = network.addresses.map(hostOf);
   const [IPv4Address, IPv6Address] = [bare.find((one) => !isIpv6(one)), bare.find(isIpv6)];
-  // Clients that copy an inspected container send the cluster's id, by which the engine would look for the network.
+  // Drop NetworkID: clients that copy an inspected container send the cluster's network id, which the engine doesn't know.
   const { NetworkID: _id, ...settings } = requested;
   return {
     ...settings,
@@ -162,13 +161,13 @@ export function endpointConfigFor(network: ContainerNetwork, requested: Endpoint
   };
 }
 
-/** Names in the request that may be networks of the cluster, without duplicates. */
+/** Returns the distinct network names in the request that may refer to cluster networks. */
 function requestedNetworks({ HostConfig, NetworkingConfig }: ContainerCreate): string[] {
   const names = [HostConfig?.NetworkMode ?? '', ...Object.keys(NetworkingConfig?.EndpointsConfig ?? {})];
   return [...new Set(names)].filter((name) => !engineModes.has(name) && !name.startsWith('container:'));
 }
 
-/** The request with the cluster's networks in the engine's terms. */
+/** Rewrites the request so that it refers to cluster networks as the engine knows them. */
 function withNetworks(
   body: ContainerCreate,
   attached: ReadonlyMap<string, ContainerNetwork>,
@@ -211,7 +210,7 @@ async function readBody(request: IncomingMessage): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-/** Undefined when the body is not valid: the engine then reports the error in its own words. */
+/** Returns undefined when the body is invalid, so that the engine reports the error with its own message. */
 function parseBody(bytes: Buffer): ContainerCreate | undefined {
   try {
     const body: unknown = JSON.parse(bytes.toString());

@@ -1,6 +1,6 @@
 /**
- * Makes the engine's containers and the cluster's networks agree for clients: containers get the ids that /networks has,
- * and removed containers don't keep a network in use.
+ * Keeps the engine's containers consistent with the cluster's networks for clients: containers show the same network ids as
+ * /networks, and removed containers don't keep a network in use.
  */
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -9,24 +9,24 @@ import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { clusterNetworkId } from './engine-networks.ts';
 
 const releaseTimeoutMs = 5_000;
-/** Quotes inside of JSON strings are escaped, so this matches only the field. */
+/** Quotes inside JSON strings are escaped, so this pattern matches only a real NetworkID field. */
 const networkIdField = /(?<="NetworkID":")[0-9a-f]{64}(?=")/g;
 
 export function showsContainers(method: string, path: string): boolean {
   return method === 'GET' && /^\/containers\/([^/]+\/)?json$/.test(path);
 }
 
-/** Docker Compose recreates a container whose network has another id than the one that it has inspected. */
+/** Translates network ids, because Docker Compose recreates a container whose network id differs from the inspected network's. */
 export class ContainerNetworkIds {
   readonly #engine: EngineClient;
-  /** By the engine's id. A network's labels never change. */
+  /** Maps the engine's network id to the id that clients see. Caching is safe because a network's labels never change. */
   #shown = new Map<string, string>();
 
   constructor(engine: EngineClient) {
     this.#engine = engine;
   }
 
-  /** Never rejects: without the list of networks, the engine's ids stay. */
+  /** Never rejects: if the networks can't be listed, the body keeps the engine's ids. */
   async translate(body: string): Promise<string> {
     if (body.match(networkIdField)?.some((id) => !this.#shown.has(id))) {
       const networks = await this.#engine.get<NetworkResource[]>('/networks').catch(() => undefined);
@@ -37,8 +37,8 @@ export class ContainerNetworkIds {
 }
 
 /**
- * Waits until the store no longer has this node's removed containers on their networks. The agent alone would notice them
- * only after some seconds, and `docker compose down` removes a network right after its containers.
+ * Waits until the store no longer lists this node's removed containers on their networks. By itself, the agent would notice the
+ * removal only after some seconds, and `docker compose down` removes a network right after its containers.
  */
 export async function forgetRemovedContainers(
   host: ApiHost,

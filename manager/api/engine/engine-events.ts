@@ -1,18 +1,18 @@
 /**
- * The container engine's part of /events. In: a client's query. Out: the engine's events as lines, unchanged. Past
- * events and future events are separate requests, so that past ones can be sorted together with the cluster's.
+ * The container engine's part of /events. In: a client's query. Out: the engine's events as lines, unchanged. Past and future
+ * events are requested separately, so that past events can be sorted together with the cluster's events.
  */
 import type { IncomingMessage } from 'node:http';
 import { type EngineClient, engineUnavailable } from '../../../proto/engine/engine-client.ts';
-import { type Filters, valuesOf } from '../http/filters.ts';
+import { type Filters, filterValues } from '../http/filters.ts';
 
 /** Event types that only the cluster has. */
 const clusterTypes: readonly string[] = ['config', 'node', 'secret', 'service'];
 
 /** Whether the engine may have events that match the filters. */
 export function wantsEngineEvents(filters: Filters): boolean {
-  const scopes = valuesOf(filters, 'scope');
-  const types = valuesOf(filters, 'type');
+  const scopes = filterValues(filters, 'scope');
+  const types = filterValues(filters, 'type');
   return (
     (scopes.length === 0 || scopes.includes('local')) &&
     (types.length === 0 || types.some((type) => !clusterTypes.includes(type)))
@@ -27,7 +27,7 @@ export interface EngineEventQuery {
   readonly until?: string;
 }
 
-/** A time (ms since the epoch) in the engine's format, one nanosecond earlier when `isBefore`. */
+/** Formats a time (ms since the epoch) for the engine. With `isBefore`, the result is one nanosecond earlier. */
 export function engineTime(ms: number, isBefore = false): string {
   const nanoseconds = BigInt(Math.floor(ms)) * 1_000_000n - (isBefore ? 1n : 0n);
   const fraction = String(nanoseconds % 1_000_000_000n).padStart(9, '0');

@@ -1,7 +1,7 @@
 /**
- * The container engine's part of /networks. In: a client's request. Out: the engine's networks, and its responses to
- * requests about one of them. A network of the cluster that has tasks on this node also exists in the engine, with
- * the cluster's id in the label networkIdLabel. Clients see the two as one network, so this file tells them apart.
+ * The container engine's part of /networks. In: a client's request. Out: the engine's networks, and the engine's responses about
+ * a single network. A cluster network that has tasks on this node also exists in the engine, with the cluster's id in the label
+ * networkIdLabel. Clients must see both as one network, so this file distinguishes such networks from the engine's own.
  */
 
 import type { Request, Response } from 'express';
@@ -13,17 +13,17 @@ import type { Membership } from '../api-host.ts';
 import { localNetwork, predefinedNetworks } from '../http/object-responses.ts';
 import { requestedVersion, textBody } from '../http/request.ts';
 
-/** The id of the cluster's network that an engine's network implements; undefined for the engine's own networks. */
+/** Returns the id of the cluster network that an engine network implements, or undefined for the engine's own networks. */
 export function clusterNetworkId(network: NetworkResource): string | undefined {
   return network.Labels?.[networkIdLabel];
 }
 
-/** The name by which clients know an engine's network. Agents add the id to `ingress`, which a Docker Swarm needs. */
+/** Returns an engine network's name for clients. Agents append an id to `ingress`, because Docker Swarm needs the plain name. */
 export function shownName(network: NetworkResource): string {
   return network.Name === `ingress.${clusterNetworkId(network)?.slice(0, 12)}` ? 'ingress' : network.Name;
 }
 
-/** Forwards a client's request to the engine, with the client's body and API version, but another path. */
+/** Forwards a client's request to the engine with the client's body and API version, but a different path. */
 export async function forwardRequest(
   engine: EngineClient,
   request: Request,
@@ -42,8 +42,8 @@ export function sendEngineResponse(engineResponse: EngineResponse, response: Res
 }
 
 /**
- * The engine's networks that match `filters` (JSON as the engine reads it; empty for all). When the engine can't be
- * reached, the predefined networks. Throws the engine's error.
+ * Returns the engine's networks that match `filters` (JSON in the engine's format; empty for all). Returns the predefined
+ * networks when the engine can't be reached. Throws if the engine responds with an error.
  */
 export async function engineNetworks(
   engine: EngineClient,
@@ -65,8 +65,8 @@ export async function engineNetworks(
 }
 
 /**
- * A network of the cluster as a node that is no manager shows it, from what its engine knows: with the cluster's id,
- * and without the details of the engine's network.
+ * Describes a cluster network on a node that is not a manager, from what the node's engine knows. The response has the cluster's
+ * id, and omits the details of the engine's network.
  */
 export function clusterNetworkResponse(
   network: NetworkResource,

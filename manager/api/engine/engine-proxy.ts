@@ -1,8 +1,7 @@
 /**
- * Forwards requests to the container engine. In: a request as it came. Out: the engine's response. Method, path,
- * headers and body stay unchanged. Only a response that is translated is buffered; others have backpressure in both directions. When the client
- * disconnects, the request to the engine is aborted. Headers that concern one connection only (RFC 9110, 7.6.1) are
- * not forwarded.
+ * Forwards requests to the container engine. In: a client's request. Out: the engine's response. Method, path, headers and body
+ * stay unchanged. Only translated responses are buffered; all others are streamed with backpressure in both directions. When the
+ * client disconnects, the request to the engine is aborted. Hop-by-hop headers (RFC 9110, 7.6.1) are not forwarded.
  */
 
 import http, { type IncomingMessage, type ServerResponse } from 'node:http';
@@ -68,7 +67,7 @@ export async function proxyRequest(
       );
     refuseRequest(request, response, engineUnavailable(error));
   });
-  // The engine may respond before the body arrives.
+  // Send the headers at once, because the engine may respond before the body arrives.
   forwarded.flushHeaders();
   if (body === undefined) request.pipe(forwarded);
   else forwarded.end(body);
@@ -91,10 +90,10 @@ function sendResponse(
 ): void {
   const { headers } = engineResponse;
   const hasEnd = headers['content-length'] !== undefined || headers['transfer-encoding'] !== undefined;
-  // The end of such a response is the end of the connection, also towards the client.
+  // A response without a length or chunks ends when the connection closes, so the client's connection must close too.
   if (!hasEnd) response.useChunkedEncodingByDefault = false;
   if (!hasEnd || !request.complete) response.shouldKeepAlive = false;
-  // HTTP/1.0 has no chunked encoding: there, too, the end of the connection ends the response.
+  // HTTP/1.0 has no chunked encoding, so closing the connection ends the response.
   const dropped = request.httpVersion === '1.0' ? ['transfer-encoding'] : [];
   const forwarded = forwardedHeaders(engineResponse.rawHeaders, dropped);
   response.writeHead(engineResponse.statusCode ?? 502, engineResponse.statusMessage, forwarded);
@@ -105,7 +104,7 @@ function sendResponse(
 
 function requestHeaders(request: IncomingMessage): string[] {
   const headers = forwardedHeaders(request.rawHeaders);
-  // HTTP/1.0 has no Host header, and the forwarded request is HTTP/1.1.
+  // An HTTP/1.0 request may lack the Host header, which the forwarded HTTP/1.1 request needs.
   if (request.headers.host === undefined) headers.push('Host', 'docker');
   const isSized =
     request.headers['content-length'] !== undefined || request.headers['transfer-encoding'] !== undefined;
@@ -114,10 +113,7 @@ function requestHeaders(request: IncomingMessage): string[] {
   return isSized || !mayHaveBody ? headers : [...headers, 'Content-Length', '0'];
 }
 
-/**
- * Header names and values alternately, in their order, without headers that concern one connection and those in
- * `dropped`.
- */
+/** Returns alternating header names and values in their original order, without hop-by-hop headers and the headers in `dropped`. */
 function forwardedHeaders(raw: readonly string[], dropped: readonly string[] = []): string[] {
   return raw.filter((_text, index) => {
     const name = raw[index - (index % 2)]!.toLowerCase();
@@ -128,7 +124,7 @@ function forwardedHeaders(raw: readonly string[], dropped: readonly string[] = [
 export function refuseRequest(request: IncomingMessage, response: ServerResponse, error: unknown): void {
   if (response.headersSent || response.destroyed) return;
   const { status, headers, body } = errorResponse(error, 'unavailable');
-  // The rest of the body would be read as the next request.
+  // Close the connection, because the unread rest of the body would be parsed as the next request.
   if (!request.complete) response.shouldKeepAlive = false;
   response.writeHead(status, headers).end(body);
 }

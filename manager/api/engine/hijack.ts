@@ -1,12 +1,12 @@
 /**
- * Hijacked connections: attach, exec, BuildKit's session. In: a client's connection and the bytes already read from
- * it. Out: a byte stream between client and engine. A client that closes its sending side still receives the rest,
- * since a program that reads its input to the end produces output after it. Only the head of the engine's response is
- * parsed: an engine that responds with HTTP has refused to hijack, and the connection ends after that response,
- * because it is no longer known where the client's next request begins.
+ * Hijacked connections: attach, exec, BuildKit's session. In: a client's connection and the bytes already read from it. Out: a
+ * byte stream between client and engine. A client that closes its sending side still receives the remaining output, because a
+ * program may write after its input has ended. Only the head of the engine's response is parsed. If the engine responds with
+ * plain HTTP, it has refused to hijack. The connection is then closed after that response, because the start of the client's next
+ * request is unknown.
  *
- * Engine 20.10 keeps its side of an `attach` whose client was killed open until the container ends, whether the
- * client was connected directly or through shoald.
+ * When the client of an `attach` is killed, engine 20.10 keeps its side open until the container exits, whether the client was
+ * connected directly or through shoald.
  */
 
 import { type IncomingMessage, STATUS_CODES } from 'node:http';
@@ -19,7 +19,7 @@ const headEnd = Buffer.from('\r\n\r\n');
 const maximumHeadBytes = 256 * 1024;
 const lingerMs = 5_000;
 
-/** Connects `client` to the engine. `sent` has been read from the client already. */
+/** Connects `client` to the engine. `sent` holds the bytes that were already read from the client. */
 export async function hijackConnection(client: Duplex, sent: Buffer, engine: EngineClient): Promise<void> {
   client.pause();
   client.on('error', () => client.destroy());
@@ -43,7 +43,7 @@ export async function hijackConnection(client: Duplex, sent: Buffer, engine: Eng
     if (!isStream) {
       client.unpipe(engineSide);
       client.resume();
-      // The engine closes the connection after its response when no further request can follow.
+      // Closing the sending side makes the engine close the connection after its response.
       engineSide.end();
     }
     engineSide.pipe(client);
@@ -52,10 +52,9 @@ export async function hijackConnection(client: Duplex, sent: Buffer, engine: Eng
 }
 
 /**
- * Closes both connections in the right order. A client may close its sending side and still receive. When the engine
- * has sent everything, the client gets the end of the stream and `lingerMs` to close its side: a connection that is
- * closed while the client still writes to it looks like an error to the client. When either side breaks off, both are
- * closed at once.
+ * Closes both connections in the right order. A client may close its sending side and still receive. When the engine has sent
+ * everything, the client gets the end of the stream and has `lingerMs` to close its side, because a client sees an error if the
+ * connection closes while it still writes. When either side fails, both are closed at once.
  */
 function linkConnections(client: Duplex, engine: Duplex, clock: Clock): void {
   const end = (): void => {
@@ -121,7 +120,7 @@ function withConnectionClose(head: Buffer): Buffer {
   return Buffer.from(`${text.slice(0, -2)}Connection: close\r\n\r\n`, 'latin1');
 }
 
-/** Responds with an error on a connection that no HTTP server handles, and ends it. */
+/** Sends an error response on a connection that no HTTP server handles, and closes the connection. */
 export function refuseConnection(client: Duplex, error: unknown): void {
   const { status, headers, body } = errorResponse(error, 'unavailable');
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
@@ -131,8 +130,8 @@ export function refuseConnection(client: Duplex, error: unknown): void {
   client.resume();
 }
 
-/** The bytes of a request's head, without the headers in `without` (lower case). */
-export function headOf(request: IncomingMessage, without: readonly string[] = []): Buffer {
+/** Serializes a request's head, omitting the headers whose lower-case names are in `without`. */
+export function formatRequestHead(request: IncomingMessage, without: readonly string[] = []): Buffer {
   const { rawHeaders } = request;
   const lines = [`${request.method} ${request.url} HTTP/${request.httpVersion}`];
   for (let index = 0; index < rawHeaders.length; index += 2) {

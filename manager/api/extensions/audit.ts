@@ -1,14 +1,14 @@
-/** GET /audit: the records that the cluster keeps, the oldest first. Not part of Docker's API. */
+/** GET /audit: the cluster's audit records, oldest first. Not part of Docker's API. */
 import { Router } from 'express';
 import { type AuditRecord, auditResults } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiHost } from '../api-host.ts';
+import { readTime } from '../docker/logs.ts';
 import { managedCluster, query } from '../http/request.ts';
-import { readTime } from '../routes/logs.ts';
 
-export function auditRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/audit', async (request, response) => {
+export function auditHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/audit', async (request, response) => {
     const [user, object = '', result, limit] = ['user', 'object', 'result', 'limit'].map((name) =>
       query(request, name),
     );
@@ -18,7 +18,7 @@ export function auditRoutes(host: ApiHost): Router {
       throw new ShoalError('invalid-argument', `result "${result}": write ${auditResults.join(', ')}`);
     }
     if (limit && !/^\d+$/.test(limit))
-      throw new ShoalError('invalid-argument', `limit "${limit}": write a number of records`);
+      throw new ShoalError('invalid-argument', `limit "${limit}": expected a number of records`);
     const { store } = await managedCluster(host, request);
     const found = store.auditRecords().filter((record) => {
       const timeMs = Date.parse(record.Time);
@@ -29,10 +29,10 @@ export function auditRoutes(host: ApiHost): Router {
     });
     response.json(limit ? found.slice(Math.max(0, found.length - Number(limit))) : found);
   });
-  return routes;
+  return router;
 }
 
-/** A refusal has no changes: it names its object in the request or in the reason. */
+/** Records of refused requests list no changes, so the request and the reason are also searched for the object's name. */
 function mentions({ Changes, Request, Reason = '' }: AuditRecord, text: string): boolean {
   const objects = Changes.flatMap(({ Kind, Name }) => [`${Kind}/${Name}`, `${Kind} ${Name}`]);
   return [...objects, Request, Reason].some((one) => one.includes(text));

@@ -1,6 +1,6 @@
 /**
- * /swarm/backup and /swarm/restore: the cluster as one sealed file, and a new cluster from it. Not part of Docker's
- * API. The key is sent in a header, as registry credentials are, and the file as the plain body.
+ * /swarm/backup returns the cluster as one encrypted file, and /swarm/restore creates a cluster from that file. Not part of
+ * Docker's API. The key is sent in a header, like registry credentials, and the file is the plain body.
  */
 import { type Request, Router, raw } from 'express';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -12,10 +12,10 @@ const keyHeader = 'x-shoal-backup-key';
 const maximumFileBytes = 2 ** 31 - 1;
 const defaultAwaitMs = 10 * 60_000;
 
-/** Must come before the middleware that limits and reads other requests' bodies. */
-export function backupRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post('/swarm/backup', async (request, response) => {
+/** These handlers must be installed before the middleware that limits and reads request bodies. */
+export function backupHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/swarm/backup', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const chunks = await cluster.backup(keyOf(request));
     await streamResponse(response, async ({ begin, send }) => {
@@ -23,14 +23,14 @@ export function backupRoutes(host: ApiHost): Router {
       for await (const chunk of chunks) await send(chunk);
     });
   });
-  routes.post(
+  router.post(
     '/swarm/restore',
     raw({ type: () => true, limit: maximumFileBytes }),
     async (request, response) => {
       response.json(await host.restore(readRestore(request)));
     },
   );
-  return routes;
+  return router;
 }
 
 function readRestore(request: Request): RestoreRequest {
@@ -38,22 +38,25 @@ function readRestore(request: Request): RestoreRequest {
   if (key === undefined) {
     throw new ShoalError(
       'invalid-argument',
-      `the backup's key is needed, in the header ${keyHeader}, in base64`,
+      `the backup's key is needed: send it base64-encoded in the header ${keyHeader}`,
     );
   }
   const file: unknown = request.body;
   if (!(file instanceof Uint8Array) || file.length === 0) {
-    throw new ShoalError('invalid-argument', 'the request has no body: send the file of a backup');
+    throw new ShoalError('invalid-argument', 'the request has no body: send a backup file');
   }
   const Availability = query(request, 'availability') || 'active';
   if (Availability !== 'active' && Availability !== 'pause' && Availability !== 'drain') {
-    throw new ShoalError('invalid-argument', `availability "${Availability}": write active, pause or drain`);
+    throw new ShoalError(
+      'invalid-argument',
+      `availability "${Availability}": expected active, pause or drain`,
+    );
   }
   const awaitNodesMs = query(request, 'awaitNodesMs') || String(defaultAwaitMs);
   if (!/^\d{1,12}$/.test(awaitNodesMs)) {
     throw new ShoalError(
       'invalid-argument',
-      `awaitNodesMs "${awaitNodesMs}": write a number of milliseconds`,
+      `awaitNodesMs "${awaitNodesMs}": expected a number of milliseconds`,
     );
   }
   return {

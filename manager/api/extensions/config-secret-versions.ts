@@ -1,6 +1,6 @@
 /**
- * New versions of configs and secrets, and rollbacks: POST /configs/ID/versions with {"Data": base64} and POST
- * /configs/ID/rollback, and the same for secrets. Docker's API has neither: its update changes labels only.
+ * Creates and rolls back versions of configs and secrets: POST /configs/ID/versions with {"Data": base64}, POST
+ * /configs/ID/rollback, and the same for secrets. Docker's API has neither request, and can only update labels.
  */
 import { type Request, type Response, Router } from 'express';
 import { asSwarmError } from '../../../proto/api/http-errors.ts';
@@ -15,29 +15,29 @@ import {
 import { checkBackupSecret } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import { idMaker, jsonBody, managedCluster, pathOf } from '../http/request.ts';
+import { idMaker, jsonBody, managedCluster, pathParameter } from '../http/request.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
 /** How often a rotation is retried when one of its services changed at the same time. */
 const maximumAttempts = 5;
 
-export function dataVersionRoutes(host: ApiHost): Router {
-  const routes = Router();
+export function dataVersionHandlers(host: ApiHost): Router {
+  const router = Router();
   for (const kind of ['config', 'secret'] as const) {
-    routes.post(`/${kind}s/:id/versions`, async (request, response) => {
+    router.post(`/${kind}s/:id/versions`, async (request, response) => {
       const Data = readData(kind, jsonBody(request));
       await rotate(host, kind, request, response, Data);
     });
-    routes.post(`/${kind}s/:id/rollback`, (request, response) => rotate(host, kind, request, response));
+    router.post(`/${kind}s/:id/rollback`, (request, response) => rotate(host, kind, request, response));
   }
-  return routes;
+  return router;
 }
 
 function readData(kind: DataKind, body: unknown): string {
   const { Data, ...others } = (body ?? {}) as { Data?: unknown };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) {
-    throw new ShoalError('invalid-argument', `${unknown}: a ${kind}'s version has Data and nothing else`);
+    throw new ShoalError('invalid-argument', `${unknown}: a ${kind} version can only have the field Data`);
   }
   if (typeof Data !== 'string') {
     throw new ShoalError('invalid-argument', `Data: the new content of the ${kind} is needed, in base64`);
@@ -45,7 +45,7 @@ function readData(kind: DataKind, body: unknown): string {
   return Data;
 }
 
-/** Makes `Data` the newest version; without `Data` it goes back to the previous one. */
+/** Stores `Data` as the newest version. Without `Data`, rolls back to the previous version. */
 async function rotate(
   host: ApiHost,
   kind: DataKind,
@@ -55,7 +55,7 @@ async function rotate(
 ): Promise<void> {
   const cluster = await managedCluster(host, request);
   for (let attempt = 1; ; attempt += 1) {
-    const current = lookup(cluster.store, kind, pathOf(request, 'id'));
+    const current = lookup(cluster.store, kind, pathParameter(request, 'id'));
     if (Data !== undefined) checkData(kind, current.Spec.Name, Data);
     const now = host.clock.now();
     try {

@@ -1,43 +1,47 @@
 /**
- * Commands in tasks on any node. POST /tasks/{id}/exec creates an exec session; Docker's own /exec/{id}/start, resize
- * and json then work with it as with an engine's.
+ * Runs commands in tasks on any node. POST /tasks/{id}/exec creates an exec session. Docker's own /exec/{id}/start, resize and
+ * json then work with that session as they do with an engine's.
  */
+
+import { on } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
 import { type Duplex, PassThrough } from 'node:stream';
 import { type Request, type RequestHandler, type Response, Router } from 'express';
+import type { WebSocket } from 'ws';
 import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { TaskExec } from '../../exec/task-exec.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { refuseConnection } from '../engine/hijack.ts';
 import { lookupTask } from '../http/lookup.ts';
-import { jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
+import { jsonBody, managedCluster, pathParameter, query } from '../http/request.ts';
 import { outputType, streamResponse, whenClosed } from '../http/response-stream.ts';
 
+const maxPayload = 1024 * 1024;
 const maximumStartBytes = 64 * 1024;
 
-/** The exec sessions of this node's API; undefined when it is no manager. */
+/** Returns the exec sessions of this node's API; undefined when the node is not a manager. */
 export function taskCommands(host: ApiHost): TaskExec | undefined {
   const membership = host.membership();
   return membership.kind === 'manager' ? membership.cluster.commands : undefined;
 }
 
-/** The id in a path below /exec, if there is one. */
-export function execIdOf(path: string): string | undefined {
+/** Returns the exec id from a path under /exec, or undefined for other paths. */
+export function parseExecId(path: string): string | undefined {
   return /^\/exec\/([^/]+)\/(?:start|resize|json|ws)$/.exec(path)?.[1];
 }
 
 /**
- * The task that a container's name in a Docker client's path refers to, when this node's engine can't resolve that
- * name: the task runs on another node (`web.3.TASKID`, the name of its container), or the name is the task's id
- * alone.
+ * Returns the task for a container name in the path that this node's engine can't resolve. Either the task runs on another node
+ * (`web.3.TASKID`, its container's name), or the name is just the task's id.
  */
 export function remoteTask(host: ApiHost, path: string): Task | undefined {
   const name = /^\/containers\/([^/]+)\/(?:exec|json)$/.exec(path)?.[1];
@@ -49,45 +53,49 @@ export function remoteTask(host: ApiHost, path: string): Task | undefined {
   return task && (task.NodeID !== nodeId || name === id) ? task : undefined;
 }
 
-export function execRoutes(host: ApiHost): Router {
-  const routes = Router();
+export function execHandlers(host: ApiHost): Router {
+  const router = Router();
   const commands = async (request: Request): Promise<TaskExec> =>
     (await managedCluster(host, request)).commands;
   const create: RequestHandler = async (request, response) => {
     const cluster = await managedCluster(host, request);
     const command = readCommand(jsonBody(request));
     if (command.privileged) requirePrivileged(cluster);
-    const task = remoteTask(host, request.path)?.ID ?? pathOf(request, 'id');
+    const task = remoteTask(host, request.path)?.ID ?? pathParameter(request, 'id');
     const Id = await cluster.commands.create(runningTask(cluster, task), command);
     response.status(201).json({ Id });
   };
-  routes.post('/tasks/:id/exec', create);
-  routes.post('/containers/:id/exec', create);
+  router.post('/tasks/:id/exec', create);
+  router.post('/containers/:id/exec', create);
   // Docker's CLI inspects a container before it runs a command in it.
-  routes.get('/containers/:id/json', async (request, response) => {
+  router.get('/containers/:id/json', async (request, response) => {
     const { store } = await managedCluster(host, request);
-    const task = remoteTask(host, request.path)?.ID ?? pathOf(request, 'id');
+    const task = remoteTask(host, request.path)?.ID ?? pathParameter(request, 'id');
     response.json(containerAnswer(store, lookupTask(store, task)));
   });
-  routes.post('/exec/:id/start', async (request, response) => {
-    const id = pathOf(request, 'id');
-    const { Detach } = readStart(jsonBody(request));
+  router.post('/exec/:id/start', async (request, response) => {
+    const id = pathParameter(request, 'id');
+    const isDetached = (jsonBody(request) as { Detach?: unknown } | null)?.Detach === true;
     const all = await commands(request);
-    if (!Detach) return sendOutput(all, id, response);
+    if (!isDetached) return sendOutput(all, id, response);
     await all.start(id, { write: async () => {}, end: () => {} }, { detach: true });
     response.status(200).end();
   });
-  routes.post('/exec/:id/resize', async (request, response) => {
-    await (await commands(request)).resize(pathOf(request, 'id'), sizeOf(request, 'h'), sizeOf(request, 'w'));
+  router.post('/exec/:id/resize', async (request, response) => {
+    await (await commands(request)).resize(
+      pathParameter(request, 'id'),
+      sizeOf(request, 'h'),
+      sizeOf(request, 'w'),
+    );
     response.status(200).end();
   });
-  routes.get('/exec/:id/json', async (request, response) => {
-    response.json(factsAnswer(await commands(request), pathOf(request, 'id')));
+  router.get('/exec/:id/json', async (request, response) => {
+    response.json(factsAnswer(await commands(request), pathParameter(request, 'id')));
   });
-  return routes;
+  return router;
 }
 
-/** A task's container on another node, from what the cluster stores: fewer fields than its engine would return. */
+/** Describes a task's container on another node from the cluster's store, with fewer fields than its engine would return. */
 function containerAnswer(view: View, task: Task) {
   const spec = view.get('revision', task.RevisionID)?.Spec;
   const { Image, Labels, TTY, Env, Command, Args, Hostname } = spec?.TaskTemplate.ContainerSpec ?? {};
@@ -124,7 +132,7 @@ function runningTask(cluster: ManagedCluster, input: string) {
   const node = cluster.store.get('node', task.NodeID);
   if (node === undefined || task.Status.State !== 'running')
     throw new ShoalError('conflict', `task ${input} is not running: it is ${task.Status.State}`);
-  return { id: task.ID, nodeId: node.ID, nodeName: node.Description.Hostname || node.ID };
+  return { id: task.ID, nodeId: node.ID, nodeName: nodeName(node) };
 }
 
 /** A privileged command has more rights than the service's containers, so the cluster's settings must allow it. */
@@ -162,17 +170,13 @@ function readCommand(body: unknown): ExecCommand {
   };
 }
 
-function readStart(body: unknown): { Detach: boolean } {
-  return { Detach: (body as { Detach?: unknown } | null)?.Detach === true };
-}
-
 function sizeOf(request: Parameters<typeof query>[0], name: string): number {
   const value = Number(query(request, name));
   if (Number.isSafeInteger(value) && value >= 0 && value < 65536) return value;
   throw new ShoalError('invalid-argument', `${name} must be a number of characters, below 65536`);
 }
 
-/** In Docker's format. The additional field Problem says why the connection to the command was lost. */
+/** Describes an exec session in Docker's format. The extra field Problem says why the connection to the command was lost. */
 function factsAnswer(commands: TaskExec, id: string) {
   const { task, command, containerId, isRunning, exitCode, problem } = commands.inspect(id);
   const [entrypoint, ...rest] = command.command;
@@ -209,10 +213,7 @@ function sendOutput(commands: TaskExec, id: string, response: Response): Promise
   });
 }
 
-/**
- * Starts command `id` on the connection of a request with `Upgrade`. `rest` has been read from the connection
- * already.
- */
+/** Starts exec session `id` on the connection of an `Upgrade` request. `rest` holds the bytes that were already read. */
 export async function hijackExec(
   commands: TaskExec,
   id: string,
@@ -261,7 +262,8 @@ async function startAttached(commands: TaskExec, id: string, onEnd: (release: ()
   const write = async (bytes: Uint8Array): Promise<void> => {
     if (output.writable && !output.write(bytes)) await waitForDrain(output);
   };
-  // Docker's clients understand an error in a frame of its own. The output of a terminal has no frames.
+  // Docker's clients accept an error in a separate frame, which is only possible without a terminal: terminal output has no
+  // frames.
   const end = (error?: Error) =>
     output.end(error && !tty ? frame(streamNumbers.system, Buffer.from(error.message)) : undefined);
   const handle = await commands.start(id, { write, end }, { detach: false });
@@ -270,4 +272,43 @@ async function startAttached(commands: TaskExec, id: string, onEnd: (release: ()
     output.destroy();
   });
   return { handle, output, contentType: outputType(tty) };
+}
+
+/**
+ * GET /exec/{id}/ws: starts a command in a task over a WebSocket, because browsers can't hijack a connection. The client's
+ * messages are the command's input. The server sends output as binary messages, and an error as a text message.
+ */
+export async function serveExecWebSocket(
+  commands: TaskExec,
+  id: string,
+  { request, connection, rest }: { request: IncomingMessage; connection: Duplex; rest: Buffer },
+): Promise<void> {
+  try {
+    const { WebSocketServer } = await import('ws');
+    const server = new WebSocketServer({ noServer: true, maxPayload });
+    server.handleUpgrade(request, connection, rest, (socket) => void run(commands, id, socket));
+  } catch {
+    // Loading can fail because a package upgrade has replaced this process's files.
+    connection.destroy();
+  }
+}
+
+async function run(commands: TaskExec, id: string, socket: WebSocket): Promise<void> {
+  socket.on('error', () => socket.terminate());
+  const messages = on(socket, 'message', { close: ['close'], highWaterMark: 8 });
+  const closed = new Promise((resolve) => socket.once('close', resolve));
+  const write = (bytes: Uint8Array) => new Promise<void>((resolve) => socket.send(bytes, () => resolve()));
+  const end = (error: unknown): void => {
+    if (error) socket.send(messageOf(error));
+    socket.close(1000);
+  };
+  try {
+    const handle = await commands.start(id, { write, end }, { detach: false });
+    void closed.then(() => handle.close());
+    // An empty message tells the client that the terminal exists and can be resized.
+    await write(new Uint8Array());
+    for await (const [bytes] of messages) await handle.input(bytes);
+  } catch (error) {
+    end(error);
+  }
 }

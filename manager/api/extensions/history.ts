@@ -9,41 +9,50 @@ import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import { removalPlanOf } from '../http/plans.ts';
-import { authorOf, commit, idMaker, managedCluster, pathOf, query, versionOf } from '../http/request.ts';
+import { buildRemovalPlan } from '../http/plans.ts';
+import {
+  authorOf,
+  commit,
+  idMaker,
+  managedCluster,
+  pathParameter,
+  query,
+  versionParameter,
+} from '../http/request.ts';
 import { leftVolumeWarnings } from '../validation/left-volumes.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
-import { commitStackChanges, type StackChanges, stackPlanOf, stackSummaryAnswer } from './stacks.ts';
+import { buildStackPlan, commitStackChanges, type StackChanges, stackSummaryAnswer } from './stacks.ts';
 
-export function historyRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/services/:id/history', async (request, response) => {
+export function historyHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/services/:id/history', async (request, response) => {
     const { store } = await managedCluster(host, request);
-    const service = lookup(store, 'service', pathOf(request, 'id'));
+    const service = lookup(store, 'service', pathParameter(request, 'id'));
     const entries = (service.Private.History ?? []).map(
       (one): HistoryEntry => ({
         Number: one.Number,
         At: one.At,
         By: one.By,
         What: one.What,
+        Updates: one.Update && [one.Update],
         IsKept: store.get('revision', one.RevisionID) !== undefined,
       }),
     );
     response.json(entries.reverse());
   });
-  routes.post('/services/:id/rollback', async (request, response) => {
+  router.post('/services/:id/rollback', async (request, response) => {
     const { cluster, changes } = await planServiceRollback(host, request);
     const warnings = leftVolumeWarnings(cluster.store, changes);
     await commit(cluster, changes);
     response.json({ Warnings: warnings.length > 0 ? warnings : null });
   });
-  routes.post('/services/:id/rollback/plan', async (request, response) => {
+  router.post('/services/:id/rollback/plan', async (request, response) => {
     const { cluster, changes } = await planServiceRollback(host, request);
-    response.json(removalPlanOf(cluster, changes, null));
+    response.json(buildRemovalPlan(cluster, changes, null));
   });
-  routes.get('/stacks/:name/history', async (request, response) => {
+  router.get('/stacks/:name/history', async (request, response) => {
     const { store } = await managedCluster(host, request);
-    const name = pathOf(request, 'name');
+    const name = pathParameter(request, 'name');
     const services = store.find('service', 'stack', name);
     if (store.find('stack', 'name', name).length === 0 && services.length > 0) {
       const inferred = inferredDeployments(services);
@@ -58,30 +67,31 @@ export function historyRoutes(host: ApiHost): Router {
           At: one.DeployedAt,
           By: one.By ?? '',
           What: one.What ?? '',
+          Updates: [{ Summary: one.What ?? '', Changes: [] }],
           IsKept: one.Revisions?.every((id) => store.get('revision', id) !== undefined) ?? false,
         }),
       ),
     );
   });
-  routes.post('/stacks/:name/rollback', async (request, response) => {
+  router.post('/stacks/:name/rollback', async (request, response) => {
     response.json(
       stackSummaryAnswer(await commitStackChanges(host, request, stackRollbackPlanner(host, request))),
     );
   });
-  routes.post('/stacks/:name/rollback/plan', async (request, response) => {
+  router.post('/stacks/:name/rollback/plan', async (request, response) => {
     const plan = stackRollbackPlanner(host, request);
     const cluster = await managedCluster(host, request);
-    response.json(stackPlanOf(cluster, plan(cluster)));
+    response.json(buildStackPlan(cluster, plan(cluster)));
   });
-  return routes;
+  return router;
 }
 
 async function planServiceRollback(host: ApiHost, request: Request) {
   const number = readNumber(query(request, 'to'));
-  const version = versionOf(request, 'service');
+  const version = versionParameter(request, 'service');
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
-  const service = lookup(store, 'service', pathOf(request, 'id'));
+  const service = lookup(store, 'service', pathParameter(request, 'id'));
   if (service.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
   const revisions = store.find('revision', 'service', service.ID);
   const revision = revisions.find((one) => one.Number === number);
@@ -103,7 +113,7 @@ function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: Manage
   const to = readNumber(query(request, 'to'));
   return (cluster) => {
     const options = { by: authorOf(request, cluster), now: host.clock.now(), newId: idMaker(host) };
-    const planned = rollBackStack(cluster.store, pathOf(request, 'name'), to, options);
+    const planned = rollBackStack(cluster.store, pathParameter(request, 'name'), to, options);
     for (const change of planned.changes) {
       if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);
     }
@@ -114,5 +124,8 @@ function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: Manage
 
 function readNumber(text: string): number {
   if (/^[1-9]\d*$/.test(text)) return Number(text);
-  throw new ShoalError('invalid-argument', `to must be a number from the history, not "${text}"`);
+  throw new ShoalError(
+    'invalid-argument',
+    `the parameter "to" must be a number from the history, not "${text}"`,
+  );
 }

@@ -29,10 +29,10 @@ const importRequest = z.strictObject({
 
 type ImportRequest = ImportBody & { readonly DryRun: boolean };
 
-/** Must come before the middleware that limits and reads other requests' bodies. */
-export function importRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post(
+/** These handlers must be installed before the middleware that limits and reads request bodies. */
+export function importHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post(
     '/swarm/import',
     raw({ type: () => true, limit: maximumBodyBytes }),
     async (request, response) => {
@@ -50,10 +50,10 @@ export function importRoutes(host: ApiHost): Router {
       response.json({ ...summary, refused: [...unreadable, ...summary.refused] });
     },
   );
-  return routes;
+  return router;
 }
 
-/** An object that can't be read is reported in `unreadable`; the others are imported all the same. */
+/** An object that can't be parsed is reported in `unreadable`, and the other objects are still imported. */
 function readObjects(body: ImportRequest, unreadable: Refusal[]): ImportedObjects {
   const read = <T>(kind: StackObjectKind, bodies: readonly unknown[], reader: (one: unknown) => T): T[] =>
     bodies.flatMap((one) => {

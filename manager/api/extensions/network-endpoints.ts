@@ -1,6 +1,6 @@
 /**
- * /networks/{id}/endpoints: the tasks that are reachable on a network, and which nodes have programmed them.
- * /nodes/{id}/network-difference: what a node's kernel lacks of the desired state. Not part of Docker's API.
+ * /networks/{id}/endpoints lists the tasks that are reachable on a network, and the nodes that have programmed them.
+ * /nodes/{id}/network-difference shows how a node's kernel differs from the desired state. Not part of Docker's API.
  */
 
 import { Router } from 'express';
@@ -16,18 +16,18 @@ import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
-import { managedCluster, pathOf } from '../http/request.ts';
+import { managedCluster, pathParameter } from '../http/request.ts';
 
-export function networkEndpointRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/networks/:id/endpoints', async (request, response) => {
+export function networkEndpointHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/networks/:id/endpoints', async (request, response) => {
     const { store, dataPlanes } = await managedCluster(host, request);
-    const network = lookup(store, 'network', pathOf(request, 'id'));
+    const network = lookup(store, 'network', pathParameter(request, 'id'));
     response.json(networkEndpoints(store, network, await dataPlanes.programmed(network.ID)));
   });
-  routes.get('/nodes/:id/network-difference', async (request, response) => {
+  router.get('/nodes/:id/network-difference', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    const node = lookupNode(cluster, pathOf(request, 'id'));
+    const node = lookupNode(cluster, pathParameter(request, 'id'));
     const { revision, operations } = await cluster.dataPlanes.ask(node.ID, { difference: {} });
     const answer: NetworkDifference = {
       Node: nodeName(node),
@@ -36,10 +36,10 @@ export function networkEndpointRoutes(host: ApiHost): Router {
     };
     response.json(answer);
   });
-  return routes;
+  return router;
 }
 
-/** `programmed` is the leader's response about the network. */
+/** Lists a network's endpoints. `programmed` is the leader's report of what each node has applied. */
 function networkEndpoints(view: View, network: Network, programmed: ProgrammedResponse): NetworkEndpoints {
   const services = programmed.services ?? [];
   const nodes = (programmed.nodes ?? []).flatMap((report) => {
@@ -106,7 +106,7 @@ function endpointOn(
 
 type ReportedNode = { readonly node: ClusterNode; readonly report: ProgrammedNode };
 
-/** Which nodes have programmed something. `revisionOf` names the update that sent it to a node. */
+/** Returns which nodes have programmed an item. `revisionOf` names the update that sent the item to a node. */
 function programmingOf(
   nodes: readonly ReportedNode[],
   revisionOf: (report: ProgrammedNode) => string,

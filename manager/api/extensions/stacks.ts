@@ -1,14 +1,15 @@
 /**
- * /stacks: what `docker stack` does in many steps. Not part of Docker's API. A stack that the docker CLI deployed has
- * no object of its own, only labels on its services and other objects; it is listed and removed in the same way.
+ * /stacks: does in one request what `docker stack` does in many. Not part of Docker's API. A stack that the docker CLI deployed
+ * has no stack object, only labels on its services and other objects. Such a stack is listed and removed like any other.
  */
 
 import { type Request, Router } from 'express';
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
-import { type CompiledStack, checkStackName } from '../../../proto/compose/compose.ts';
+import { type CompiledStack, checkStackName } from '../../../proto/api/stacks.ts';
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
@@ -16,9 +17,17 @@ import type { View } from '../../model/view.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
-import { planOf, removalPlanOf, requirePlan } from '../http/plans.ts';
-import { commitPlanned } from '../http/replanning.ts';
-import { authorOf, idMaker, jsonBody, managedCluster, pathOf, query, scopeOf } from '../http/request.ts';
+import { buildPlan, buildRemovalPlan, requireShownPlan } from '../http/plans.ts';
+import {
+  authorOf,
+  commit,
+  idMaker,
+  jsonBody,
+  managedCluster,
+  pathParameter,
+  query,
+  scopeOf,
+} from '../http/request.ts';
 import {
   readConfigSpec,
   readNetworkSpec,
@@ -31,62 +40,62 @@ import { registryAuthOf, storedCredentials, withCredentials } from '../validatio
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
 
+const maxAttempts = 10;
+/** The errors with which the store refuses a log entry whose objects were changed, created, removed or used since planning. */
+const conflicts: readonly ErrorCode[] = ['out-of-sequence', 'already-exists', 'not-found', 'in-use', 'taken'];
 /** Kinds of objects that belong to stacks, in the order in which they are removed. */
 const parts = ['service', 'network', 'secret', 'config'] as const;
 
-export function stackRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/stacks', async (request, response) => {
+export function stackHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/stacks', async (request, response) => {
     const { store } = await managedCluster(host, request);
     response.json(stackNames(store).map((name) => summary(store, name)));
   });
-  routes.get('/stacks/:name', async (request, response) => {
+  router.get('/stacks/:name', async (request, response) => {
     const { store } = await managedCluster(host, request);
-    const name = requireStack(store, pathOf(request, 'name'));
+    const name = requireStack(store, pathParameter(request, 'name'));
     response.json({ ...summary(store, name), ...contents(store, name) });
   });
-  routes.put('/stacks/:name', async (request, response) => {
+  router.put('/stacks/:name', async (request, response) => {
     response.json(await deploy(host, request));
   });
-  routes.post('/stacks/:name/plan', async (request, response) => {
+  router.post('/stacks/:name/plan', async (request, response) => {
     const plan = deployPlanner(host, request, { isPreview: true });
     const cluster = await managedCluster(host, request);
     const planned = plan(cluster);
-    response.json({ ...planned.answer, ...planOf(cluster, planned.changes, planned.answer) });
+    response.json({ ...planned.answer, ...buildPlan(cluster, planned.changes, planned.answer) });
   });
-  routes.post('/stacks/:name/remove/plan', async (request, response) => {
+  router.post('/stacks/:name/remove/plan', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    response.json(stackPlanOf(cluster, removeStack(cluster.store, pathOf(request, 'name'))));
+    response.json(buildStackPlan(cluster, removeStack(cluster.store, pathParameter(request, 'name'))));
   });
-  routes.delete('/stacks/:name', async (request, response) => {
+  router.delete('/stacks/:name', async (request, response) => {
     response.json(stackSummaryAnswer(await remove(host, request)));
   });
-  return routes;
+  return router;
 }
 
-/**
- * Deploys the stack in one log entry, or not at all. With planVersion it does so only when the changes are still
- * those of that plan.
- */
+/** Deploys the stack atomically in one log entry. With planVersion, the deploy is refused unless its changes still match that plan. */
 async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
   const plan = deployPlanner(host, request);
-  const version = query(request, 'planVersion');
   const { answer } = await commitPlanned(host, request, (cluster) => {
     const planned = plan(cluster);
-    if (version !== '') requirePlan(planOf(cluster, planned.changes, planned.answer), version);
+    requireShownPlan(request, () => buildPlan(cluster, planned.changes, planned.answer));
     return planned;
   });
   return answer;
 }
 
 /**
- * The store does not refuse a removal because a deploy has added objects since its plan. These objects are then left
- * without the stack's own object, which a deploy after the removal would have created again.
+ * Removes a stack. The store accepts the removal even if a concurrent deploy has added objects since it was planned, so a second
+ * pass removes those objects. They are leftovers only if the stack object is missing, because a later deploy would have recreated
+ * it.
  */
 async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
-  const name = pathOf(request, 'name');
+  const name = pathParameter(request, 'name');
   const first = await commitStackChanges(host, request, ({ store }) => removeStack(store, name));
-  // What was added since is not part of the plan.
+  // The user confirmed a plan, and objects that were added later are not part of that plan.
   if (query(request, 'planVersion') !== '') return first;
   const { summary: rest } = await commitPlanned(host, request, ({ store }) =>
     !stackObject(store, name) && hasParts(store, name)
@@ -101,22 +110,21 @@ export interface StackChanges {
   readonly summary: StackSummary;
 }
 
-/** The response that shows what a rollback or removal would do. */
-export function stackPlanOf(cluster: ManagedCluster, { changes, summary }: StackChanges): RemovalPlan {
+/** Builds the response that shows what a rollback or removal would do. */
+export function buildStackPlan(cluster: ManagedCluster, { changes, summary }: StackChanges): RemovalPlan {
   const answer = stackSummaryAnswer(summary);
-  return { ...answer, ...removalPlanOf(cluster, changes, answer) };
+  return { ...answer, ...buildRemovalPlan(cluster, changes, answer) };
 }
 
-/** Commits a rollback or removal. With planVersion it does so only when the changes are still those of that plan. */
+/** Commits a rollback or removal. With planVersion, it is refused unless its changes still match that plan. */
 export async function commitStackChanges(
   host: ApiHost,
   request: Request,
   plan: (cluster: ManagedCluster) => StackChanges,
 ): Promise<StackSummary> {
-  const version = query(request, 'planVersion');
   const { summary } = await commitPlanned(host, request, (cluster) => {
     const planned = plan(cluster);
-    if (version !== '') requirePlan(stackPlanOf(cluster, planned), version, 'try');
+    requireShownPlan(request, () => buildStackPlan(cluster, planned));
     return planned;
   });
   return summary;
@@ -127,13 +135,13 @@ interface PlannedDeploy {
   readonly answer: DeployAnswer;
 }
 
-/** Reads the request, and returns the function that plans its deploy for the cluster's present state. */
+/** Reads the request, and returns a function that plans the deploy against the cluster's current state. */
 function deployPlanner(
   host: ApiHost,
   request: Request,
   { isPreview = false } = {},
 ): (cluster: ManagedCluster) => PlannedDeploy {
-  const name = pathOf(request, 'name');
+  const name = pathParameter(request, 'name');
   checkStackName(name);
   const body = readStack(jsonBody(request));
   const compiled = readCompiled(name, body);
@@ -192,7 +200,7 @@ function readCompiled(name: string, { Compiled, Source }: StackRequest): Compile
   };
 }
 
-/** `spec` without the default number of replicas, where `body` has none: the stack's plan decides. */
+/** Removes the default replica count from `spec` if `body` has no count, so that the stack's plan chooses the count. */
 function withoutReplicas(spec: ServiceSpec, body: unknown): ServiceSpec {
   const { Replicated } = (body as ServiceSpec).Mode ?? {};
   return Replicated && Replicated.Replicas === undefined ? { ...spec, Mode: { Replicated: {} } } : spec;
@@ -211,7 +219,7 @@ export function stackSummaryAnswer(done: StackSummary): DeployAnswer {
   };
 }
 
-/** Names of all stacks, sorted: those with an object of their own, and those found in labels. */
+/** Returns the sorted names of all stacks, whether they have a stack object or appear only in labels. */
 function stackNames(view: View): string[] {
   const labelled = parts.flatMap((kind) =>
     view.list(kind).map((object) => (object.Spec.Labels as Labels)[stackLabel] ?? ''),
@@ -233,7 +241,7 @@ function stackObject(view: View, name: string): Stack | undefined {
   return view.find('stack', 'name', name)[0];
 }
 
-/** One line of the list. A stack without an ID was deployed by the docker CLI. */
+/** Returns one row of the list of stacks. A stack without an ID was deployed by the docker CLI. */
 function summary(view: View, name: string): Record<string, unknown> {
   const stack = stackObject(view, name);
   const { Source: _source, History: _history, Deployment: _present, ...withObject } = stack ?? {};
@@ -260,4 +268,37 @@ function contents(view: View, name: string): Record<string, unknown> {
     Configs: named('config'),
     ...(stack ? { Source: stack.Source, History: stack.History } : {}),
   };
+}
+
+/**
+ * Runs `plan` for the stack in the request's path, commits the result and returns it. After a conflict with another writer it
+ * plans again, unless the request names a plan version, because that user wants to confirm each plan. Errors of `plan` are not
+ * retried.
+ */
+async function commitPlanned<Planned extends { readonly changes: readonly Change[] }>(
+  host: ApiHost,
+  request: Request,
+  plan: (cluster: ManagedCluster) => Planned,
+): Promise<Planned> {
+  const hasVersion = query(request, 'planVersion') !== '';
+  for (let attempt = 1; ; attempt += 1) {
+    // This waits until the store has the other writer's entry.
+    const cluster = await managedCluster(host, request);
+    const planned = plan(cluster);
+    try {
+      if (planned.changes.length > 0) await commit(cluster, planned.changes);
+      return planned;
+    } catch (error) {
+      if (!isShoalError(error) || !conflicts.includes(error.code)) throw error;
+      if (!hasVersion && attempt < maxAttempts) continue;
+      if (error.code !== 'out-of-sequence') throw error;
+      const advice = hasVersion
+        ? `check the new plan and ${request.method === 'PUT' ? 'deploy' : 'try'} again`
+        : 'try again when the other changes are done';
+      throw swarmError(
+        error.code,
+        `${error.message}: stack ${pathParameter(request, 'name')} was changed by another request, so nothing was done; ${advice}`,
+      );
+    }
+  }
 }

@@ -3,8 +3,8 @@
 import { type Request, Router } from 'express';
 import * as z from 'zod';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
+import { checkStackName } from '../../../proto/api/stacks.ts';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
-import { checkStackName } from '../../../proto/compose/compose.ts';
 import { type Caller, grantForms, type User, userRoles } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -13,17 +13,17 @@ import { isGrant } from '../../model/access/grants.ts';
 import { changeOfUser, findUser, listUsers } from '../../model/access/users.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
-import { actionPlan, requireShownPlan } from '../http/action-plans.ts';
 import { clusterObject } from '../http/lookup.ts';
-import { jsonBody, managedCluster, pathOf, scopeOf } from '../http/request.ts';
+import { actionPlan, requireShownPlan } from '../http/plans.ts';
+import { jsonBody, managedCluster, pathParameter, scopeOf } from '../http/request.ts';
 import { check } from '../validation/fields.ts';
 import { userRemoval } from '../validation/removal-intents.ts';
 
 /** How this daemon serves the API over TCP. */
 export interface TcpService {
-  /** HOST:PORT of the first such listener. */
+  /** HOST:PORT of the first TCP listener. */
   readonly address: string | undefined;
-  /** What clients must trust to accept --tlscert; empty without that. */
+  /** The roots that clients must trust to accept --tlscert; empty when that flag is not set. */
   readonly rootsPem: string;
 }
 
@@ -35,7 +35,7 @@ const rightsRequest = z.strictObject({ Role: z.enum(userRoles), Stacks: names, G
 const renewRequest = z.strictObject({
   /** A certificate request in PEM. */
   Request: z.string(),
-  /** Nanoseconds. */
+  /** The certificate's lifetime in nanoseconds. */
   Expiry: z
     .number()
     .min(1e9, 'at least 1s is needed')
@@ -57,17 +57,17 @@ const createRequest = z.strictObject({
   ...renewRequest.shape,
 });
 
-export function userRoutes(host: ApiHost, tcp: TcpService): Router {
-  const routes = Router();
-  routes.get('/users/me', (request, response) => {
+export function userHandlers(host: ApiHost, tcp: TcpService): Router {
+  const router = Router();
+  router.get('/users/me', (request, response) => {
     const { Name, Role, Stacks, Grants } = scopeOf(request).caller;
     response.json({ Name, Role, Stacks, Grants });
   });
-  routes.get('/users', async (request, response) => {
+  router.get('/users', async (request, response) => {
     const { store } = await managedCluster(host, request);
     response.json(listUsers(store).map((user) => userResponse(clusterObject(store), user)));
   });
-  routes.post('/users/create', async (request, response) => {
+  router.post('/users/create', async (request, response) => {
     const body = check<z.infer<typeof createRequest>>(createRequest, jsonBody(request), 'User');
     const { Name } = body;
     const user = { Name, ...checkedRights(body), CreatedAt: new Date(host.clock.now()).toISOString() };
@@ -79,28 +79,31 @@ export function userRoutes(host: ApiHost, tcp: TcpService): Router {
         );
       }
       if (view.count('user') >= maxUsers) {
-        throw new ShoalError('failed-precondition', `a cluster can have ${maxUsers} users: remove one first`);
+        throw new ShoalError(
+          'failed-precondition',
+          `a cluster can have at most ${maxUsers} users: remove one first`,
+        );
       }
       return { ...user, Endpoint: defaultEndpoint(host, tcp) };
     });
     response.status(201).json(issued);
   });
-  routes.post('/users/:name/renew', async (request, response) => {
+  router.post('/users/:name/renew', async (request, response) => {
     const body = check<z.infer<typeof renewRequest>>(renewRequest, jsonBody(request), 'User');
     response.json(await issue(host, request, tcp, body, (view) => userIn(view, request)));
   });
-  routes.post('/users/:name/update', async (request, response) => {
+  router.post('/users/:name/update', async (request, response) => {
     const rights = checkedRights(check(rightsRequest, jsonBody(request), 'User'));
     await saveUser(host, request, (view) => ({ ...userIn(view, request), ...rights }));
     response.status(200).end();
   });
   const removalOf = (view: View, request: Request) =>
     userRemoval(userIn(view, request), scopeOf(request).caller.Name);
-  routes.post('/users/:name/remove/plan', async (request, response) => {
+  router.post('/users/:name/remove/plan', async (request, response) => {
     const { store } = await managedCluster(host, request);
     response.json(actionPlan(removalOf(store, request)));
   });
-  routes.delete('/users/:name', async (request, response) => {
+  router.delete('/users/:name', async (request, response) => {
     await retryOnConflict(async () => {
       const managed = await managedCluster(host, request);
       requireShownPlan(request, () => removalOf(managed.store, request));
@@ -108,7 +111,7 @@ export function userRoutes(host: ApiHost, tcp: TcpService): Router {
     });
     response.status(204).end();
   });
-  return routes;
+  return router;
 }
 
 function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Caller, 'Name'> {
@@ -122,13 +125,13 @@ function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Cal
     throw invalid(`there is no grant ${JSON.stringify(unknown)}; valid grants are ${grantForms}${hint}`);
   }
   if (Role === 'admin' && Stacks.length > 0)
-    throw invalid("an admin can't be limited to stacks: give no stacks, or the role deploy");
+    throw invalid("an admin can't be limited to stacks: specify no stacks, or use the role deploy");
   if (Role !== 'deploy' && Grants.length > 0)
-    throw invalid(`grants are for the role deploy, not for ${Role}: give none`);
+    throw invalid(`grants are for the role deploy, not for ${Role}: remove the grants`);
   return { Role, Stacks: [...new Set(Stacks)], Grants: [...new Set(Grants)] };
 }
 
-/** Gives the user of `userOf` a new certificate, which replaces the one before. */
+/** Issues a new certificate to the user that `userOf` returns. It replaces the user's previous certificate. */
 async function issue(
   host: ApiHost,
   request: Request,
@@ -168,13 +171,13 @@ function saveUser(host: ApiHost, request: Request, userOf: (view: View) => User)
 }
 
 function userIn(view: View, request: Request): User {
-  const name = pathOf(request, 'name');
+  const name = pathParameter(request, 'name');
   const user = findUser(view, 'name', name);
   if (!user) throw new ShoalError('not-found', `user ${name} not found`);
   return user;
 }
 
-/** The listener's address; the advertised one for a listener on all addresses. */
+/** Returns the listener's address, or the advertised address if the listener is bound to all addresses. */
 function defaultEndpoint(host: ApiHost, { address = '' }: TcpService): string {
   const [, name = '', port = '2376'] = /^(.*?)(?::(\d+))?\/?$/.exec(address)!;
   return `${['', '0.0.0.0', '[::]'].includes(name) ? host.advertiseAddress() : name}:${port}`;

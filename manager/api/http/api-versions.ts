@@ -20,8 +20,8 @@ function field(since: number, path: string): VersionedField {
 const container = 'TaskTemplate.ContainerSpec';
 
 /**
- * Fields of a service spec that were introduced after API 1.25. Those for swap are missing although they came with 1.52:
- * here they have always been accepted with every version.
+ * Fields of a service spec that were introduced after API 1.25. The swap fields came with 1.52 but are not listed, because Shoal
+ * accepts them with every version.
  */
 const serviceFields: readonly VersionedField[] = [
   field(40, `${container}.Sysctls`),
@@ -48,18 +48,18 @@ const initFields: readonly VersionedField[] = [
   field(40, 'DataPathPort'),
 ];
 
-/** A body with the fields of its version only, and a warning for each field that was dropped. */
+/** A body with only the fields of its API version, and a warning for each dropped field. */
 export interface VersionedBody {
   readonly body: unknown;
   readonly ignored: readonly string[];
 }
 
-/** A service spec in a request to API 1.`minor`. */
+/** Drops the fields of a service spec that API 1.`minor` lacks. */
 export function serviceForVersion(body: unknown, minor: number): VersionedBody {
   return withoutLaterFields(body, serviceFields, minor);
 }
 
-/** The body of POST /swarm/init to API 1.`minor`. */
+/** Drops the fields of the body of POST /swarm/init that API 1.`minor` lacks. */
 export function initForVersion(body: unknown, minor: number): VersionedBody {
   return withoutLaterFields(body, initFields, minor);
 }
@@ -88,7 +88,7 @@ function withoutLaterFields(body: unknown, fields: readonly VersionedField[], mi
   return { body: rest, ignored };
 }
 
-/** A copy of `value` without the field at `path`; `value` itself when it has no such field. */
+/** Returns a copy of `value` without the field at `path`, or `value` itself if it has no such field. */
 function without(value: unknown, path: FieldPath): unknown {
   const [step, ...rest] = path;
   if (typeof value !== 'object' || value === null || step === undefined) return value;

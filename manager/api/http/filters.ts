@@ -7,7 +7,7 @@ import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { jsonFault } from './json.ts';
 import { query } from './request.ts';
 
-/** Filter name → its values, in the order given. */
+/** Maps each filter's name to its values, in the order given. */
 export type Filters = ReadonlyMap<string, readonly string[]>;
 
 /**
@@ -21,7 +21,7 @@ export function readFilters(request: Request): Filters {
   if (fault !== undefined) throw new ShoalError('invalid-argument', fault);
   const parsed: unknown = JSON.parse(raw);
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) {
-    throw new ShoalError('invalid-argument', 'invalid filters: an object of filter names is needed');
+    throw new ShoalError('invalid-argument', 'invalid filters: expected an object with filter names as keys');
   }
   return new Map(Object.entries(parsed).map(([name, values]) => [name, readValues(name, values)]));
 }
@@ -34,7 +34,7 @@ function readValues(name: string, values: unknown): string[] {
       return entries.filter(([, isOn]) => isOn).map(([value]) => value);
     }
   }
-  throw new ShoalError('invalid-argument', `invalid filter '${name}': a list of strings is needed`);
+  throw new ShoalError('invalid-argument', `invalid filter '${name}': expected a list of strings`);
 }
 
 /** Refuses filters that are not in `known`. */
@@ -45,19 +45,19 @@ export function checkFilters(filters: Filters, known: readonly string[]): void {
 }
 
 /** The values of a filter; an empty list when the request does not have the filter. */
-export function valuesOf(filters: Filters, name: string): readonly string[] {
+export function filterValues(filters: Filters, name: string): readonly string[] {
   return filters.get(name) ?? [];
 }
 
 /** Whether the filter lists `value`. True when the request does not have the filter. */
 export function matchesExactly(filters: Filters, name: string, value: string): boolean {
-  const values = valuesOf(filters, name);
+  const values = filterValues(filters, name);
   return values.length === 0 || values.includes(value);
 }
 
 /**
- * JavaScript's regular expressions backtrack: some patterns would take years for a name of sixty letters. Go's, which
- * Docker uses, do not.
+ * JavaScript's regular expressions backtrack, so some patterns would take years for a name of sixty letters. Docker uses Go's
+ * regular expressions, which don't backtrack.
  */
 const longestMatchMs = 500;
 const match = new Script('new RegExp(pattern).test(value)');
@@ -84,19 +84,19 @@ function matches(filter: string, pattern: string, value: string): boolean {
  * matches nothing. True when the request does not have the filter.
  */
 export function matchesFilter(filters: Filters, name: string, value: string): boolean {
-  const values = valuesOf(filters, name);
+  const values = filterValues(filters, name);
   return values.length === 0 || values.some((one) => value === one || matches(name, one, value));
 }
 
 /** Whether `value` begins with one of the filter's values. True when the request does not have the filter. */
 export function matchesPrefix(filters: Filters, name: string, value: string): boolean {
-  const values = valuesOf(filters, name);
+  const values = filterValues(filters, name);
   return values.length === 0 || values.some((prefix) => value.startsWith(prefix));
 }
 
 /** Whether `labels` have every label that the filter lists, as `key` or `key=value`. */
 export function hasLabels(filters: Filters, name: string, labels: Labels | undefined): boolean {
-  return valuesOf(filters, name).every((wanted) => {
+  return filterValues(filters, name).every((wanted) => {
     const [key, value] = splitLabel(wanted);
     if (!labels || !Object.hasOwn(labels, key)) return false;
     return value === '' || labels[key] === value;
@@ -105,7 +105,9 @@ export function hasLabels(filters: Filters, name: string, labels: Labels | undef
 
 /** Whether `labels` have none of the labels that the filter lists, as `key` or `key=value`. */
 export function lacksLabels(filters: Filters, name: string, labels: Labels | undefined): boolean {
-  return valuesOf(filters, name).every((unwanted) => !hasLabels(new Map([[name, [unwanted]]]), name, labels));
+  return filterValues(filters, name).every(
+    (unwanted) => !hasLabels(new Map([[name, [unwanted]]]), name, labels),
+  );
 }
 
 const unitsMs: Record<string, number> = {
@@ -122,8 +124,8 @@ const unitsMs: Record<string, number> = {
  * The time of the filter `until`, in ms since the epoch. Clients give a time, or a duration before `nowMs` such as
  * 1h30m.
  */
-export function untilOf(filters: Filters, nowMs: number): number | undefined {
-  const [text, ...others] = valuesOf(filters, 'until');
+export function parseUntilFilter(filters: Filters, nowMs: number): number | undefined {
+  const [text, ...others] = filterValues(filters, 'until');
   if (text === undefined) return undefined;
   if (others.length > 0) throw new ShoalError('invalid-argument', 'more than one until filter specified');
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text) * 1000;
@@ -139,9 +141,9 @@ export function untilOf(filters: Filters, nowMs: number): number | undefined {
   );
 }
 
-/** The values of a filter that accepts only the words in `all`. Like Docker it ignores case. */
-export function wordsOf(filters: Filters, name: string, all: readonly string[]): string[] {
-  return valuesOf(filters, name)
+/** Returns the values of a filter that accepts only the words in `all`. Case is ignored, as in Docker. */
+export function filterWords(filters: Filters, name: string, all: readonly string[]): string[] {
+  return filterValues(filters, name)
     .filter((value) => value !== '')
     .map((value) => {
       const word = value.toLowerCase();

@@ -1,10 +1,7 @@
-/**
- * Parses clients' JSON, with errors that say where the fault is, in the words of the Docker Engine (Go's JSON
- * decoder).
- */
+/** Parses clients' JSON. Errors give the position of the fault, with the messages of the Docker Engine (Go's JSON decoder). */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 
-/** No object of the API is nested this deeply. Checked first, since recursive code would run out of stack. */
+/** No object of the API is nested this deeply. The depth is checked first, because recursive code would overflow the stack. */
 const maximumDepth = 64;
 const space = /[ \t\r\n]/;
 
@@ -20,7 +17,7 @@ export function parseJson(text: string): unknown {
   }
 }
 
-/** The syntax error in `text` in Docker's words, without its position; undefined when the JSON is valid. */
+/** Returns Docker's message for the syntax error in `text`, without the position; undefined when the JSON is valid. */
 export function jsonFault(text: string): string | undefined {
   if (depthOf(text) > maximumDepth) return 'exceeded max depth';
   return new Reader(text).fault()?.message;
@@ -63,7 +60,7 @@ class SyntaxFault extends Error {
   }
 }
 
-/** Finds the first syntax error of a text without building its value. Patterns match single characters. */
+/** Finds the first syntax error in JSON text without building the value. Each pattern matches a single character. */
 class Reader {
   readonly #text: string;
   #at = 0;
@@ -105,7 +102,7 @@ class Reader {
     while (pattern.test(this.#text[this.#at] ?? '')) this.#at++;
   }
 
-  /** Reads a value and the space around it. */
+  /** Reads a value and the whitespace around it. */
   #value(): void {
     this.#skip(space);
     const word = ['true', 'false', 'null'].find((one) => one[0] === this.#text[this.#at]);

@@ -1,7 +1,4 @@
-/**
- * Finds objects by what users type: a full id, else a full name, else the beginning of an id. Order and messages are
- * Docker's.
- */
+/** Finds objects by what users type: a full id, then a full name, then an id prefix. The order and the messages match Docker. */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { IdOf, Kind, ObjectOf } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
@@ -21,7 +18,7 @@ export function clusterObject(view: View): ObjectOf['cluster'] {
   return cluster;
 }
 
-/** The objects that `input` may mean. */
+/** Returns the objects that match `input`. */
 export function search<K extends Kind>(view: View, kind: K, input: string): ObjectOf[K][] {
   if (input === '') return [];
   const exact = view.get(kind, input as IdOf<K>);

@@ -1,7 +1,4 @@
-/**
- * Stored objects in the API's format: without the fields that only managers may see, and with what Docker adds from
- * other objects.
- */
+/** Converts stored objects to the API's format: removes manager-only fields, and adds what Docker includes from other objects. */
 
 import { isIP } from 'node:net';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
@@ -20,6 +17,7 @@ import type {
   TaskSpec,
   Version,
 } from '../../../proto/objects/objects.ts';
+import { isActive } from '../../../proto/objects/task-state.ts';
 import { lostSince } from '../../model/services/failures.ts';
 import { slotKey } from '../../model/tables.ts';
 import { reasonForList } from '../../model/task-reason.ts';
@@ -27,7 +25,7 @@ import type { View } from '../../model/view.ts';
 
 type ResponseObject = Record<string, unknown>;
 
-/** The response of GET /swarm; without the join tokens, the field Cluster of GET /info. */
+/** Returns the response of GET /swarm. Without the join tokens, it is also the field Cluster of GET /info. */
 export function clusterResponse(cluster: Cluster, options: { tokens: boolean }): ResponseObject {
   const {
     Private: _private,
@@ -63,7 +61,7 @@ export function nodeResponse(view: View, node: ClusterNode): ResponseObject {
   const status = ManagerStatus ? { ManagerStatus } : {};
   const response = { ...shown, Description: { ...Description, Engine }, ...status };
   if (Problems.length === 0) return response;
-  // Docker's clients show a node's message in every state.
+  // Problems are put into the node's status message, which Docker's clients show in every state.
   const rest = Problems.length === 1 ? '' : ` (and ${Problems.length - 1} more)`;
   const Message = node.Status.Message || `${Problems[0]!.Message}${rest}`;
   const Status = { ...node.Status, Message };
@@ -88,22 +86,22 @@ export function serviceResponse(service: Service): ResponseObject {
   };
 }
 
-/** Stored objects never change, and tools list all services every few seconds. */
+/** The JSON is cached, because stored objects never change and tools list all services every few seconds. */
 const serviceTexts = new WeakMap<Service, string>();
 
-/** `serviceResponse` as JSON, with a status if one is given. */
+/** Returns `serviceResponse` as JSON text, including `status` if it is given. */
 export function serviceJson(service: Service, status: ServiceStatus | undefined): string {
   const text = serviceTexts.get(service) ?? JSON.stringify(serviceResponse(service));
   serviceTexts.set(service, text);
   return status ? `${text.slice(0, -1)},"ServiceStatus":${JSON.stringify(status)}}` : text;
 }
 
-/** The first iteration of a job is 0, which Docker leaves out. */
+/** Docker omits the index of a job's first iteration, which is 0. */
 function iterationResponse(iteration: Version): Partial<Version> {
   return iteration.Index === 0 ? {} : iteration;
 }
 
-/** Networks are shown in the field where the client gave them, so that changing them there has an effect. */
+/** Networks are returned in the field in which the client sent them, so that editing that field takes effect. */
 function specResponse(spec: ServiceSpec): ServiceSpec {
   const { Networks, ...template } = templateResponse(spec.TaskTemplate);
   const isNamedOutside = spec.Networks !== undefined || Networks === undefined;
@@ -116,7 +114,7 @@ function templateResponse(template: TaskSpec): TaskSpec {
   const { PullOptions: _credentials, ...ContainerSpec } = template.ContainerSpec;
   const { DNSConfig } = ContainerSpec;
   if (DNSConfig?.Nameservers === undefined) return { ...template, ContainerSpec };
-  // Releases up to 0.2.0 stored any text here. The docker CLI 29 can't read a list in which one service has such a value.
+  // Releases up to 0.2.0 accepted any text as a nameserver. The docker CLI 29 can't parse a list that contains such a service.
   const Nameservers = DNSConfig.Nameservers.filter((server) => isIP(server) !== 0);
   return { ...template, ContainerSpec: { ...ContainerSpec, DNSConfig: { ...DNSConfig, Nameservers } } };
 }
@@ -151,12 +149,12 @@ export function withDefaults(service: Service): Service {
 }
 
 /**
- * The numbers of running, desired and completed tasks of a service. For a job only its present iteration counts; its
- * desired tasks are those that may run at a time (replicated) or have yet to complete (global). Running tasks of
- * nodes that are down, or whose engine does not answer, don't count: SwarmKit counts them, and a service then looks
- * complete that is not. `lost`: the result of lostNodes, for callers that go through many services.
+ * Counts a service's running, desired and completed tasks. For a job, only the current iteration counts, and the desired tasks
+ * are those that may run at once (replicated) or have yet to complete (global). Running tasks don't count if their node is down
+ * or its engine doesn't respond. SwarmKit counts them, which makes a degraded service look complete. Callers that process many
+ * services pass the result of lostNodes as `lost`.
  */
-export function statusOf(
+export function buildServiceStatus(
   view: View,
   service: Service,
   lost?: ReadonlySet<string | undefined>,
@@ -174,7 +172,7 @@ export function statusOf(
     if (State === 'running' && !isLost(task)) RunningTasks += 1;
     if (State === 'complete') completed?.add(slotKey(task));
     const mayBeWanted = Global || (GlobalJob && State !== 'complete');
-    if (mayBeWanted && task.DesiredState !== 'shutdown' && task.DesiredState !== 'remove') wanted += 1;
+    if (mayBeWanted && isActive(task)) wanted += 1;
   }
   const replicas = ReplicatedJob ? ReplicatedJob.MaxConcurrent : Replicated?.Replicas;
   const DesiredTasks = Global || GlobalJob ? wanted : (replicas ?? 1);
@@ -190,16 +188,20 @@ function isNodeLost(view: View, id: Task['NodeID']): boolean {
   return view.get('node', id)?.Status.State === 'down' || lostSince(view, id) !== undefined;
 }
 
-/**
- * A task as Docker shows it: with the reason why it waits, if it does, the spec of its revision, and its networks.
- */
+/** Returns a task in Docker's format, with the reason why it waits (if any), the spec of its revision, and its networks. */
 export function taskResponse(view: View, task: Task, now: number): ResponseObject {
   const {
     Private: _private,
     RevisionID,
     NetworksAttachments,
     AssignedGenericResources,
-    Status: { BlockedAt: _blocked, ImageDigests: _digests, PullWarning: _warning, ...Status },
+    Status: {
+      BlockedAt: _blocked,
+      ImageDigests: _digests,
+      PullWarning: _warning,
+      IsStartFailure: _failure,
+      ...Status
+    },
     Slot,
     JobIteration,
     ...shown
@@ -214,7 +216,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
   const reason = reasonForList(view, task, now);
   return {
     ...shown,
-    // The first slot of a job is 0, which Docker leaves out.
+    // Docker omits the number of a job's first slot, which is 0.
     ...(Slot ? { Slot } : {}),
     ...(JobIteration ? { JobIteration: iterationResponse(JobIteration) } : {}),
     Status: { ...Status, ...(reason === '' ? {} : { Err: reason }), PortStatus },
@@ -239,7 +241,7 @@ function attachmentResponse(view: View, attachment: NetworkAttachment): Response
   };
 }
 
-/** The driver's options from the spec, and those that were allocated. */
+/** Combines the driver options from the spec with the allocated options. */
 function driverStateOf(network: Network): Driver {
   const { Name, Options } = network.Spec.DriverConfiguration;
   const state = network.DriverState;

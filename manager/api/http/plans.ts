@@ -1,28 +1,80 @@
-/** Plans: what a change would do, and a version by which a later deploy can require that it still does the same. */
+/** Plans say what a request would do. A request can pass a plan's version to require that its effect is still the same. */
 
 import { createHash } from 'node:crypto';
-import type { Plan, RemovalPlan, ServicePreview } from '../../../proto/api/services.ts';
+import type { Request } from 'express';
+import type { ActionPlan, Plan, RemovalPlan, ServicePreview } from '../../../proto/api/services.ts';
 import type { NetworkId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { FieldChange } from '../../../proto/objects/service.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../../model/change.ts';
 import { withVersions } from '../../model/services/config-secret-versions.ts';
-import { differencesOf } from '../../model/services/spec-diff.ts';
+import { changeLine, fieldChanges, shortened } from '../../model/services/spec-diff.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import { withIds } from '../../stack/references.ts';
 import type { ManagedCluster } from '../api-host.ts';
+import { query } from './request.ts';
 
-const versionLength = 16;
+/** Describes the effect of an operation on a volume, or of removing an object that has no tasks. */
+export interface Intent {
+  /** Ids, versions or generations that distinguish the objects from later objects with the same names. Must contain no secrets. */
+  readonly identity: unknown;
+  readonly effects: readonly string[];
+}
+
+function versionOf(...parts: unknown[]): string {
+  return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 16);
+}
+
+/** Throws when the request names the version of another plan. Clients rely on the error code of each kind of plan. */
+export function requireShownPlan(request: Request, makePlan: () => Plan | Intent): void {
+  const shown = query(request, 'planVersion');
+  if (shown === '') return;
+  const plan = makePlan();
+  if ('effects' in plan) {
+    if (actionPlan(plan).Version === shown) return;
+    throw new ShoalError(
+      'conflict',
+      'the plan is out of date, because the cluster has changed since it was shown. Nothing was done: check the new plan',
+    );
+  }
+  if (plan.Version === shown) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `plan ${shown} is out of date: the cluster or the files have changed since it was shown, and the new plan is ${plan.Version}; check it and ${request.method === 'PUT' ? 'deploy' : 'try'} again`,
+  );
+}
+
+/** Returns the plan for an action. `check` throws the error with which the action would be refused. */
+export function actionPlan(intent: Intent, check: () => unknown = () => {}): ActionPlan {
+  const plan = { Version: versionOf(intent.identity, intent.effects), Effects: intent.effects };
+  try {
+    check();
+    return plan;
+  } catch (error) {
+    if (!isShoalError(error)) throw error;
+    return { ...plan, Refusal: error.message };
+  }
+}
+
+const maxNames = 10;
+
+/** Returns the sentence about `names`, or nothing if there are no names. A long list ends with the count of omitted names. */
+export function about(names: readonly string[], sentence: (list: string) => string): string[] {
+  const sorted = [...new Set(names)].sort();
+  return sorted.length === 0 ? [] : [sentence(shortList(sorted, maxNames, maxNames))];
+}
 
 /**
- * The plan for `changes`. `shown` is what else the client sees, and is part of the version. Throws the error that a
- * proposal of the changes would end with.
+ * Returns the plan for `changes`. `shown` is any other data that the client sees, and is part of the plan's version. Throws the
+ * error that a proposal of the changes would fail with.
  */
-export function planOf(cluster: ManagedCluster, changes: readonly Change[], shown: unknown): Plan {
+export function buildPlan(cluster: ManagedCluster, changes: readonly Change[], shown: unknown): Plan {
   const Services = plannedServices(cluster, changes);
-  const stable = Services.map(({ Replaced, Started, ...rest }) => ({
+  const stable = Services.map(({ Replaced, Started, Changes: _, ...rest }) => ({
     ...rest,
     Replaced: Replaced.map(({ Task, Reason }) => [Task, Reason]),
     Started: Started.map(({ Task, Reason }) => [Task, Reason]),
@@ -31,10 +83,10 @@ export function planOf(cluster: ManagedCluster, changes: readonly Change[], show
 }
 
 /**
- * As planOf, for a rollback or removal. Its version does not depend on tasks: these are needed most while tasks crash
- * or an update replaces them, and such a plan would be out of date before it could be confirmed.
+ * Like buildPlan, for a rollback or removal. The plan's version ignores tasks, because these actions are needed most while tasks
+ * are crashing or being replaced, and the plan would otherwise be outdated before the user could confirm it.
  */
-export function removalPlanOf(
+export function buildRemovalPlan(
   cluster: ManagedCluster,
   changes: readonly Change[],
   shown: unknown,
@@ -61,44 +113,37 @@ function volumeNames(view: View, { ID, Spec }: Service): string[] {
 
 function plannedServices(cluster: ManagedCluster, changes: readonly Change[]): Plan['Services'] {
   const previews = changes.length === 0 ? [] : cluster.preview(changes);
-  return previews.map((one) => ({ ...one, Differences: differences(cluster.store, one, changes) }));
+  return previews.map((one) => {
+    const fields = differences(cluster.store, one, changes);
+    return { ...one, Differences: fields.map(changeLine), Changes: fields.map(shortened) };
+  });
 }
 
 function planVersion(view: View, changes: readonly Change[], shown: unknown, effects: unknown): string {
   const specs = changes.flatMap((change) =>
     change.kind === 'service' && 'object' in change ? [withoutCredentials(change.object.Spec)] : [],
   );
-  // The revisions that the changes start from: a service that was changed in the meantime has another one.
+  // The version includes each service's current revision, so that it changes when a service is updated in the meantime.
   const base = changes.flatMap((change) => {
     if (change.kind !== 'service' || change.op === 'create' || change.op === 'merge') return [];
     const id = change.op === 'update' ? change.object.ID : change.id;
     return [view.get('service', id)?.Private.RevisionID];
   });
-  // The data of secrets stays out of the version: whoever sees it could test guesses of the data against it.
+  // Secret data is excluded from the version, because whoever sees the version could use it to test guesses of the data.
   const contents = changes.flatMap((change) =>
     change.kind === 'config' && change.op === 'create' ? [change.object.Spec.Data] : [],
   );
-  const digest = createHash('sha256').update(JSON.stringify([shown, effects, specs, base, contents]));
-  return digest.digest('hex').slice(0, versionLength);
+  return versionOf(shown, effects, specs, base, contents);
 }
 
-/** Throws 'failed-precondition' when the plan is no longer the one of `version`. */
-export function requirePlan(plan: Plan, version: string, verb = 'deploy'): void {
-  if (plan.Version === version) return;
-  throw new ShoalError(
-    'failed-precondition',
-    `plan ${version} is out of date: the cluster or the files have changed since it was shown, and the new plan is ${plan.Version}; check it and ${verb} again`,
-  );
-}
-
-function differences(view: View, preview: ServicePreview, changes: readonly Change[]): string[] {
+function differences(view: View, preview: ServicePreview, changes: readonly Change[]): FieldChange[] {
   if (preview.Action !== 'update') return [];
   const next = changes.find(
     (change) =>
       change.kind === 'service' && change.op === 'update' && change.object.Spec.Name === preview.Name,
   ) as { readonly object: { readonly Spec: ServiceSpec } } | undefined;
   const before = view.find('service', 'name', preview.Name)[0];
-  // Ids of objects that the same entry creates are made anew each time.
+  // Objects that these changes create get new ids each time they are planned, so their ids must not affect the version.
   const createdIds = changes.flatMap((change) =>
     change.op === 'create' && (change.kind === 'secret' || change.kind === 'config')
       ? [[change.object.ID as string, 'a new version' as SecretId] as const]
@@ -106,7 +151,7 @@ function differences(view: View, preview: ServicePreview, changes: readonly Chan
   );
   if (!next || !before) return [];
   const after = withVersions(next.object.Spec, new Map(createdIds));
-  return differencesOf(withNetworkNames(view, changes, before.Spec), withNetworkNames(view, changes, after));
+  return fieldChanges(withNetworkNames(view, changes, before.Spec), withNetworkNames(view, changes, after));
 }
 
 function withNetworkNames(view: View, changes: readonly Change[], spec: ServiceSpec): ServiceSpec {
@@ -121,13 +166,13 @@ function withNetworkNames(view: View, changes: readonly Change[], spec: ServiceS
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Networks } };
 }
 
-/** Keeps the order of the stored fields, which is the client's: equal files give equal text. */
+/** Keeps the fields in the order in which the client sent them, so that equal files produce equal text. */
 function withoutCredentials(spec: ServiceSpec): ServiceSpec {
   const { PullOptions: _secret, ...ContainerSpec } = spec.TaskTemplate.ContainerSpec;
   return withoutIds({ ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } });
 }
 
-/** Ids of objects that the same entry creates are made anew each time. */
+/** Removes ids from a spec, because objects that the changes create get new ids each time they are planned. */
 function withoutIds(spec: ServiceSpec): ServiceSpec {
   const blank = withIds(spec, () => '');
   return { ...blank, TaskTemplate: { ...blank.TaskTemplate, Networks: [] } };

@@ -1,7 +1,4 @@
-/**
- * Reads requests for all resources: the cluster that handles it, parameters and body. Errors are ShoalErrors in the
- * Docker Engine's words.
- */
+/** Helpers that read a request's cluster, parameters and body. Errors are ShoalErrors with the Docker Engine's messages. */
 
 import type { IncomingMessage } from 'node:http';
 import { TLSSocket } from 'node:tls';
@@ -15,6 +12,7 @@ import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import { maximumMinor } from '../../../proto/runtime/version.ts';
 import { hasStack, outsideOfStacks } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
+import { nodeNameById } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { parseJson } from './json.ts';
 
@@ -28,7 +26,7 @@ const notManagerWorker =
 /** What access control has decided for a request. */
 export interface RequestScope {
   readonly caller: Caller;
-  /** The cluster with only what the caller may see, which checks and records the caller's changes. */
+  /** Returns a cluster that shows only what the caller may see, and that checks and records the caller's changes. */
   restrict(cluster: ManagedCluster): ManagedCluster;
   record(outcome: Pick<AuditRecord, 'Result' | 'Reason'>): void;
 }
@@ -45,7 +43,7 @@ export function scopeOf(request: IncomingMessage): RequestScope {
   return scope;
 }
 
-/** Refuses a new object of another stack early: otherwise the caller would only learn that its name is taken. */
+/** Refuses to create an object in another stack. It runs early, or the caller would only learn that the name is taken. */
 export function requireOwnStack(
   request: Request,
   kind: string,
@@ -57,14 +55,14 @@ export function requireOwnStack(
   throw new ShoalError('permission-denied', outsideOfStacks(caller, `${kind} ${spec.Name}`, stack));
 }
 
-/** As unrestrictedCluster, with the rights of the request's caller. Routes use only this one. */
+/** Like unrestrictedCluster, but limited to the rights of the request's caller. Handlers must use this function. */
 export async function managedCluster(host: ApiHost, request: Request): Promise<ManagedCluster> {
   return scopeOf(request).restrict(await unrestrictedCluster(host));
 }
 
 /**
- * The cluster that this node manages, with a store that has everything acknowledged before the call. Throws the
- * reason in Docker's words when this node is no manager.
+ * Returns the cluster that this node manages, once its store has everything acknowledged before the call. Throws Docker's message
+ * when this node is not a manager.
  */
 export async function unrestrictedCluster(host: ApiHost): Promise<ManagedCluster> {
   const cluster = clusterOf(host);
@@ -104,7 +102,7 @@ export async function commit(cluster: ManagedCluster, changes: readonly Change[]
   }
 }
 
-/** A function that makes random ids. */
+/** Returns a function that generates random ids. */
 export function idMaker(host: ApiHost): <I extends Id<string>>() => I {
   return <I extends Id<string>>() => newId<I>(host.random);
 }
@@ -119,17 +117,17 @@ export function query(request: Request, name: string): string {
 }
 
 /** A path parameter. */
-export function pathOf(request: Request, name: string): string {
+export function pathParameter(request: Request, name: string): string {
   const value = (request.params as Record<string, string | string[] | undefined>)[name];
   return typeof value === 'string' ? value : '';
 }
 
-/** A flag for which Docker treats nearly every value as true. */
+/** Reads a flag for which Docker treats nearly every value as true. */
 export function looseFlag(request: Request, name: string): boolean {
   return !['', 'no', '0', 'false', 'none'].includes(query(request, name).trim().toLowerCase());
 }
 
-/** A flag for which Docker accepts only booleans. */
+/** Reads a flag for which Docker accepts only booleans. */
 export function strictFlag(request: Request, name: string): boolean {
   const value = query(request, name);
   if (['', '0', 'f', 'F', 'false', 'FALSE', 'False'].includes(value)) return false;
@@ -137,8 +135,8 @@ export function strictFlag(request: Request, name: string): boolean {
   throw new ShoalError('invalid-argument', `invalid value for ${name}: ${value}`);
 }
 
-/** The version of the object in an update's query. */
-export function versionOf(request: Request, what: string): number {
+/** Reads the object version from the query string of an update request. */
+export function versionParameter(request: Request, what: string): number {
   const raw = query(request, 'version');
   if (/^\d+$/.test(raw) && Number.isSafeInteger(Number(raw))) return Number(raw);
   if (what === 'secret' || what === 'config') {
@@ -151,12 +149,12 @@ export function versionOf(request: Request, what: string): number {
   );
 }
 
-/** The minor version in the path; the newest of this API when the path has none. */
+/** Returns the minor API version in the path, or the newest supported version if the path has none. */
 export function apiVersion(request: Request): number {
   return requestedVersion(request) ?? maximumMinor;
 }
 
-/** As apiVersion; undefined when the path has none. */
+/** Like apiVersion, but returns undefined if the path has no version. */
 export function requestedVersion(request: Request): number | undefined {
   return (request as Request & { apiMinor?: number }).apiMinor;
 }
@@ -185,10 +183,7 @@ export function jsonBody(request: Request): unknown {
   return parseJson(text);
 }
 
-/**
- * The spec in an update's body. dockerode repeats the query parameter `version` in the body; it is dropped when both
- * are equal.
- */
+/** Returns the spec in an update's body. dockerode repeats the query's `version` in the body, so an equal value is dropped. */
 export function specBody(request: Request): unknown {
   const body = jsonBody(request);
   if (typeof body !== 'object' || body === null || Array.isArray(body)) return body;
@@ -204,12 +199,8 @@ function decode(bytes: Uint8Array): string {
   }
 }
 
-/**
- * The author of a change: the name in the client's certificate, or the node whose local socket the request came
- * through.
- */
+/** Returns a change's author: the name in the client's certificate, or the node whose local socket received the request. */
 export function authorOf(request: Request, cluster: ManagedCluster): string {
   if (request.socket instanceof TLSSocket) return scopeOf(request).caller.Name;
-  const node = cluster.store.get('node', cluster.nodeId);
-  return `local socket of node ${node?.Description.Hostname || cluster.nodeId}`;
+  return `local socket of node ${nodeNameById(cluster.store, cluster.nodeId)}`;
 }

@@ -1,7 +1,7 @@
 /**
- * The one way to send a response in pieces and to end it. In: a route's function that produces the pieces. Out: the
- * response, with backpressure, and a signal that tells the route to release what it holds. A client may leave at any
- * time, also while its request still waits for the leader, so no route listens for `close` itself.
+ * The only mechanism for streaming a response and ending it. In: a handler's function that produces the chunks. Out: the
+ * response, with backpressure, and a signal that tells the handler to release its resources. A client may disconnect at any time,
+ * even while its request still waits for the leader, so no handler listens for `close` itself.
  */
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
@@ -11,9 +11,9 @@ import type { Duplex } from 'node:stream';
 const batchSize = 250;
 
 export interface ResponseStream {
-  /** Aborts when the client has left or the response has ended. It may be aborted from the start. */
+  /** Aborts when the client has disconnected or the response has ended. The signal may be aborted from the start. */
   readonly signal: AbortSignal;
-  /** Calls `release` when `signal` aborts, or at once if it has. */
+  /** Calls `release` when `signal` aborts, or at once if it is already aborted. */
   onEnd(release: () => void): void;
   /** Sends the headers. An error that is thrown before this call becomes an ordinary error response. */
   begin(contentType: string): void;
@@ -23,7 +23,7 @@ export interface ResponseStream {
 
 /** Calls `action` once when a response or a hijacked connection is closed, or at once if it is closed already. */
 export function whenClosed(exchange: ServerResponse | Duplex, action: () => void): void {
-  // A pipelined response that still waits for its turn is not told that its connection has closed.
+  // A pipelined response that still waits for its turn receives no event when its connection closes.
   const parts = 'req' in exchange && !exchange.socket ? [exchange, exchange.req.socket] : [exchange];
   const closed = (): void => {
     for (const part of parts) part.off('close', closed);
@@ -39,8 +39,8 @@ export function whenAborted(signal: AbortSignal, action: () => void): void {
 }
 
 /**
- * Ends the response when `produce` returns. Its errors are thrown unless the client has left. After `begin`, the API's
- * error handler closes the connection for them, so that an incomplete response does not look complete.
+ * Ends the response when `produce` returns. Errors of `produce` are rethrown unless the client has disconnected. For an error
+ * after `begin`, the API's error handler closes the connection, so that an incomplete response does not look complete.
  */
 export async function streamResponse(
   response: ServerResponse,

@@ -1,4 +1,4 @@
-/** Schemas of all request bodies but services': swarm, nodes, networks, secrets, configs, stacks. */
+/** Schemas of all request bodies except service specs: swarm, nodes, networks, secrets, configs, stacks. */
 import * as z from 'zod';
 import type {
   ConfigSpec,
@@ -60,7 +60,7 @@ const swarmSpec = z.strictObject({
     .optional(),
   TaskDefaults: z.strictObject({ LogDriver: driver }).optional(),
   EncryptionConfig: z.strictObject({ AutoLockManagers: flag }).optional(),
-  // Obsolete since join tokens exist, but dockerode's examples still send it.
+  // Join tokens made this field obsolete, but dockerode's examples still send it.
   AcceptancePolicy: z
     .unknown()
     .transform(() => undefined)
@@ -210,11 +210,11 @@ export interface StackRequest {
     readonly Networks: unknown[];
     readonly Secrets: unknown[];
     readonly Configs: unknown[];
-    /** `kind name` (e.g. `network shop_back`) → its position in the compose files, for error messages. */
+    /** Maps `kind name` (such as `network shop_back`) to the object's position in the compose files, for error messages. */
     readonly Places?: Record<string, string>;
   };
   readonly Prune?: boolean;
-  /** Name of a service → credentials of its image's registry, as X-Registry-Auth carries them. */
+  /** Maps each service's name to the registry credentials for its image, in the format of X-Registry-Auth. */
   readonly Credentials?: Record<string, string>;
 }
 

@@ -3,13 +3,14 @@
  * counts as missing, as in Docker. An unknown field is an error that gives its path. A field that Docker supports and
  * Shoal does not is an error that says so, unless its value is empty.
  */
+
 import * as z from 'zod';
 import { type ErrorCode, ShoalError } from '../../../proto/runtime/errors.ts';
-import { withKnownCase } from './field-case.ts';
+import { firstItems } from '../../../proto/syntax/wording.ts';
 
 const maximumIssuesReported = 3;
 
-/** Data that custom checks attach to an issue. With a code, the issue's message alone becomes the error. */
+/** Data that custom checks attach to a zod issue. If `code` is set, the error contains only that issue's message. */
 interface IssueParams {
   readonly code?: ErrorCode;
 }
@@ -32,10 +33,8 @@ function paramsOf(issue: z.core.$ZodIssue): IssueParams {
 
 function describe(what: string, issue: z.core.$ZodIssue): string {
   if (issue.code === 'unrecognized_keys') {
-    const reported = issue.keys.slice(0, maximumIssuesReported);
-    const more = issue.keys.length - reported.length;
-    const words = reported.map((key) => `unknown field ${pathOf(what, [...issue.path, key])}`);
-    return [...words, ...(more > 0 ? [`and ${more} more`] : [])].join(', ');
+    const words = issue.keys.map((key) => `unknown field ${pathOf(what, [...issue.path, key])}`);
+    return firstItems(words, maximumIssuesReported).join(', ');
   }
   return `${pathOf(what, issue.path)}: ${issue.message.replace(/^Invalid input: /, '')}`;
 }
@@ -64,7 +63,7 @@ function dropUndefined(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, field]) => [key, dropUndefined(field)]));
 }
 
-/** Whether a value is Go's zero value, or a structure that contains nothing else. */
+/** Whether a value is Go's zero value, or a structure that contains only zero values. */
 export function isZero(value: unknown): boolean {
   if (value === undefined || value === null || value === '' || value === 0 || value === false) return true;
   return typeof value === 'object' && Object.values(value).every(isZero);
@@ -82,7 +81,7 @@ export function unsupported(reason: string): z.ZodType<undefined> {
     .optional() as unknown as z.ZodType<undefined>;
 }
 
-/** One of `words`; `fallback` when it is missing or empty. */
+/** A field that must be one of `words`. A missing or empty value becomes `fallback`. */
 export function oneOf(words: readonly string[], fallback?: string): z.ZodType<string | undefined> {
   return z
     .string()
@@ -99,20 +98,65 @@ export const optionalText = text.optional();
 export const flag = z.boolean().optional();
 export const texts = z.array(text).optional();
 export const map = z.record(text, text).optional();
-/** Labels, stored even when there are none, as in Docker. */
+/** Labels default to an empty object, because Docker stores them even when there are none. */
 export const labels = z.record(text, text).optional().default({});
 export const count = z.int().min(0);
 export const optionalCount = count.optional();
 export const integer = z.int().optional();
-/** Nanoseconds in Go's range. JavaScript rounds values above 104 days slightly, which does not matter. */
+/** A duration in nanoseconds, within Go's range. JavaScript slightly rounds values above 104 days, which is harmless. */
 export const duration = z
   .number()
   .refine((value) => Number.isInteger(value) && Math.abs(value) < 2 ** 63, {
-    error: 'must be a whole number of nanoseconds, of 292 years at most',
+    error: 'must be a whole number of nanoseconds, at most 292 years',
   })
   .optional();
-/** For fields that have 32 bits in Docker's clients and agents. */
+/** An integer field that has 32 bits in Docker's clients and agents. */
 export const smallInteger = z.int32().optional();
 /** Permissions of a file. */
 export const fileMode = count.max(2 ** 32 - 1).optional();
 export const driver = z.strictObject({ Name: optionalText.default(''), Options: map }).optional();
+
+/** The parts of a schema's definition that are needed here. */
+interface Definition {
+  readonly type: string;
+  readonly shape?: Record<string, z.ZodType>;
+  readonly innerType?: z.ZodType;
+  readonly element?: z.ZodType;
+  readonly in?: z.ZodType;
+}
+
+/**
+ * Renames the fields of `value` to the letter case that `schema` uses. Unknown fields and the keys of maps stay unchanged. If a
+ * field occurs in two spellings, the later one wins. Docker ignores case, and clients depend on that: python-docker writes a
+ * service's mode as {"replicated": …}.
+ */
+function withKnownCase(schema: z.ZodType, value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  const definition = schema.def as unknown as Definition;
+  const inner = definition.innerType ?? definition.in;
+  if (inner) return withKnownCase(inner, value);
+  if (definition.type === 'array' && Array.isArray(value)) {
+    return value.map((item) => withKnownCase(definition.element!, item));
+  }
+  const { shape } = definition;
+  if (!shape || Array.isArray(value)) return value;
+  const names = namesOf(shape);
+  return Object.fromEntries(
+    Object.entries(value).map(([key, field]) => {
+      const name = Object.hasOwn(shape, key) ? key : names.get(key.toLowerCase());
+      return name === undefined ? [key, field] : [name, withKnownCase(shape[name]!, field)];
+    }),
+  );
+}
+
+/** Caches each shape's field names by their lower-case form. Schemas are created once, so each shape is computed once. */
+const namesByShape = new WeakMap<object, ReadonlyMap<string, string>>();
+
+function namesOf(shape: Record<string, z.ZodType>): ReadonlyMap<string, string> {
+  let names = namesByShape.get(shape);
+  if (!names) {
+    names = new Map(Object.keys(shape).map((name) => [name.toLowerCase(), name]));
+    namesByShape.set(shape, names);
+  }
+  return names;
+}

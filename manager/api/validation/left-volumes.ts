@@ -1,4 +1,4 @@
-/** Says where the data stays when an update or a rollback gives a service another mount, or none, at a path. Pure. */
+/** Tells users where their data stays when an update or rollback changes or removes a service's mount at a path. Pure. */
 import type { Mount, Service } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -26,11 +26,11 @@ function leftVolumes(before: View, service: Service): string[] {
       next?.isLocal && !volumeNamed(before, next.name) && nodesWithData(before, next.name).length === 0;
     const present = next ? `; it is now ${isNew ? 'the empty ' : ''}volume ${next.name}` : '';
     const copy = `, or replace the data of ${next?.name} with \`shoal volume export --stop ${name} - | shoal volume import --force ${next?.name} -\``;
-    return `service ${service.Spec.Name}: ${Target} was ${volume.Path ?? `volume ${name}`}, which keeps its data on node ${ownerName(before, volume)}${present}. To continue with that data, mount ${volume.Path ?? name} again${isLocal && next?.isLocal ? copy : ''}`;
+    return `service ${service.Spec.Name}: ${Target} was mounted from ${volume.Path ?? `volume ${name}`}, which keeps its data on node ${ownerName(before, volume)}${present}. To continue with that data, mount ${volume.Path ?? name} again${isLocal && next?.isLocal ? copy : ''}`;
   });
 }
 
-/** With the names that they have in the first slot. */
+/** Returns the service's named mounts, with the names that they have in the first slot. */
 function namedMounts({ ID, Spec }: Service): { name: string; isLocal: boolean; mount: Mount }[] {
   const { Mounts = [] } = Spec.TaskTemplate.ContainerSpec ?? {};
   return volumeMountsOf(Spec, ID).map(({ nameIn, isLocal, target }) => ({

@@ -3,6 +3,7 @@
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { capital } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 import { scheduleOfLabels } from '../../model/volumes/backup-policy.ts';
@@ -13,10 +14,10 @@ import { backupLabel, mountWarnings, unsavedData } from '../../model/volumes/mou
 import { SpeculativeView } from '../../store/speculative-view.ts';
 import { leftVolumeWarnings } from './left-volumes.ts';
 
-/** A service may ask for any number of replicas, and the check must not hold up the manager. */
+/** Only this many slots are checked, because a service may have any number of replicas and the check must not block the manager. */
 const checkedSlots = 100;
 
-/** The warnings for the services with the names of `specs`, as they will be after `changes`. */
+/** Returns the warnings for the services that `specs` name, in their state after `changes`. */
 export function mountWarningsAfter(
   view: View,
   changes: readonly Change[],
@@ -41,17 +42,13 @@ export function mountWarningsAfter(
       ...endedBackups(view, service),
       ...doubtfulAdoptions(after, service),
     ])
-    .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capitalized(Remedy)}`)
+    .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capital(Remedy)}`)
     .concat(left);
 }
 
-function capitalized(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
-}
-
 /**
- * Names the copies that a service is about to adopt although they may be left from a removed volume. They can't be
- * refused: 0.3.0 remembers no removals, and the right data of a restored or new cluster has unknown markers too.
+ * Warns about copies that a service is about to adopt but that may be left from a removed volume. Adoption can't be refused:
+ * 0.3.0 records no removals, and valid data in a restored or new cluster has unknown markers too.
  */
 function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
   const slots = Array.from(
@@ -65,18 +62,24 @@ function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
     if (!copyOn(node, name)?.Marker && view.find('removedVolume', 'name', name).length === 0) return [];
     return {
       Service: Spec.Name,
-      Message: `it starts on the existing volume ${name} on node ${nodeName(node)}, which may be left from a removed volume or an earlier cluster`,
+      Message: `it starts on the existing volume ${name} on node ${nodeName(node)}, which may be left over from a removed volume or an earlier cluster`,
       Remedy: `if it has started on the wrong data, remove the service, run "shoal volume rm ${name}", and deploy it again`,
     };
   });
 }
 
-/** A deploy replaces all labels, also those that were set with flags. `before` is the store without the change. */
+/** Warns about lost backup labels: a deploy replaces all labels, even those set with flags. `before` is the store before the change. */
 function endedBackups(before: View, { ID, Spec }: Service): MountWarning[] {
   const former = before.get('service', ID)?.Spec.Labels ?? {};
   const lost = Object.keys(former).filter((label) => backupLabel.test(label) && !(label in Spec.Labels));
   if (lost.length === 0) return [];
-  const effect = lost.includes('shoal.backup') ? 'its scheduled backups end' : 'its backups change';
+  const effect = lost.includes('shoal.backup') ? 'its scheduled backups stop' : 'its backups change';
   const Remedy = 'to keep a label, put it under deploy.labels in the compose file';
-  return [{ Service: Spec.Name, Message: `${effect}, because it loses ${lost.join(', ')}`, Remedy }];
+  return [
+    {
+      Service: Spec.Name,
+      Message: `${effect}, because this update removes these labels: ${lost.join(', ')}`,
+      Remedy,
+    },
+  ];
 }

@@ -13,11 +13,11 @@ import { checkName, invalid } from './spec-validation.ts';
 
 const mtuOption = 'com.docker.network.driver.mtu';
 const knownDriverOptions = [mtuOption, encryptedOption];
-/** With a larger subnet nodes would lose their routes to other hosts. */
+/** The shortest allowed prefix per IP family. A larger subnet would make nodes lose their routes to other hosts. */
 const shortestPrefix = { 4: 8, 6: 7 } as const;
 export const largestSubnet = shortestPrefix[4];
 
-/** Checks a network's spec. Throws ShoalError, in SwarmKit's words where SwarmKit has a message. */
+/** Checks a network's spec. Throws ShoalError, with SwarmKit's message where SwarmKit has one. */
 export function checkNetwork(spec: NetworkSpec): void {
   if (spec.Ingress && spec.Attachable) throw invalid('ingress network cannot be attachable');
   checkName(spec.Name);
@@ -59,15 +59,12 @@ export function checkNetwork(spec: NetworkSpec): void {
   checkApart(configs);
 }
 
-/**
- * Checks an address pool from which networks get subnets of /`size`. It can't be changed after the cluster was
- * created.
- */
+/** Checks an address pool that is split into subnets of /`size`. The pool can't be changed after the cluster is created. */
 export function checkPool(pool: string, size: number): void {
   const { family, prefixBits = 0 } = parseSubnet(pool) ?? {};
   const fault = (reason: string) =>
     new ShoalError('invalid-argument', `invalid default address pool "${pool}": ${reason}`);
-  if (family !== 4) throw fault('a subnet is needed, e.g. 10.20.0.0/16');
+  if (family !== 4) throw fault('specify a subnet, e.g. 10.20.0.0/16');
   if (prefixBits < largestSubnet) throw fault(`/${largestSubnet} is the largest possible pool`);
   if (prefixBits > size) throw fault(`no subnet of /${size} fits into it (--default-addr-pool-mask-length)`);
 }
@@ -78,7 +75,7 @@ function checkAddresses(config: IPAMConfig): void {
   if (!subnet) throw invalid(`ipam configuration: invalid subnet ${Subnet}`);
   if (subnet.prefixBits < shortestPrefix[subnet.family]) {
     throw invalid(
-      `ipam configuration: subnet ${Subnet} is too large: nodes would no longer reach other hosts with addresses in it; /${shortestPrefix[subnet.family]} is the largest`,
+      `ipam configuration: subnet ${Subnet} is too large: nodes would no longer reach other hosts with addresses in it; the largest allowed subnet is /${shortestPrefix[subnet.family]}`,
     );
   }
   const refuse = (what: string, value: string): never => {

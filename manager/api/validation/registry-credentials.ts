@@ -5,6 +5,7 @@
 import type { Request } from 'express';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { withPullOptions } from '../../model/services/service-changes.ts';
 import { query } from '../http/request.ts';
 
 /** The credentials in a request; empty when it has none. */
@@ -13,7 +14,7 @@ export function registryAuthOf(request: Request): string {
   return typeof header === 'string' ? header : '';
 }
 
-/** The credentials in an update; without any, those of the service's present or previous spec. */
+/** Returns the credentials in an update request, or else the credentials of the service's current or previous spec. */
 export function inheritedCredentials(request: Request, service: Service): string {
   const given = registryAuthOf(request);
   if (given !== '') return given;
@@ -32,10 +33,7 @@ export function storedCredentials(spec: ServiceSpec | undefined): string {
   return spec?.TaskTemplate.ContainerSpec.PullOptions?.RegistryAuth ?? '';
 }
 
-/** The spec with these credentials; unchanged when they are empty. */
+/** Returns the spec with the given credentials, or the unchanged spec if the credentials are empty. */
 export function withCredentials(spec: ServiceSpec, RegistryAuth: string): ServiceSpec {
-  if (RegistryAuth === '') return spec;
-  const { TaskTemplate } = spec;
-  const ContainerSpec = { ...TaskTemplate.ContainerSpec, PullOptions: { RegistryAuth } };
-  return { ...spec, TaskTemplate: { ...TaskTemplate, ContainerSpec } };
+  return RegistryAuth === '' ? spec : withPullOptions(spec, { RegistryAuth });
 }

@@ -3,20 +3,20 @@
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { Network, Service } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { plural } from '../../../proto/syntax/wording.ts';
 import type { View } from '../../model/view.ts';
 
-/** Throws, in Docker's words, when services use the secret or config. */
+/** Throws Docker's error message when services use the secret or config. */
 export function refuseUsedData(what: 'secret' | 'config', name: string, users: readonly Service[]): void {
   if (users.length === 0) return;
   const names = users.map((service) => service.Spec.Name).join(', ');
-  const services = users.length === 1 ? 'service' : 'services';
+  const services = plural(users.length, 'service');
   throw swarmError('in-use', `${what} '${name}' is in use by the following ${services}: ${names}`);
 }
 
 /**
- * The first service, task or other container that uses a network, in Docker's words; undefined when there is none.
- * Tasks of a removed service don't count: they are being stopped, and `stack rm` removes the network right after the
- * service.
+ * Describes, with Docker's text, the first service, task or container that uses a network; undefined if the network is unused.
+ * Tasks of a removed service don't count: they are being stopped, and `stack rm` removes the network right after the service.
  */
 export function networkUser(view: View, network: Network): string | undefined {
   const service = view.find('service', 'network', network.ID)[0];

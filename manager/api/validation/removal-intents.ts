@@ -8,7 +8,7 @@ import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { type DataKind, earlierRemovals } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
 import { unrecordedOnlyOn } from '../../model/volumes/records.ts';
-import { about, type Intent } from '../http/action-plans.ts';
+import { about, type Intent } from '../http/plans.ts';
 
 export function nodeRemoval(view: View, node: ClusterNode): Intent {
   const name = nodeName(node);

@@ -121,7 +121,7 @@ const configReference = z.strictObject({
 });
 
 const containerSpec = z.strictObject({
-  // Docker's published API definition writes HealthCheck, its own clients Healthcheck. Docker accepts both.
+  // Docker's API definition spells this field HealthCheck, while its clients send Healthcheck. Docker accepts both.
   HealthCheck: healthcheck,
   Image: optionalText.default(''),
   Labels: map,
@@ -162,7 +162,7 @@ const containerSpec = z.strictObject({
 
 const genericResource = z.strictObject({
   NamedResourceSpec: z.strictObject({ Kind: text, Value: text }).optional(),
-  // Docker's client leaves out a 0.
+  // Docker's client omits `Value` when it is 0.
   DiscreteResourceSpec: z.strictObject({ Kind: text, Value: count.default(0) }).optional(),
 });
 
@@ -203,7 +203,7 @@ const networkAttachments = z
 const taskTemplate = z.strictObject({
   ContainerSpec: containerSpec.prefault({} as never),
   PluginSpec: unsupported('plugins as services are not supported by Shoal'),
-  NetworkAttachmentSpec: unsupported('is made by the engine itself, not by a client'),
+  NetworkAttachmentSpec: unsupported('can be set only by the engine itself, not by a client'),
   Resources: resources,
   RestartPolicy: z
     .strictObject({
@@ -227,7 +227,7 @@ const taskTemplate = z.strictObject({
     .default('container'),
 });
 
-/** No upper limit here: the error for the cluster's own limit explains it better. */
+/** The schema sets no upper limit, because the check of the cluster's limit gives a clearer error. */
 const tasks = z
   .number()
   .refine((value) => Number.isInteger(value) && value >= 0, { error: 'must be a whole number' })
@@ -276,7 +276,7 @@ const serviceSpec = z.strictObject({
     .strictObject({
       Mode: oneOf(['vip', 'dnsrr'], 'vip'),
       Ports: z.array(port).optional(),
-      // The name of Ports in a draft of Docker's API. Clients that still send it get a warning.
+      // A draft of Docker's API used this name for Ports. Clients that still send it get a warning.
       ExposedPorts: z
         .unknown()
         .transform(() => undefined)
@@ -291,7 +291,7 @@ export function readServiceSpec(body: unknown, what = 'ServiceSpec'): ServiceSpe
   return { ...spec, Mode: modeOf(spec.Mode) };
 }
 
-/** A mode with explicit numbers, as Docker stores it. The default is one task. */
+/** Fills in the mode's default numbers, as Docker does when it stores a spec. The default is one task. */
 function modeOf(mode: ServiceMode): ServiceMode {
   if (Object.keys(mode).length === 0 || mode.Replicated) {
     return { ...mode, Replicated: { Replicas: 1, ...mode.Replicated } };

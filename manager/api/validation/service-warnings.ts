@@ -9,7 +9,7 @@ import type { View } from '../../model/view.ts';
 import { isZero } from './fields.ts';
 import { mountFault } from './spec-validation.ts';
 
-/** The warnings for `spec`, which was read from `body`, in the cluster that `view` shows. */
+/** Returns the warnings for `spec`. `body` is the request body from which the spec was read. */
 export function serviceWarnings(view: View, body: unknown, spec: ServiceSpec): string[] {
   const endpoint = (body as { EndpointSpec?: { ExposedPorts?: unknown } } | null)?.EndpointSpec;
   const obsolete = isZero(endpoint?.ExposedPorts)
@@ -24,7 +24,7 @@ export function serviceWarnings(view: View, body: unknown, spec: ServiceSpec): s
     .filter((resource) => resource !== undefined)
     .map(
       ({ Kind, Value }) =>
-        `services reserve a number of ${Kind}: the task gets any one of them, not necessarily ${Value}`,
+        `services can only reserve an amount of ${Kind}: the task gets any free unit, not necessarily ${Value}`,
     );
   const blocked = blockedUpdateWarning(view, spec);
   return [
@@ -38,7 +38,7 @@ export function serviceWarnings(view: View, body: unknown, spec: ServiceSpec): s
   ];
 }
 
-/** The release from which the agent of stock engines heeds settings for swap. */
+/** The first Docker release whose agent applies swap settings. */
 const firstWithSwap = 29;
 
 function ignoredSwap(view: View, spec: ServiceSpec): string[] {

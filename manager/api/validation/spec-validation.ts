@@ -33,6 +33,7 @@ import {
   serviceOption,
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { plural } from '../../../proto/syntax/wording.ts';
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
@@ -102,7 +103,7 @@ export function checkAllowed(view: View, spec: ServiceSpec): void {
   requireRouteSupport(view, spec);
 }
 
-/** A service may have as many replicas as the cluster allows, or as it has already. */
+/** A service may have as many replicas as the cluster allows, or keep its current number if that is higher. */
 function checkScale(view: View, spec: ServiceSpec): void {
   const before = view.find('service', 'name', spec.Name)[0]?.Spec;
   const fault = scaleFault(spec, before, maxReplicasOf(view.cluster()?.Spec));
@@ -125,10 +126,7 @@ function checkPrivileges(view: View, spec: ServiceSpec): void {
   }
 }
 
-/**
- * Checks that need no other objects. In a stack, secrets and configs may not have an id yet (`references:
- * 'by-name'`).
- */
+/** Runs the checks that need no other objects. With 'by-name', secrets and configs may lack ids, as they do in a new stack. */
 export function checkServiceShape(spec: ServiceSpec, references: 'by-id' | 'by-name' = 'by-id'): void {
   checkName(spec.Name);
   readServiceOptions(spec.Labels);
@@ -264,8 +262,8 @@ function checkContainer(task: TaskSpec, references: 'by-id' | 'by-name'): void {
 }
 
 /**
- * The error that the engine will report for a mount in every task. Docker accepts such a service, so this is only a
- * warning. In a stack from our own client it is an error, because there the user has the file at hand.
+ * Returns the error that the engine will report for this mount in every task. Docker accepts such a service, so the API only
+ * warns. In a stack from our own client the fault is an error, because the user can correct the file right away.
  */
 export function mountFault(mount: Mount): string | undefined {
   if (!mount.Target.startsWith('/')) return `mount path must be absolute: ${JSON.stringify(mount.Target)}`;
@@ -299,7 +297,7 @@ function checkPorts(spec: ServiceSpec): void {
   const available = openPorts.last - openPorts.first + 1;
   if (open > available) {
     throw invalid(
-      `EndpointSpec: ${open} ports are published without a number, and managers can assign only ${available} (${openPorts.first} to ${openPorts.last}): give their numbers`,
+      `EndpointSpec: ${open} ports are published without a number, and managers can assign only ${available} (${openPorts.first} to ${openPorts.last}): specify the published port numbers`,
     );
   }
   if (ports.length > mostPorts) {
@@ -315,7 +313,7 @@ function checkPorts(spec: ServiceSpec): void {
     if (usesProxyProtocol && isIngressPort(port) && (port.Protocol ?? 'tcp') !== 'tcp') {
       const name = `${port.PublishedPort || port.TargetPort}/${port.Protocol}`;
       throw invalid(
-        `EndpointSpec: port ${name} is published in ingress mode by a service with the label shoal.ingress=proxy-protocol, which works with TCP only, because the header precedes a connection's data. Publish it with mode=host, or in a separate service`,
+        `EndpointSpec: port ${name} is published in ingress mode by a service with the label shoal.ingress=proxy-protocol, which works with TCP only, because the PROXY header is sent at the start of a connection. Publish the port with mode=host, or in a separate service`,
       );
     }
     if (!port.PublishedPort) continue;
@@ -352,14 +350,14 @@ function checkReferences(view: View, task: TaskSpec): void {
   );
 }
 
-/** A service that keeps an earlier version of a secret or config refers to it by its original name. */
+/** A service that still uses an earlier version of a secret or config refers to that version by the original name. */
 function isNamed(object: { Spec: { Name: string } } | undefined, name: string): boolean {
   return object !== undefined && (object.Spec.Name === name || withoutNumber(object.Spec.Name) === name);
 }
 
 function refuseMissing(what: string, names: readonly string[]): void {
   if (names.length === 0) return;
-  throw invalid(`${what}${names.length === 1 ? '' : 's'} not found: ${names.join(', ')}`);
+  throw invalid(`${plural(names.length, what)} not found: ${names.join(', ')}`);
 }
 
 function resolveNetwork(view: View, attachment: NetworkAttachmentConfig): NetworkAttachmentConfig {

@@ -1,4 +1,4 @@
-/** Checks of all specs that a stack or an import can create. */
+/** Provides the checks for each kind of spec that a stack or an import can create. */
 
 import { requireStoredImage } from '../../model/images/image-use.ts';
 import type { View } from '../../model/view.ts';
@@ -6,7 +6,7 @@ import type { SpecChecks } from '../../stack/plan.ts';
 import { checkNetwork } from './network-validation.ts';
 import { checkAllowed, checkConfig, checkSecret, checkServiceShape } from './spec-validation.ts';
 
-/** `isPreview`: an image may be one that has yet to be built. */
+/** With `isPreview`, a spec may name an image that has not been built yet. */
 export function stackObjectChecks(view: View, isPreview = false): SpecChecks {
   return {
     service: (spec) => {

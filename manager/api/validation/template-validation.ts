@@ -1,6 +1,6 @@
 /**
- * Checks templates. Agents expand them for each task; a template that no task could expand is refused when the
- * service, config or secret is created, with its position.
+ * Validates templates, which agents expand for each task. If no task could expand a template, creating its service, config or
+ * secret fails with the template's position.
  */
 
 import { swarmError } from '../../../proto/api/http-errors.ts';
@@ -42,7 +42,7 @@ function attempt(field: string, text: string, expand: () => void): void {
   }
 }
 
-/** Checks the data of a templated secret or config without a service: which ones will use it is unknown. */
+/** Checks the data of a templated secret or config without a service, because its future services are unknown. */
 export function checkDataTemplate(what: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
   if (!spec.Templating) return;
   const text = textOf(spec);

@@ -1,19 +1,23 @@
 /**
- * Attachments of containers that are no tasks (`docker run --network`) to attachable networks. They are stored with
- * their node, and their addresses are claimed like those of tasks. In: the complete list of an agent's requests, each
- * time it changes. Out: changes of the node, one at a time, and for each request its addresses or an error.
+ * Attaches standalone containers (`docker run --network`) to attachable networks. Attachments are stored with their node, and
+ * their addresses are claimed like tasks' addresses. In: an agent's complete list of requests, whenever it changes. Out: changes
+ * of the node, one at a time, and the addresses or an error for each request.
  */
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import { canEncrypt, dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode, ContainerAttachment, Network } from '../../../proto/objects/objects.ts';
-import { encryptedOption } from '../../../proto/objects/objects.ts';
+import {
+  type ClusterNode,
+  type ContainerAttachment,
+  isEncrypted,
+  type Network,
+} from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { View } from '../../model/view.ts';
 import type { StatusChange } from '../status-batch.ts';
 
-/** Limits of what is stored for a node, whatever it sends. */
+/** Limits on the data stored per node, however much its agent sends. */
 const maxAttachments = 1_000;
 const maxNames = 20;
 const maxNameCharacters = 255;
@@ -22,7 +26,7 @@ export interface ContainerAttachmentsOptions {
   readonly store: View;
   /** Resolves when the change is committed. */
   readonly commit: (change: StatusChange) => Promise<void>;
-  /** Called when the node has to be sent a refusal, which is not in the store. */
+  /** Called when a request is refused. Refusals are not stored, so no commit would otherwise cause them to be sent. */
   readonly onRefused: (nodeId: NodeId) => void;
 }
 
@@ -30,7 +34,7 @@ export class AttachmentRecords {
   readonly #options: ContainerAttachmentsOptions;
   readonly #requested = new Map<NodeId, readonly AttachmentRequest[]>();
   readonly #processing = new Set<NodeId>();
-  /** By node and attachment id, why a request was refused. */
+  /** The errors of refused requests, by node and attachment id. */
   readonly #refused = new Map<NodeId, Map<string, ShoalError>>();
 
   constructor(options: ContainerAttachmentsOptions) {
@@ -49,7 +53,7 @@ export class AttachmentRecords {
     this.#refused.clear();
   }
 
-  /** The responses to those of the node's requests that have been decided. */
+  /** Returns the responses to the node's requests, except for requests that are still undecided. */
   responses(node: ClusterNode): Attachment[] {
     const asked = new Set(node.ContainerAttachments?.map(({ ID }) => ID));
     const stored = (node.ContainerAddresses ?? [])
@@ -110,7 +114,7 @@ export class AttachmentRecords {
   }
 }
 
-/** An attachment without addresses, which the allocator assigns. Throws an error for the user. */
+/** Creates an attachment without addresses; the allocator assigns them later. Errors are worded for the user. */
 function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest): ContainerAttachment {
   const asked = request.network ?? '';
   const network = view.get('network', asId<NetworkId>(asked)) ?? view.find('network', 'name', asked)[0];
@@ -132,7 +136,7 @@ function namesOf({ names = [] }: AttachmentRequest): string[] {
   return names.slice(0, maxNames).map((name) => name.slice(0, maxNameCharacters));
 }
 
-/** A container gets further names when it is created. An agent that has just restarted sends none. */
+/** Updates the DNS names, because a container gains names when it is created. Ignores the empty list of a restarted agent. */
 function withNames(stored: ContainerAttachment, Names: string[]): ContainerAttachment {
   return Names.length === 0 || Names.join() === stored.Names.join() ? stored : { ...stored, Names };
 }
@@ -143,10 +147,10 @@ function requireCapabilities(node: ClusterNode, { Spec }: Network): void {
   if (plane.kind !== 'vxlan') {
     throw new ShoalError(
       'permission-denied',
-      `node ${host} has no networks between hosts: its containers can't join network ${Spec.Name}; "node inspect" shows what is missing`,
+      `node ${host} has no overlay networks: its containers can't join network ${Spec.Name}; "node inspect" shows what is missing`,
     );
   }
-  if (Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined && !canEncrypt(node, plane)) {
+  if (isEncrypted({ Spec }) && !canEncrypt(node, plane)) {
     throw new ShoalError(
       'permission-denied',
       `node ${host} can't encrypt, which network ${Spec.Name} requires`,

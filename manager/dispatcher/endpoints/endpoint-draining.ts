@@ -1,37 +1,33 @@
 /**
- * Drains endpoints: tracks which nodes may still send new connections to a task that is to stop. In: tasks that are
- * to stop, the updates that nodes were sent, and those that they confirmed. Out: `onDrained`, shortly after the last
- * confirmation (connections that are being opened then still have to arrive), or after a timeout. Until then the
- * task's agent is not told to stop it.
+ * Drains endpoints: tracks which nodes may still send new connections to a task that should stop. In: such tasks, the updates
+ * sent to nodes, and the nodes' confirmations. Out: `onDrained`, after a timeout or shortly after the last confirmation, so that
+ * connections being opened can still arrive. The task's agent gets the order to stop only then.
  */
 import type { NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 
 /**
- * The time for nodes to confirm that an endpoint is drained. With the usual heartbeat a silent node is marked as down
- * much earlier, which ends the wait for it. The timeout is for nodes that are up but too busy, or have no leader:
- * they still send connections, which a stopped task would refuse and a running one accepts.
+ * Timeout for nodes to confirm that an endpoint is drained. With the usual heartbeat, a silent node is marked as down much
+ * earlier, which ends the wait. The timeout matters for nodes that are up but overloaded or without a leader. Those nodes still
+ * send connections, which the task would refuse if it had stopped.
  */
 export const drainTimeoutMs = 15_000;
 /**
- * The delay after the last confirmation: a packet that passed the old rules still has to reach the task and be
- * accepted. A server that is told to stop closes its socket, and the kernel then refuses connections that it has not
- * accepted.
+ * Delay after the last confirmation, so that a packet that passed the old rules can still reach the task and be accepted. A
+ * stopping server closes its socket, and the kernel then refuses connections that the server has not accepted.
  */
 export const settleMs = 200;
 
-export interface EndpointDrainsOptions {
-  readonly clock: Clock;
-  readonly log: Log;
-  /** No node sends connections to the task any more: its agent may be told to stop it. */
+export interface EndpointDrainsOptions extends ClockAndLog {
+  /** Called when no node sends connections to the task any more, so that the task can be stopped. */
   readonly onDrained: (task: Task) => void;
 }
 
 interface Drain {
   readonly task: Task;
   timer: Timer;
-  /** By node, the revision that it has to confirm; undefined when it has not been sent yet. */
+  /** The revision that each node must confirm; undefined until the update is sent to the node. */
   readonly pending: Map<NodeId, number | undefined>;
 }
 
@@ -65,19 +61,17 @@ export class EndpointDrains {
     return this.#byTask.has(taskId);
   }
 
-  /**
-   * The node is being sent the store's state at `revision`. `isIncluded` returns whether the update includes a service.
-   */
+  /** Records that the store's state at `revision` is being sent to the node. `isIncluded` returns whether the update includes a service. */
   notified(nodeId: NodeId, revision: number, isIncluded: (serviceId: ServiceId) => boolean): void {
     for (const [taskId, { task, pending }] of this.#byTask) {
       if (!pending.has(nodeId) || pending.get(nodeId) !== undefined) continue;
-      // A node that does not have the service sends no connections to it.
+      // A node that has not been sent the service sends no connections to it, and so need not confirm.
       if (isIncluded(task.ServiceID)) pending.set(nodeId, revision);
       else this.#settle(taskId, nodeId);
     }
   }
 
-  /** The node has programmed `revision`. */
+  /** Records that the node has programmed `revision`. */
   confirmed(nodeId: NodeId, revision: number): void {
     for (const [taskId, { pending }] of this.#byTask) {
       const revisionToConfirm = pending.get(nodeId);
@@ -85,12 +79,12 @@ export class EndpointDrains {
     }
   }
 
-  /** The node's stream ended: it keeps its last state, and is sent the present one when it reconnects. */
+  /** Records that the node's stream ended. The node keeps its last state, and receives the current state when it reconnects. */
   disconnected(nodeId: NodeId): void {
     for (const { pending } of this.#byTask.values()) if (pending.has(nodeId)) pending.set(nodeId, undefined);
   }
 
-  /** The node is down: its confirmation is no longer needed. */
+  /** Stops waiting for the confirmation of a node that is down. */
   nodeDown(nodeId: NodeId): void {
     for (const taskId of [...this.#byTask.keys()]) this.#settle(taskId, nodeId);
   }

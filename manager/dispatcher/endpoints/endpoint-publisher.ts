@@ -1,9 +1,8 @@
 /**
- * The leader's side of shoal.v1.Endpoints/Watch: sends each node's data plane its desired state, and tracks what it
- * has programmed. In: nodes' watches and reports, commits of the store. Out: updates, first a complete one, then
- * changes; and `onDrained` when an endpoint that is to stop gets no new connections from any node. Its agent is told
- * to stop the task only then. That wait has a timeout, so that a node that does not respond can't delay others for
- * long.
+ * The leader's side of shoal.v1.Endpoints/Watch: sends each node's data plane its desired state, and tracks what the node has
+ * programmed. In: nodes' watches and reports, commits of the store. Out: a complete update followed by changes; and `onDrained`
+ * once no node sends new connections to a task that should stop. The task's agent gets the order to stop only then. The wait has
+ * a timeout, so that an unresponsive node can't delay other nodes for long.
  */
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -12,45 +11,36 @@ import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/Endpoint
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
 import { dataPlaneOf, hasDataPlane, isProxy, whyNotQueryable } from '../../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
-import type { Sink, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
-import { asShoalError, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
+import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Timer } from '../../../proto/runtime/runtime.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
-import type { View } from '../../model/view.ts';
+import type { NodeStream } from '../../node-streams/node-streams.ts';
+import { RequestStreams } from '../../node-streams/request-streams.ts';
 import { Coalescer } from '../coalescer.ts';
-import type { StatusChange } from '../status-batch.ts';
 import { AttachmentRecords } from './container-attachments.ts';
-import { drainTimeoutMs, EndpointDrains } from './endpoint-draining.ts';
+import { drainTimeoutMs, EndpointDrains, type EndpointDrainsOptions } from './endpoint-draining.ts';
 import { isDraining, isEndpoint, networkIdsOf, nodesReaching, relevantNetworks } from './endpoint-state.ts';
 import { EndpointUpdates, type NodeProgress } from './endpoint-updates.ts';
-import { NodeProblems } from './node-problems.ts';
-import { NodeQueries } from './node-queries.ts';
+import { NodeProblems, type NodeProblemsOptions } from './node-problems.ts';
 
-/** Changes within this time share one update. */
+/** Changes within this time are sent in one update. */
 const coalesceMs = 10;
 /** The maximum number of unconfirmed updates per node whose latency is measured. */
 const maxUnconfirmed = 1_000;
+/** A node reads its kernel's state in under a second. Managers that forward a query to the leader use a longer timeout than this. */
+export const queryTimeoutMs = 8_000;
+export const maxQueriesPerNode = 16;
 
-export interface EndpointPublisherOptions {
-  readonly store: View;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** The task's endpoint is drained on all nodes: its agent may be told to stop it. */
-  readonly onDrained: (task: Task) => void;
-  /** Called with the programming latency: the time from a change to a node's report that its kernel has it. */
+export interface EndpointPublisherOptions extends EndpointDrainsOptions, NodeProblemsOptions {
+  /** Receives the time from a change until a node reports that it has programmed the change. */
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
-  /** Resolves when the change is committed. */
-  readonly commit: (change: StatusChange) => Promise<void>;
 }
 
-export interface WatchHandle extends StreamHandle {
-  report(report: EndpointsReport): void;
-}
-
-interface Watcher extends NodeProgress {
-  readonly sink: Sink<EndpointsUpdate>;
+interface Watcher extends NodeProgress, NodeStream<EndpointsUpdate> {
   readonly coalescer: Coalescer;
   /** The time of the first change since the last update. */
   changedAtMs: number | undefined;
@@ -60,10 +50,9 @@ interface Watcher extends NodeProgress {
 
 export class EndpointPublisher {
   readonly #options: EndpointPublisherOptions;
-  readonly #watchers = new Map<NodeId, Watcher>();
+  readonly #watchers: RequestStreams<EndpointsUpdate, EndpointsAnswer, Watcher>;
   readonly #drains: EndpointDrains;
   readonly #problems: NodeProblems;
-  readonly #queries: NodeQueries;
   readonly #attachments: AttachmentRecords;
   readonly #updates: EndpointUpdates;
   #flush: Timer | undefined;
@@ -73,15 +62,22 @@ export class EndpointPublisher {
     this.#options = options;
     this.#drains = new EndpointDrains(options);
     this.#problems = new NodeProblems(options);
-    this.#queries = new NodeQueries(options.clock);
-    const onRefused = (nodeId: NodeId) => this.#watchers.get(nodeId)?.coalescer.wake();
+    this.#watchers = new RequestStreams({
+      clock: options.clock,
+      describe: () => 'its agent',
+      onClose: ({ nodeId, coalescer }) => {
+        coalescer.stop();
+        this.#drains.disconnected(nodeId);
+      },
+    });
+    const onRefused = (nodeId: NodeId) => this.#watchers.byNode.get(nodeId)?.coalescer.wake();
     this.#attachments = new AttachmentRecords({ ...options, onRefused });
     this.#updates = new EndpointUpdates(options.store, this.#attachments);
   }
 
   /**
-   * Starts on a new leader. It does not know what the previous leader had drained, so nodes get `graceMs` to connect,
-   * and then confirm again.
+   * Starts the publisher on a new leader. What the previous leader had drained is unknown, so nodes get `graceMs` to connect and
+   * must confirm again.
    */
   start(graceMs: number): void {
     for (const task of this.#options.store.list('task')) {
@@ -91,9 +87,8 @@ export class EndpointPublisher {
     }
   }
 
-  /** Opens a node's watch, which replaces an earlier one. */
-  watch(nodeId: NodeId, sink: Sink<EndpointsUpdate>): WatchHandle {
-    this.#close(nodeId, new ShoalError('conflict', 'the node opened a newer watch'));
+  /** Opens a node's watch, replacing any earlier watch of that node. */
+  watch(nodeId: NodeId, sink: Sink<EndpointsUpdate>): DuplexHandle<EndpointsReport> {
     const watcher: Watcher = {
       nodeId,
       sink,
@@ -118,14 +113,9 @@ export class EndpointPublisher {
         },
       ),
     };
-    this.#watchers.set(nodeId, watcher);
+    const { close } = this.#watchers.open(watcher);
     watcher.coalescer.wake();
-    return {
-      report: (report) => this.#onReport(watcher, report),
-      close: () => {
-        if (this.#watchers.get(nodeId) === watcher) this.#close(nodeId);
-      },
-    };
+    return { report: (report) => this.#onReport(watcher, report), close };
   }
 
   /** Ends every watch. */
@@ -134,42 +124,40 @@ export class EndpointPublisher {
     this.#drains.stop();
     this.#problems.stop();
     this.#attachments.stop();
-    for (const nodeId of [...this.#watchers.keys()]) this.#close(nodeId, error);
+    this.#watchers.stop(error);
   }
 
   programmed(networkId: NetworkId): ProgrammedResponse {
-    return this.#updates.programmed(networkId, this.#watchers);
+    return this.#updates.programmed(networkId, this.#watchers.byNode);
   }
 
-  /**
-   * Sends a diagnostic query to a node's data plane. Rejects with 'unavailable' when the node has no watch; see
-   * NodeQueries.
-   */
+  /** Sends a diagnostic query to a node's data plane. Rejects with 'not-found', 'timeout' or 'unavailable'. */
   async query(nodeId: NodeId, query: EndpointsQuestion): Promise<EndpointsAnswer> {
-    const watcher = this.#watchers.get(nodeId);
+    const watcher = this.#watchers.byNode.get(nodeId);
     const node = this.#options.store.get('node', nodeId);
     if (node === undefined) throw new ShoalError('not-found', `node ${nodeId} not found`);
-    const name = node.Description.Hostname || node.ID;
-    if (watcher === undefined) {
-      throw new ShoalError('unavailable', `node ${name} can't be asked: ${whyNotQueryable(node)}`);
-    }
-    try {
-      return await this.#queries.query(nodeId, query, (question) => void watcher.sink.send({ question }));
-    } catch (error) {
-      throw isShoalError(error) ? new ShoalError(error.code, `node ${name}: ${error.message}`) : error;
-    }
+    const failure = (reason: string, code: ErrorCode = 'unavailable') =>
+      new ShoalError(code, `can't query node ${nodeName(node)}: ${reason}`);
+    if (watcher === undefined) throw failure(whyNotQueryable(node));
+    if (this.#watchers.countRequests(watcher) >= maxQueriesPerNode)
+      throw failure(`${maxQueriesPerNode} queries are waiting for the node's agent already; try again`);
+    const answer = await this.#watchers
+      .request(nodeId, (id) => ({ question: { ...query, id: String(id) } }), { timeoutMs: queryTimeoutMs })
+      .catch((error: ShoalError) => Promise.reject(failure(`${error.message}; try again`, error.code)));
+    if (answer.error) throw failure(answer.error);
+    return answer;
   }
 
-  /** Whether a node may still send connections to the task, which is to stop. */
+  /** Whether the order to stop the task must be held back, because a node may still send connections to the task. */
   isWithheld(taskId: TaskId): boolean {
     return this.#drains.isWithheld(taskId);
   }
 
-  /** Must be called with each commit before agents are sent anything about it. */
+  /** Must be called with each commit before anything about that commit is sent to agents. */
   onCommit(commit: Commit): void {
     if (commit.kind === 'restored') {
       this.#updates.forget();
-      for (const watcher of this.#watchers.values()) {
+      for (const watcher of this.#watchers.byNode.values()) {
         watcher.dirtyNetworks = 'all';
         watcher.coalescer.wake();
       }
@@ -180,17 +168,17 @@ export class EndpointPublisher {
     for (const event of commit.events) this.#collectChanges(event, services, networks);
     if (services.size + networks.size === 0) return;
     this.#updates.forget(services);
-    for (const watcher of this.#watchers.values()) {
+    for (const watcher of this.#watchers.byNode.values()) {
       for (const id of services) watcher.dirtyServices.add(id);
       if (watcher.dirtyNetworks !== 'all') for (const id of networks) watcher.dirtyNetworks.add(id);
     }
     const now = this.#options.clock.monotonicMs();
-    for (const watcher of this.#watchers.values()) watcher.changedAtMs ??= now;
-    // After a pause the first change is sent at once, with others of the same turn of the event loop.
+    for (const watcher of this.#watchers.byNode.values()) watcher.changedAtMs ??= now;
+    // After an idle period, changes are sent as soon as the current turn of the event loop ends.
     this.#flush ??= this.#options.clock.after(now - this.#flushedAtMs < coalesceMs ? coalesceMs : 0, () => {
       this.#flush = undefined;
       this.#flushedAtMs = this.#options.clock.monotonicMs();
-      for (const watcher of this.#watchers.values()) watcher.coalescer.wake();
+      for (const watcher of this.#watchers.byNode.values()) watcher.coalescer.wake();
     });
   }
 
@@ -226,12 +214,12 @@ export class EndpointPublisher {
           for (const { NetworkID } of node.ContainerAddresses ?? []) networks.add(NetworkID);
           for (const { ServiceID } of node.Problems ?? []) if (ServiceID) services.add(ServiceID);
         }
-        // A node with a proxy is on no network. It is sent published services from now on.
+        // A node with a proxy is attached to no network, but needs the published services from now on.
         if (isProxy(event.object) && !(event.previous && isProxy(event.previous))) {
           for (const id of relevantNetworks(store, event.object)) networks.add(id);
         }
         if (event.op === 'remove' || !mustConfirm(event.object)) this.#drains.nodeDown(event.object.ID);
-        // Whether its tasks are endpoints may have changed.
+        // The node's tasks may have become endpoints, or stopped being endpoints.
         for (const task of store.find('task', 'node', event.object.ID)) services.add(task.ServiceID);
         return;
       default:
@@ -239,7 +227,7 @@ export class EndpointPublisher {
     }
   }
 
-  /** Waits for every node that can send connections to the task, whether it is connected at present or not. */
+  /** Waits for every node that can send connections to the task, including nodes that are currently disconnected. */
   #drain(task: Task, boundMs?: number): void {
     const nodes = nodesReaching(this.#options.store, task).filter(mustConfirm);
     this.#drains.begin(task, new Set(nodes.map(({ ID }) => ID)), boundMs);
@@ -251,7 +239,7 @@ export class EndpointPublisher {
     watcher.confirmed = Number(report.revision || 0);
     this.#observeConfirmed(watcher);
     this.#drains.confirmed(watcher.nodeId, watcher.confirmed);
-    if (report.answer) this.#queries.onResponse(watcher.nodeId, report.answer);
+    if (report.answer) this.#watchers.onResponse(watcher, Number(report.answer.question_id), report.answer);
     if (report.attachments_known) this.#attachments.request(watcher.nodeId, report.attachments ?? []);
     if (report.problems_known)
       this.#problems.report(watcher.nodeId, report.problems ?? [], report.host_networks);
@@ -270,20 +258,10 @@ export class EndpointPublisher {
     this.#updates.publicKeys.set(nodeId, key);
     const node = this.#options.store.get('node', nodeId);
     const networks = node === undefined ? [] : networkIdsOf(node);
-    for (const watcher of this.#watchers.values()) {
+    for (const watcher of this.#watchers.byNode.values()) {
       if (watcher.dirtyNetworks !== 'all') for (const id of networks) watcher.dirtyNetworks.add(id);
       watcher.coalescer.wake();
     }
-  }
-
-  #close(nodeId: NodeId, error?: ShoalError): void {
-    const watcher = this.#watchers.get(nodeId);
-    if (watcher === undefined) return;
-    this.#watchers.delete(nodeId);
-    watcher.coalescer.stop();
-    if (error !== undefined) watcher.sink.end(error);
-    this.#queries.disconnected(nodeId);
-    this.#drains.disconnected(nodeId);
   }
 
   #sendUpdate(watcher: Watcher): Promise<void> | undefined {
@@ -309,7 +287,7 @@ export class EndpointPublisher {
   }
 }
 
-/** Whether the node may send connections to tasks of other nodes, and is able to confirm that it stopped. */
+/** Whether the node may send connections to other nodes' tasks, and is able to confirm a drain. */
 function mustConfirm(node: ClusterNode): boolean {
   return node.Status.State !== 'down' && hasDataPlane(node);
 }

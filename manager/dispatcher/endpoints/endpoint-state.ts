@@ -1,8 +1,8 @@
 /**
- * The state of networks and services that a node's data plane gets by shoal.v1.Endpoints/Watch. Pure.
+ * Computes the state of networks and services that shoal.v1.Endpoints/Watch sends to a node's data plane. Pure.
  *
- * In: the store's view. Out: the items of an update. A task is an endpoint while it runs and is healthy on a node
- * with a data plane. When it is to stop, it is draining: it gets no new connections.
+ * In: the store's view. Out: the items of an update. A task is an endpoint while it runs and is healthy on a node with a data
+ * plane. A task that should stop is draining: it gets no new connections.
  */
 
 import type { OverlayContainer } from '../../../proto/generated/shoal/v1/OverlayContainer.ts';
@@ -13,12 +13,12 @@ import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlaySe
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
-import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
+import type { NetworkId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import {
   type ClusterNode,
-  encryptedOption,
-  type Network,
+  isEncrypted,
+  type Labels,
   type Service,
   stackLabel,
   type Task,
@@ -26,18 +26,18 @@ import {
 } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
+import { routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
+import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import type { View } from '../../model/view.ts';
-import { withRoutePorts } from './route-ports.ts';
-import { withTrafficWeights } from './traffic-split.ts';
 
-/** Ethernet's usual 1500 bytes minus the 50 of vxlan's headers. */
+/** Ethernet's usual MTU of 1500 bytes, minus 50 bytes for the vxlan headers. */
 const defaultMtu = 1450;
-/** Minus 60 bytes of WireGuard's and IPv4's headers, and 70 of vxlan's over IPv6. */
+/** 1500 bytes minus 60 for the WireGuard and IPv4 headers, and 70 for vxlan over IPv6. */
 const encryptedMtu = 1370;
 const mtuOption = 'com.docker.network.driver.mtu';
 const shortIdLength = 12;
@@ -51,8 +51,8 @@ export function networkIdsOf(node: ClusterNode): NetworkId[] {
 }
 
 /**
- * Networks whose services a node needs. A node with a proxy is on no network, but serves what is published over the
- * ingress network.
+ * Returns the networks whose services a node needs. A node with a proxy is attached to no network, but serves the ports published
+ * over the ingress network.
  */
 export function relevantNetworks(view: View, node: ClusterNode): Set<NetworkId> {
   if (!isProxy(node)) return new Set(networkIdsOf(node));
@@ -61,7 +61,8 @@ export function relevantNetworks(view: View, node: ClusterNode): Set<NetworkId> 
 }
 
 /**
- * Nodes that may send connections to a task: those on its networks and, for published ports, every node with a proxy.
+ * Returns the nodes that may send connections to a task: nodes on the task's networks and, for published ports, every node with a
+ * proxy.
  */
 export function nodesReaching(view: View, task: Task): ClusterNode[] {
   const networks = (task.NetworksAttachments ?? []).map(({ NetworkID }) => NetworkID);
@@ -72,10 +73,10 @@ export function nodesReaching(view: View, task: Task): ClusterNode[] {
 }
 
 /**
- * The desired state of a network on `node`; undefined while the network has no vxlan id or subnet, or the node no
- * address on it.
+ * Builds a network's desired state for `node`. Returns undefined until the network has a vxlan id and a subnet, and the node has
+ * an address on it.
  */
-export function networkStateOf(
+export function buildNetworkState(
   view: View,
   node: ClusterNode,
   id: NetworkId,
@@ -118,10 +119,6 @@ function containersOn(node: ClusterNode, network: NetworkId): OverlayContainer[]
   });
 }
 
-function isEncrypted({ Spec }: Network): boolean {
-  return Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined;
-}
-
 function peerOf(peer: ClusterNode, id: NetworkId, publicKey: (nodeId: string) => string): OverlayPeer {
   return {
     node_id: peer.ID,
@@ -136,7 +133,7 @@ function addressesOn(node: ClusterNode, id: NetworkId): string[] {
   return node.Attachments?.find(({ NetworkID }) => NetworkID === id)?.Addresses ?? [];
 }
 
-/** Services with an address or a published port on one of `networks`. */
+/** Returns the ids of the services that have an address or a published port on one of `networks`. */
 export function serviceIdsOn(view: View, networks: Iterable<NetworkId>): Set<ServiceId> {
   const ids = new Set<ServiceId>();
   const ingress = ingressNetwork(view)?.ID;
@@ -150,8 +147,8 @@ export function serviceIdsOn(view: View, networks: Iterable<NetworkId>): Set<Ser
   return ids;
 }
 
-/** The state of a service with its endpoints, the same for all nodes; undefined when the service does not exist. */
-export function serviceStateOf(view: View, id: ServiceId): OverlayService | undefined {
+/** Builds a service's state and endpoints, which all nodes share. Returns undefined when the service does not exist. */
+export function buildServiceState(view: View, id: ServiceId): OverlayService | undefined {
   const service = view.get('service', id);
   if (service === undefined) return undefined;
   const { Spec, Endpoint } = service;
@@ -194,8 +191,9 @@ export function serviceStateOf(view: View, id: ServiceId): OverlayService | unde
 }
 
 /**
- * The state of a service for `node`. An agent without support for the PROXY protocol would forward connections
- * without the header that the tasks expect. It is therefore not sent such ports, and refuses connections to them.
+ * Returns a service's state for `node`. If the node's agent lacks PROXY protocol support, ports that use the protocol are
+ * omitted, so the agent refuses connections to them. It would otherwise forward connections without the header that the tasks
+ * expect.
  */
 export function stateForNode(node: ClusterNode, state: OverlayService): OverlayService {
   const isSupported =
@@ -204,7 +202,7 @@ export function stateForNode(node: ClusterNode, state: OverlayService): OverlayS
   return isSupported ? state : { ...state, ports: [] };
 }
 
-/** Whether other nodes can reach a task: it runs, with an address, on a node with a data plane. */
+/** Whether other nodes can reach a task, which must be running with an address on a node that has a data plane. */
 export function isEndpoint(view: View, task: Task): boolean {
   if (task.Status.State !== 'running' || !task.NetworksAttachments?.length || task.NodeID === undefined)
     return false;
@@ -213,7 +211,7 @@ export function isEndpoint(view: View, task: Task): boolean {
   return node !== undefined && node.Status.State !== 'down' && hasDataPlane(node);
 }
 
-/** Whether the task is to stop. */
+/** Whether the task should stop. */
 export function isDraining(task: Task): boolean {
   return task.DesiredState !== 'running' && task.DesiredState !== 'ready';
 }
@@ -247,7 +245,7 @@ function endpointOf(
   };
 }
 
-/** The short id and the host name of a task's container, which programs often give others as their address. */
+/** Returns the short id and host name of a task's container. Programs often advertise these names as their address. */
 function containerNamesOf(view: View, service: Service, task: Task, node: ClusterNode): string[] {
   const { Hostname, Platform } = node.Description;
   const Slot = String(task.Slot ?? node.ID);
@@ -267,10 +265,10 @@ function containerNamesOf(view: View, service: Service, task: Task, node: Cluste
 }
 
 /**
- * The node's ports that lead to a task's ingress ports (TCP) without the ingress network, by target port. On a node
- * of the routing mesh that is the published port, unless it has an address or another program occupies it there; on
- * a node with a proxy it is the port that the engine assigned. None when the ingress network is encrypted, because such connections would
- * not be.
+ * Returns the node's ports that reach a task's TCP ingress ports without the ingress network, by target port. On a routing mesh
+ * node this is the published port, unless that port is bound to one address or occupied by another program. On a node with a
+ * proxy it is the port that the engine assigned. Returns none when the ingress network is encrypted, because such connections
+ * would be unencrypted.
  */
 function hostPortsOf(
   view: View,
@@ -299,4 +297,65 @@ function hostPortsOf(
       return assigned?.PublishedPort ? [[TargetPort, assigned.PublishedPort] as const] : [];
     }),
   );
+}
+
+/**
+ * Keeps routes working during an update that changes both the containers and their port. In: the service and its endpoints. Out:
+ * the endpoints, where tasks that await replacement keep their previous ports. An update that changes only the port is treated as
+ * a correction, and applies to all tasks at once.
+ */
+function withRoutePorts(view: View, service: Service, endpoints: OverlayEndpoint[]): OverlayEndpoint[] {
+  const { Labels } = service.Spec;
+  if (Labels[routeLabel] === undefined) return endpoints;
+  const isDirty = dirtyTest(view, service);
+  const ports = new Map(routesOf(Labels).map((route) => [routeName(route), route.port]));
+  return endpoints.map((endpoint) => {
+    const task = view.get('task', endpoint.task_id as TaskId);
+    if (task === undefined || !isDirty(task)) return endpoint;
+    const earlier = routesOf(labelsBeforeUpdate(view, service, task)).filter(
+      (route) => (ports.get(routeName(route)) ?? route.port) !== route.port,
+    );
+    if (earlier.length === 0) return endpoint;
+    return {
+      ...endpoint,
+      route_ports: Object.fromEntries(earlier.map((route) => [routeName(route), route.port])),
+    };
+  });
+}
+
+/** Returns the labels of the last revision with the task's container spec, since the port may have been corrected after the start. */
+function labelsBeforeUpdate(view: View, service: Service, task: Task): Labels {
+  const revisions = view.find('revision', 'service', service.ID);
+  return (
+    revisions.findLast(({ Spec }) => differenceTest(view, Spec)(task) !== 'container')?.Spec.Labels ?? {}
+  );
+}
+
+/** Adds the weights that give the new revision its share of connections during an update (`shoal.rollout.share`). */
+export function withTrafficWeights(
+  view: View,
+  { Spec, Private, UpdateStatus }: Service,
+  endpoints: readonly OverlayEndpoint[],
+): OverlayEndpoint[] {
+  const share = serviceOption(Spec.Labels, 'rollout.share');
+  const isUnderWay = UpdateStatus?.State === 'updating' || UpdateStatus?.State === 'paused';
+  if (share === undefined || !isUnderWay) return [...endpoints];
+  const isNew = ({ task_id }: OverlayEndpoint) =>
+    view.get('task', task_id as TaskId)?.RevisionID === Private.RevisionID;
+  const serving = endpoints.filter(({ is_draining }) => !is_draining);
+  const newCount = serving.filter(isNew).length;
+  const oldCount = serving.length - newCount;
+  // There is no traffic to split when all tasks have the same revision.
+  if (newCount === 0 || oldCount === 0) return [...endpoints];
+  const newWeight = share * oldCount;
+  const oldWeight = (100 - share) * newCount;
+  const divisor = commonDivisor(newWeight, oldWeight);
+  return endpoints.map((endpoint) => ({
+    ...endpoint,
+    weight: (isNew(endpoint) ? newWeight : oldWeight) / divisor,
+  }));
+}
+
+function commonDivisor(left: number, right: number): number {
+  return right === 0 ? left : commonDivisor(right, left % right);
 }

@@ -9,10 +9,10 @@ import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import type { View } from '../../model/view.ts';
 import type { AttachmentRecords } from './container-attachments.ts';
 import {
-  networkStateOf,
+  buildNetworkState,
+  buildServiceState,
   relevantNetworks,
   serviceIdsOn,
-  serviceStateOf,
   stateForNode,
 } from './endpoint-state.ts';
 
@@ -30,7 +30,7 @@ interface Items {
   readonly removed_services: string[];
 }
 
-/** What a node's data plane was sent, what has changed since, and what it has confirmed. */
+/** Tracks what was sent to a node's data plane, what has changed since, and what the node has confirmed. */
 export interface NodeProgress {
   readonly nodeId: NodeId;
   /** The items that were sent, by id. */
@@ -38,7 +38,7 @@ export interface NodeProgress {
   readonly services: Map<ServiceId, SentItem>;
   dirtyNetworks: Set<NetworkId> | 'all';
   dirtyServices: Set<ServiceId>;
-  /** The responses to attachment requests that were sent last, as text. */
+  /** The last responses sent for the node's attachment requests, as text. */
   attachments: string;
   isFirst: boolean;
   /** Index of the last update that was sent. */
@@ -52,7 +52,7 @@ export class EndpointUpdates {
   readonly #attachments: AttachmentRecords;
   /** The WireGuard keys that the nodes have reported. */
   readonly publicKeys = new Map<string, string>();
-  /** States of services, computed once for all nodes until something in them changes. */
+  /** Cache of service states, shared by all nodes. An entry is dropped when its service changes. */
   readonly #serviceStates = new Map<
     ServiceId,
     { readonly state: OverlayService | undefined; readonly text: string }
@@ -68,7 +68,7 @@ export class EndpointUpdates {
     for (const id of services) this.#serviceStates.delete(id);
   }
 
-  /** Which nodes have programmed which parts of a network. */
+  /** Returns which nodes have programmed which parts of a network. */
   programmed(networkId: NetworkId, watchers: ReadonlyMap<NodeId, NodeProgress>): ProgrammedResponse {
     const store = this.#store;
     const services = [...serviceIdsOn(store, [networkId])].flatMap((id) => {
@@ -96,7 +96,7 @@ export class EndpointUpdates {
     return { services: services.map(({ state }) => state), nodes };
   }
 
-  /** The update for the node; undefined when there is nothing to send. */
+  /** Builds the node's next update. Returns undefined when there is nothing to send. */
   updateFor(
     watcher: NodeProgress,
   ): (Items & Pick<EndpointsUpdate, 'complete' | 'attachments' | 'has_attachments'>) | undefined {
@@ -116,7 +116,7 @@ export class EndpointUpdates {
     }
     const services = watcher.dirtyServices;
     watcher.dirtyServices = new Set();
-    // When a network was added or removed, so were its services.
+    // Adding or removing a network also adds or removes its services.
     const networksChanged =
       isComplete ||
       [...relevant].some((id) => (isProxy(node) ? dirty.has(id) : !networksBefore.has(id))) ||
@@ -153,14 +153,14 @@ export class EndpointUpdates {
 
   #networkState(node: ClusterNode, id: NetworkId): OverlayNetwork | undefined {
     if (isProxy(node)) return undefined;
-    return networkStateOf(this.#store, node, id, (nodeId) => this.publicKeys.get(nodeId) ?? '');
+    return buildNetworkState(this.#store, node, id, (nodeId) => this.publicKeys.get(nodeId) ?? '');
   }
 
-  /** The full state of a service, or the state for `node`. */
+  /** Returns a service's full state or, if `node` is given, the state to send to that node. */
   #serviceState(id: ServiceId, node?: ClusterNode) {
     let cached = this.#serviceStates.get(id);
     if (cached === undefined) {
-      const state = serviceStateOf(this.#store, id);
+      const state = buildServiceState(this.#store, id);
       cached = { state, text: JSON.stringify(state) };
       if (state !== undefined) this.#serviceStates.set(id, cached);
     }
@@ -189,7 +189,7 @@ function recordDifference<Id extends string, Item extends object>(
   changed.push(state);
 }
 
-/** The revision of the update with which the item's present state was sent; empty when it has not been sent. */
+/** Returns the revision of the update that sent the item's current state, or an empty string if that state has not been sent. */
 function revisionOf(sent: SentItem | undefined, text: string): string {
   return sent?.text === text ? String(sent.revision) : '';
 }

@@ -1,7 +1,7 @@
 /**
- * Stores the problems that nodes' data planes report, and the networks of their hosts, with each node. In: complete
- * reports. Out: changes of the node when a report differs from what is stored, one at a time and with a minimum
- * interval, because each is a log entry. What could not be stored is stored with a later report.
+ * Stores the problems and host networks that each node's data plane reports. In: complete reports. Out: a change of the node when
+ * a report differs from the stored data. Changes are made one at a time and with a minimum interval, because each is a log entry.
+ * After a failed write, a later report is stored instead.
  */
 
 import type { EndpointsHostNetwork } from '../../../proto/generated/shoal/v1/EndpointsHostNetwork.ts';
@@ -12,21 +12,19 @@ import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NodeProblem } from '../../../proto/objects/objects.ts';
 import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
+import type { ClockAndLog } from '../../../proto/runtime/runtime.ts';
 import type { View } from '../../model/view.ts';
 import type { StatusChange } from '../status-batch.ts';
 
-/** Limits of what is stored for a node, whatever it sends. */
+/** Limits on the data stored per node, however much its agent sends. */
 const maxProblems = 100;
 const maxMessageCharacters = 500;
 const maxNameCharacters = 15;
 /** The minimum interval between changes of one node's problems. */
 export const problemsGapMs = 1_000;
 
-/**
- * The problems in a report, each with the time when it was first reported; undefined when they equal the stored ones.
- */
-export function problemsOf(
+/** Returns a report's problems with the time at which each was first reported, or undefined if they match the stored problems. */
+export function changedProblems(
   reported: readonly EndpointsProblem[],
   stored: readonly NodeProblem[],
   now: number,
@@ -51,8 +49,8 @@ export function problemsOf(
   return byKey.size === since.size && stored.every(isStored) ? undefined : [...byKey.values()];
 }
 
-/** The valid host networks in a report; undefined when they equal the stored ones, or the report has none. */
-export function hostNetworksOf(
+/** Returns a report's valid host networks, or undefined when the report has none or they match the stored networks. */
+export function changedHostNetworks(
   reported: readonly EndpointsHostNetwork[],
   stored: readonly HostNetwork[] | undefined,
 ): HostNetwork[] | undefined {
@@ -71,10 +69,8 @@ function keyOf({ Message, NetworkID, ServiceID }: Omit<NodeProblem, 'Since'>): s
   return JSON.stringify([NetworkID ?? '', ServiceID ?? '', Message]);
 }
 
-export interface NodeProblemsOptions {
+export interface NodeProblemsOptions extends ClockAndLog {
   readonly store: View;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Resolves when the change is committed. */
   readonly commit: (change: StatusChange) => Promise<void>;
 }
@@ -86,7 +82,7 @@ interface Report {
 
 export class NodeProblems {
   readonly #options: NodeProblemsOptions;
-  /** By node, the latest report that is being stored or waits to be. */
+  /** For each node, the latest report that is queued or being stored. */
   readonly #latest = new Map<NodeId, Report>();
 
   constructor(options: NodeProblemsOptions) {
@@ -117,7 +113,7 @@ export class NodeProblems {
     await commit(change).catch((error: unknown) =>
       log.warn(
         { node: nodeId, error: messageOf(error) },
-        "can't store a node's problems; its next report is used",
+        "can't store a node's problems; trying again with its next report",
       ),
     );
     clock.after(problemsGapMs, () => {
@@ -129,8 +125,8 @@ export class NodeProblems {
 
   #changeOf(nodeId: NodeId, { problems, hostNetworks }: Report): StatusChange | undefined {
     const node: ClusterNode | undefined = this.#options.store.get('node', nodeId);
-    const Problems = node && problemsOf(problems, node.Problems ?? [], this.#options.clock.now());
-    const HostNetworks = node && hostNetworksOf(hostNetworks, node.HostNetworks);
+    const Problems = node && changedProblems(problems, node.Problems ?? [], this.#options.clock.now());
+    const HostNetworks = node && changedHostNetworks(hostNetworks, node.HostNetworks);
     if (!Problems && !HostNetworks) return undefined;
     const fields = { ...(Problems && { Problems }), ...(HostNetworks && { HostNetworks }) };
     return { op: 'merge', kind: 'node', id: nodeId, fields };

@@ -1,6 +1,6 @@
 /**
- * Tests whether a host is up without a program of ours on it, by a TCP connection to its cluster port. A refused
- * connection counts as up, because the host's kernel sent the refusal.
+ * Tests whether a host is up by opening a TCP connection to its cluster port. This works even when Shoal is not running there: a
+ * refused connection counts as up, because the host's kernel sent the refusal.
  */
 import { connect } from 'node:net';
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -11,7 +11,7 @@ import type { View } from '../../model/view.ts';
 const usualClusterPort = 2377;
 const hostCheckTimeoutMs = 5_000;
 
-/** What a probe looks for: the host, or a daemon that listens on it, in which case a refusal does not count. */
+/** The target of a probe. A refused connection counts as a response from a 'host', but not from a 'daemon'. */
 export type Probed = 'host' | 'daemon';
 
 /** Resolves with whether `host` responded at `port` within `timeoutMs`. Rejects for an invalid port. */
@@ -27,7 +27,7 @@ export function tcpProbe(clock: Clock): ProbeHost {
         resolve(isUp);
       };
       let timer = clock.after(timeoutMs, () => {
-        // A response may have arrived while this process was busy. It is read before the next timer fires.
+        // A response may have arrived while this process was busy. One more timer lets the event loop read that response first.
         timer = clock.after(0, () => end(false));
       });
       socket.on('connect', () => end(true));
@@ -38,8 +38,8 @@ export function tcpProbe(clock: Clock): ProbeHost {
 }
 
 /**
- * A node's address, empty when it is unknown, and the port on which its daemon listens when it is a manager. On a
- * worker the port is closed, and the kernel refuses the connection, which is enough.
+ * Returns a node's address (empty if unknown) and the port that its daemon listens on as a manager. On a worker that port is
+ * closed, but the kernel's refusal is enough to show that the host is up.
  */
 export function probeTargetOf(
   view: View,
@@ -54,7 +54,7 @@ export function probeTargetOf(
   };
 }
 
-/** Returns a test of whether a node's host is up. One that can't be probed counts as up. */
+/** Returns a function that tests whether a node's host is up. A host that can't be probed counts as up. */
 export function hostCheck(
   probe: ProbeHost,
   view: View,

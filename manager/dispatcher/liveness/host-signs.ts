@@ -9,12 +9,12 @@ export interface HostSigns {
 
 export const noSigns: HostSigns = { hasAnswered: false, silentProbes: 0 };
 
-/** The time for a host to respond to a probe. */
+/** How long a host has to respond to a probe. */
 export const probeTimeoutMs = 600;
-/** More than one, because single packets get lost. */
+/** A host counts as lost only after several failed probes, because single packets can be dropped. */
 const silentProbesOfLostHost = 4;
 
-/** The results after one more probe. */
+/** Returns the host's probe results with one more result added. */
 export function withProbe({ hasAnswered, silentProbes }: HostSigns, isAnswered: boolean): HostSigns {
   return isAnswered
     ? { hasAnswered: true, silentProbes: 0 }

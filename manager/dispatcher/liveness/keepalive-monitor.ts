@@ -1,7 +1,7 @@
 /**
- * Finds lost nodes in clusters so large that heartbeats are rare. In: the keepalives that our agents send between their
- * heartbeats, which need no response; probes of hosts. Out: sessions that end early. A silent agent that is still
- * connected, on a host that responds, is only slow: its heartbeats decide about it.
+ * Detects lost nodes in clusters so large that heartbeats are rare. In: probes of hosts, and the unanswered keepalives that our
+ * agents send between heartbeats. Out: sessions to expire early. A silent agent counts as merely slow while it is connected and
+ * its host responds; only missed heartbeats then end its session.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
@@ -12,26 +12,26 @@ import type { View } from '../../model/view.ts';
 import { basePeriodMsOf, keepaliveTimes, type Missed } from './session-heartbeats.ts';
 
 const checkMs = 250;
-/** The checks for which a probe is awaited: long enough for TCP to repeat a lost first packet. */
+/** How many check intervals to wait for a probe. This is long enough for TCP to retransmit a lost first packet. */
 const probeChecks = 5;
-/** Each probe needs a socket. */
+/** The number of probes is limited, because each probe needs a socket. */
 const maxProbesPerCheck = 250;
 
 export interface KeepaliveMonitorOptions {
   readonly store: View;
   readonly clock: Clock;
   readonly time: LoopTime;
-  /** Resolves with whether the node's host responds. Absent: no keepalives are asked for. */
+  /** Resolves with whether the node's host responds. If this option is absent, agents are not asked to send keepalives. */
   readonly isHostUp?: ((nodeId: NodeId) => Promise<boolean>) | undefined;
   readonly onMissed: (missed: Missed) => void;
 }
 
-/** The events of one stream of heartbeats. */
+/** Receives the events of one heartbeat stream. */
 export interface KeepaliveWatch {
-  /** Returns the period of keepalives until the next heartbeat, which is due after `periodMs`; 0 for none. */
+  /** Returns the keepalive period to use until the next heartbeat, which is due after `periodMs`. 0 means no keepalives. */
   onHeartbeat(sessionId: string, periodMs: number): number;
   onKeepalive(): void;
-  /** The agent ends the stream on purpose, so it is alive. */
+  /** Called when the agent closes the stream on purpose, which shows that it is alive. */
   onClosing(): void;
   close(): void;
 }
@@ -41,7 +41,7 @@ interface Watched {
   sessionId: string;
   periodMs: number;
   afterMs: number;
-  /** In the event loop's time. */
+  /** When the agent was last heard from, in event loop time. */
   heardMs: number;
   isConnected: boolean;
   /** Set while a keepalive is overdue. */
@@ -139,7 +139,7 @@ export class KeepaliveMonitor {
   }
 }
 
-/** An isolated agent may take three heartbeats to stop such a task, so its node must not count as down before. */
+/** Whether the node has a task that stops on isolation. That may take three heartbeats, so the node must not be marked down earlier. */
 function hasFencedTask(view: View, nodeId: NodeId): boolean {
   return view.find('task', 'node', nodeId).some(({ Status, RevisionID }) => {
     const labels = view.get('revision', RevisionID)?.Spec.Labels ?? {};

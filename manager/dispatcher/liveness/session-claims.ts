@@ -1,26 +1,27 @@
 /**
- * Decides whether a request for a session may replace the open session of its node. In: the heartbeats of the open
- * session, and the addresses of requests. Out: a verdict for each request. Pure.
+ * Decides whether a request for a session may replace the open session of its node. In: the heartbeats of the open session, and
+ * the addresses of requests. Out: a verdict for each request. Pure.
  *
- * A clone has every identifier of its original, so the only proof of two hosts is that both are active at the same time.
+ * A cloned host has all the identifiers of the original, so the only proof that there are two hosts is that both are active at
+ * the same time.
  */
 
 /**
- * An agent has one heartbeat under way at most. So the second one after a request was sent by an agent that still uses
- * the open session.
+ * An agent has at most one heartbeat in flight. So the second heartbeat after a session request proves that another agent still
+ * uses the open session.
  */
 const provingHeartbeats = 2;
-/** Limits the memory that one node's certificate can take. */
+/** Limits the memory that session requests from one node's certificate can consume. */
 const maxClaimants = 64;
 
-/** 'wait': the node may have a new address. Then the open session times out, and a later request succeeds. */
+/** 'wait' means that the node may have a new address. In that case the open session times out, and a later request succeeds. */
 export type ClaimVerdict = 'replace' | 'wait' | 'duplicate';
 
 export class SessionClaims {
   /** The address of the open session. */
   readonly address: string;
   #heartbeats = 0;
-  /** By the address of a request, the number of heartbeats when it was first made. */
+  /** The heartbeat count at the time of each address's first session request. */
   readonly #claimants = new Map<string, number>();
 
   constructor(address: string) {

@@ -11,51 +11,52 @@ import type { Clock, Timer } from '../../../proto/runtime/runtime.ts';
 import type { View } from '../../model/view.ts';
 import { type SlowDaemons, type SlownessCheck, slowDaemonMs } from './slow-daemons.ts';
 
-/** The heartbeat period on a small cluster whose spec has none. */
+/** The heartbeat period in a small cluster whose spec does not set a period. */
 const defaultPeriodMs = 1_000;
-/** Added to that period for keepalives. The leader then gets 700 a second from 1,000 nodes, and under 3,000 at any size. */
+/**
+ * The keepalive period is the base heartbeat period plus this extra. The leader then gets 700 keepalives a second from 1,000
+ * nodes, and under 3,000 at any size.
+ */
 const keepaliveExtra = { ms: 50, msPerNode: 0.35 };
 /** The maximum number of heartbeats that the leader handles per second. The period grows to stay within it. */
 const maxHeartbeatsPerSecond = 250;
-/** An event loop that is later than this handles proportionally fewer, down to a fifth. */
+/** When the event loop lags by more than this, the heartbeat rate is reduced proportionally, down to a fifth. */
 const fullRateLatenessMs = 50;
 const minimumRateShare = 0.2;
 const missedHeartbeats = 3;
-/** An additional quarter of a period for a heartbeat that is still being delivered. */
+/** The extra time, as a fraction of the period, that is allowed for a heartbeat in transit. */
 const deliveryPeriods = 0.25;
-/** Once `manyNodes` have reconnected to a new leader, it waits for the rest until none has come for this time. */
+/** Once `manyNodes` have reconnected, a new leader waits for the remaining nodes until none has reconnected for this long. */
 const returnGapMs = 5_000;
 const manyNodes = 100;
-/** A silent node's host is probed this long before its time runs out, so that a lost host is found no later. */
+/** A silent node's host is probed this long before the node's deadline, so that probing doesn't delay detecting a lost host. */
 const probeLead = { maxMs: 1_250, share: 0.4 };
 const slownessCheckMs = 250;
 
-/** The heartbeat period of the cluster's settings. */
+/** Returns the heartbeat period from the cluster's settings. */
 export function basePeriodMsOf(view: View): number {
   const nanoseconds = view.cluster()?.Spec.Dispatcher.HeartbeatPeriod;
   return nanoseconds ? nanoseconds / 1e6 : defaultPeriodMs;
 }
 
-/** How much longer the nodes are awaited after a restore, or after the only manager got another address. */
+/** Returns the remaining time to wait for nodes after a restore, or after the only manager's address has changed. */
 export function awaitNodesMs(view: View, now: number): number {
   const { AwaitNodesUntilMs = 0, AwaitNodesMs = Number.POSITIVE_INFINITY } = view.cluster()?.Private ?? {};
   return Math.min(AwaitNodesUntilMs - now, AwaitNodesMs);
 }
 
-/**
- * The heartbeat period for `nodeCount` nodes, at least `basePeriodMs`, when the event loop is late by `latenessMs`.
- */
+/** Returns the heartbeat period for `nodeCount` nodes when the event loop lags by `latenessMs`. It is at least `basePeriodMs`. */
 export function heartbeatPeriodMs(nodeCount: number, basePeriodMs: number, latenessMs = 0): number {
   const rateShare = Math.max(minimumRateShare, Math.min(1, fullRateLatenessMs / latenessMs));
   return Math.max(basePeriodMs, Math.ceil((nodeCount * 1000) / (maxHeartbeatsPerSecond * rateShare)));
 }
 
-/** The time after its last heartbeat when a node is marked as down. */
+/** Returns how long after its last heartbeat a node is marked as down. */
 export function downAfterMs(periodMs: number): number {
   return periodMs * (missedHeartbeats + deliveryPeriods);
 }
 
-/** A keepalive may be as late as a heartbeat in a small cluster. */
+/** Keepalives get the same tolerance for delay as heartbeats in a small cluster. */
 export function keepaliveTimes(
   nodeCount: number,
   basePeriodMs: number,
@@ -67,14 +68,14 @@ export function keepaliveTimes(
 interface Entry {
   readonly sessionId: string | undefined;
   afterMs: number;
-  /** When its time runs out, in the event loop's time. */
+  /** The node's deadline, in event loop time. */
   dueMs: number;
   timer: Timer | undefined;
-  /** Set while its heartbeats are overdue. */
+  /** Set while the node's heartbeats are overdue. */
   isSlow?: SlownessCheck | undefined;
 }
 
-/** A node whose time ran out. */
+/** A node that missed its heartbeat deadline. */
 export interface Missed {
   readonly nodeId: NodeId;
   /** Undefined for a node that never registered with this leader. */
@@ -82,7 +83,10 @@ export interface Missed {
   readonly afterMs: number;
 }
 
-/** The reason as text, in the past tense because it is stored and read much later. `hasLeft`: the agent closed the session itself. */
+/**
+ * Returns the reason why a node is down, in the past tense because it is stored and read much later. `hasLeft` means that the
+ * agent closed the session itself.
+ */
 export function timeoutReason(missed: Missed, hasLeft: boolean): string {
   const seconds = Number((missed.afterMs / 1000).toFixed(1));
   if (missed.sessionId === undefined) {
@@ -103,7 +107,7 @@ export class SessionTable {
   #returned = 0;
   #returningUntilMs = 0;
 
-  /** Without `slowDaemons`, a slow daemon gets no more time than a lost one. */
+  /** If `slowDaemons` is absent, a slow daemon gets the same timeout as a lost daemon. */
   constructor(clock: Clock, time: LoopTime, onMissed: (missed: Missed) => void, slowDaemons?: SlowDaemons) {
     this.#slowDaemons = slowDaemons;
     this.#clock = clock;
@@ -126,9 +130,9 @@ export class SessionTable {
   }
 
   /**
-   * Gives a node of the previous leader time to connect: no more than after a heartbeat, because agents look for the
-   * new leader during the election, and a node that failed together with the old leader should not be waited for
-   * twice. After a restore `afterMs` is longer. Does nothing for a registered node.
+   * Gives a node of the previous leader `afterMs` to connect. Does nothing for a registered node. Except after a restore, the
+   * time is no longer than the heartbeat timeout: agents already look for the new leader during the election, and a node that
+   * failed together with the old leader should not be waited for twice.
    */
   expect(nodeId: NodeId, afterMs: number): void {
     if (this.#entries.has(nodeId)) return;
@@ -137,7 +141,7 @@ export class SessionTable {
     this.#extend(nodeId, entry, afterMs);
   }
 
-  /** Gives the nodes that have not connected to this leader yet at least `afterMs` from now on. */
+  /** Gives the nodes that have not yet connected to this leader at least `afterMs` more to connect. */
   awaitExpected(afterMs: number): void {
     const atMs = this.#time.ms() + afterMs;
     for (const [nodeId, entry] of this.#entries) {
@@ -161,14 +165,14 @@ export class SessionTable {
     if (entry !== undefined) this.#extend(nodeId, entry, downAfterMs(periodMs));
   }
 
-  /** Applies a new period. A node that still uses the previous one gets at least as much time as with the new one. */
+  /** Applies a new heartbeat period. A node that still uses the old period gets at least the new period's timeout. */
   changePeriod(periodMs: number): void {
     const afterMs = downAfterMs(periodMs);
     const atMs = this.#time.ms() + afterMs;
     for (const [nodeId, entry] of this.#entries) if (entry.dueMs < atMs) this.#extend(nodeId, entry, afterMs);
   }
 
-  /** Ends the time of a session early, unless the node has another one. */
+  /** Expires a session early, unless the node has opened another session. */
   expire(missed: Missed): void {
     if (!this.isCurrent(missed.nodeId, missed.sessionId ?? '')) return;
     this.forget(missed.nodeId);
@@ -184,10 +188,7 @@ export class SessionTable {
     for (const nodeId of [...this.#entries.keys()]) this.forget(nodeId);
   }
 
-  /**
-   * Gives the node `afterMs` from now on. To keep heartbeats cheap, the timer is replaced only when it would fire too
-   * late.
-   */
+  /** Sets the node's deadline to `afterMs` from now. To keep heartbeats cheap, the timer is replaced only if it would fire too late. */
   #extend(nodeId: NodeId, entry: Entry, afterMs: number): void {
     const isSooner = afterMs < entry.afterMs;
     entry.afterMs = afterMs;
@@ -198,7 +199,7 @@ export class SessionTable {
     this.#startTimer(nodeId, entry, afterMs - this.#probeLeadMs(entry));
   }
 
-  /** 0 when the node's host is not probed. */
+  /** Returns 0 when the node's host is not probed. */
   #probeLeadMs({ afterMs }: Entry): number {
     if (this.#slowDaemons === undefined || afterMs >= slowDaemonMs) return 0;
     return Math.min(probeLead.maxMs, afterMs * probeLead.share);
@@ -215,7 +216,7 @@ export class SessionTable {
       const silentMs = entry.afterMs - remainingMs;
       const isSlow = entry.isSlow?.(silentMs);
       if (remainingMs >= 1) return this.#startTimer(nodeId, entry, Math.min(remainingMs, slownessCheckMs));
-      // When this timer was late, the first probe has only just started.
+      // If this timer fired late, the first probe has only just started and needs time for a response.
       if (isSlow || (entry.isSlow && !wasWatched)) return this.#startTimer(nodeId, entry, slownessCheckMs);
       this.#entries.delete(nodeId);
       const hadMoreTime = leadMs > 0 && -remainingMs >= slownessCheckMs;

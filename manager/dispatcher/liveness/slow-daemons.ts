@@ -1,24 +1,24 @@
 /**
- * Tells a slow daemon from a lost one when its heartbeats are overdue. In: whether its connection is open, and probes of
- * its host. Out: whether the node gets more time. The containers of a slow daemon keep running, so replacing them early
- * would only add load.
+ * Distinguishes a slow daemon from a lost daemon when heartbeats are overdue. In: whether its connection is open, and probes of
+ * its host. Out: whether the node gets more time. The containers of a slow daemon keep running, so replacing them early would
+ * only add load.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { LoopTime } from '../../../proto/runtime/loop-time.ts';
 
-/** The time after its last heartbeat when a slow daemon's node is marked as down. Docker Swarm waits as long. */
+/** How long after its last heartbeat a slow daemon's node is marked as down. Docker Swarm uses the same timeout. */
 export const slowDaemonMs = 15_000;
-/** A host that has not answered for this time is lost. It allows for a lost packet, which TCP repeats after 1 s. */
+/** A host that has not answered for this long is lost. The time allows for a lost packet, which TCP retransmits after 1 s. */
 const hostSilenceMs = 3_000;
 const probeEveryMs = 1_000;
-/** Each probe needs a socket. */
+/** The number of probes is limited, because each probe needs a socket. */
 const maxProbes = 250;
 
 /** What the leader knows about a node whose heartbeats are overdue. */
 export interface SlownessSigns {
   /** The time since the last heartbeat. */
   readonly silentMs: number;
-  /** The kernel closes the connection of a daemon that has died. */
+  /** Whether the daemon's connection has closed, which the kernel ensures when the daemon dies. */
   readonly hasDisconnected: boolean;
   /** The time since the host last answered a probe; undefined when it has answered none. */
   readonly hostSilentMs: number | undefined;

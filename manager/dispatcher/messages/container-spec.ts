@@ -29,7 +29,7 @@ import { parseTmpfsOptions } from '../../../proto/options/tmpfs-options.ts';
 
 const nanosPerSecond = 1_000_000_000;
 
-/** Nanoseconds as protobuf's duration; undefined stays undefined. */
+/** Converts nanoseconds to a protobuf duration; undefined stays undefined. */
 export function wireDuration(nanoseconds: number | undefined): WireDuration | undefined {
   if (nanoseconds === undefined) return undefined;
   const seconds = Math.trunc(nanoseconds / nanosPerSecond);
@@ -41,12 +41,11 @@ export function wireInteger(value: number | undefined): string | undefined {
   return value === undefined ? undefined : String(value);
 }
 
-/** A driver with its options. */
 export function wireDriver(driver: Driver | undefined): WireDriver | undefined {
   return driver && { name: driver.Name, options: { ...driver.Options } };
 }
 
-/** The container of a task. `pidsLimit` comes from the service's resource limits, where Docker's API has it. */
+/** Converts a task's container spec. `pidsLimit` is passed separately, because Docker's API has it in the service's resource limits. */
 export function wireContainerSpec(spec: ContainerSpec, pidsLimit: number | undefined): WireContainerSpec {
   return {
     image: spec.Image,
@@ -156,8 +155,8 @@ function wireMount(mount: Mount): WireMount {
 }
 
 /**
- * Stock engines expect the options of a tmpfs as JSON, and silently drop any other form. Our agents get them separated
- * by commas, because agents of 0.2.0 know only that form.
+ * Converts tmpfs options to JSON, because stock Docker Engines silently drop any other form. Our agents get a comma-separated
+ * list, which is the only form that agents of 0.2.0 understand.
  */
 export function forStockEngine(task: WireTask): WireTask {
   const container = task.spec?.container;
@@ -174,7 +173,7 @@ export function forStockEngine(task: WireTask): WireTask {
 interface DockerPrivileges {
   CredentialSpec?: { Config?: string; File?: string; Registry?: string };
   SELinuxContext?: { Disable?: boolean; User?: string; Role?: string; Type?: string; Level?: string };
-  /** Profile is base64. */
+  /** `Profile` is base64-encoded. */
   Seccomp?: { Mode?: string; Profile?: string };
   AppArmor?: { Mode?: string };
   NoNewPrivileges?: boolean;

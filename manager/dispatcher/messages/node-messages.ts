@@ -7,13 +7,13 @@ import type { Cluster, ClusterNode, NodeDescription, NodeRole } from '../../../p
 import { dockerGenericResource, wireGenericResource, wireTlsInfo } from '../../../proto/rpc/wire-values.ts';
 import { type NetworkOf, wireAttachment, wireMeta } from './object-messages.ts';
 
-/** SwarmKit's weight for managers. Workers choose a manager by it. */
+/** The weight that SwarmKit gives to managers. Workers use the weights to choose a manager. */
 const managerWeight = '10';
 
 /** The weight of followers when workers should try the leader first. */
 const otherWeight = '1';
 
-/** Whether the node's agent is Shoal's: it reports its engine's id in a label, and a stock engine does not. */
+/** Whether the node runs Shoal's agent. Only that agent reports the engine's id in a label. */
 export function isShoalAgent(description: WireNodeDescription | undefined): boolean {
   return description?.engine?.labels?.[engineIdLabel] !== undefined;
 }
@@ -28,8 +28,8 @@ function wireRole(role: NodeRole): 'MANAGER' | 'WORKER' {
 }
 
 /**
- * The node as it is sent to its agent. A stock engine with the role manager would start SwarmKit's manager, which
- * can't join our Raft group, so its role is always worker.
+ * Converts a node to the message for its agent. A stock engine always gets the role worker, because as a manager it would start
+ * SwarmKit's manager, which can't join our Raft group.
  */
 export function wireNode(node: ClusterNode, network: NetworkOf): WireNode {
   const stock = isStockEngine(node);
@@ -75,7 +75,7 @@ export interface ManagerPeer {
   readonly address: string;
 }
 
-/** The list of managers from a follower: the presumed leader first, then the others in case it has failed. */
+/** Returns the list of managers that a follower sends: the presumed leader first, then the other managers in case the leader has failed. */
 export function wireLeader(leader: ManagerPeer, managers: readonly ManagerPeer[]): WirePeer[] {
   const others = managers.filter(({ nodeId }) => nodeId !== leader.nodeId);
   return [leader, ...others].map((one) => ({
@@ -84,7 +84,7 @@ export function wireLeader(leader: ManagerPeer, managers: readonly ManagerPeer[]
   }));
 }
 
-/** The keys of stock workers' overlay networks. */
+/** Returns the encryption keys for the overlay networks of stock Docker workers. */
 export function wireNetworkKeys(cluster: Cluster): WireKey[] {
   return cluster.Private.NetworkKeys.map((key) => ({
     subsystem: key.Subsystem,

@@ -19,10 +19,10 @@ export function wireMeta(object: {
   };
 }
 
-/** The network of an attachment; undefined when it is gone. */
+/** Looks up an attachment's network; returns undefined when the network has been removed. */
 export type NetworkOf = (id: Network['ID']) => Network | undefined;
 
-/** An attachment of a task or node with the complete network; an empty list when the network no longer exists. */
+/** Converts a task's or node's attachment, including its whole network. Returns an empty list when the network no longer exists. */
 export function wireAttachment(attachment: NetworkAttachment, networkOf: NetworkOf): WireAttachment[] {
   const network = networkOf(attachment.NetworkID);
   if (network === undefined) return [];
@@ -39,8 +39,8 @@ export function wireAttachment(attachment: NetworkAttachment, networkOf: Network
 const predefinedDrivers: Readonly<Record<string, string>> = { host: 'host', none: 'null', bridge: 'bridge' };
 
 /**
- * The attachment for a predefined network, with the label that makes a stock engine use its own; an empty list for
- * other networks.
+ * Returns the attachment for a predefined network, with the label that makes a stock engine use its local network of that name.
+ * Returns an empty list for other networks.
  */
 export function wirePredefined(target: string): WireAttachment[] {
   const driver = Object.hasOwn(predefinedDrivers, target) ? predefinedDrivers[target]! : undefined;
@@ -59,7 +59,7 @@ export function wirePredefined(target: string): WireAttachment[] {
   ];
 }
 
-/** A network in a task's attachment. */
+/** Converts a network for use in an attachment. */
 function wireNetwork(network: Network): WireNetwork {
   return {
     id: network.ID,
@@ -85,7 +85,7 @@ function wireNetwork(network: Network): WireNetwork {
   };
 }
 
-/** A secret or config with its data. A secret must be sent only to nodes with a task that uses it. */
+/** Converts a secret or config, including its data. A secret must be sent only to nodes with a task that uses it. */
 export function wireFile(file: Secret | Config): WireSecret & WireConfig {
   return {
     id: file.ID,

@@ -30,7 +30,7 @@ import { withCurrentCredentials } from '../../model/services/pull-credentials.ts
 import { wireContainerSpec, wireDriver, wireDuration, wireInteger } from './container-spec.ts';
 import { type NetworkOf, wireAttachment, wireMeta, wirePredefined } from './object-messages.ts';
 
-/** The objects that a task's message consists of. The service is absent when it is being removed. */
+/** The stored objects from which a task's message is built. The service is absent while it is being removed. */
 export interface TaskParts {
   readonly task: Task;
   readonly revision: ServiceRevision;
@@ -38,11 +38,11 @@ export interface TaskParts {
   readonly cluster: Cluster | undefined;
   readonly network: NetworkOf;
   readonly volumes?: readonly TaskVolume[];
-  /** Whether the task's node publishes ports on single addresses. */
+  /** Whether the task's node can publish a port on a specific address. */
   readonly obeysAddresses?: boolean;
 }
 
-/** The task as it is sent to its node, with its last stored status. */
+/** Converts a task to the message for its node, including the last stored status. */
 export function wireTask(parts: TaskParts): WireTask {
   const { task, revision, service, cluster } = parts;
   const template = (service ? withCurrentCredentials(service, revision.Spec) : revision.Spec).TaskTemplate;
@@ -134,11 +134,11 @@ function wireTaskSpec(spec: TaskSpec): WireTaskSpec {
   };
 }
 
-/** The ports of the task's own revision. Ports that the allocator assigned are stored with the service. */
+/** Builds the endpoint with the ports of the task's own revision. Ports that the allocator assigned come from the service. */
 function wireEndpoint({ task, revision, service, obeysAddresses }: TaskParts): WireEndpoint {
   const spec = revision.Spec.EndpointSpec ?? {};
   const current = service?.Private.RevisionID === task.RevisionID ? service : undefined;
-  // The scheduler avoids a node that would open a port on all addresses, but a node can be downgraded afterwards.
+  // The scheduler avoids nodes that would open an address-bound port on all addresses, but a node can be downgraded later.
   const sent = (ports: readonly PortConfig[] = []) =>
     (obeysAddresses ? ports : withAddresses(revision.Spec, ports).filter(({ HostIP }) => !HostIP)).map(
       wirePort,
@@ -182,7 +182,7 @@ function dockerPorts(ports: readonly WirePort[]): PortConfig[] {
   return [...unique.values()];
 }
 
-/** A task's status for its worker. */
+/** Converts a task's status to the message for its worker. */
 export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
   const container = status.ContainerStatus;
   return {
@@ -201,10 +201,11 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
     port_status: status.PortStatus && { ports: (status.PortStatus.Ports ?? []).map(wirePort) },
     ...(status.ImageDigests && { image_digests: [...status.ImageDigests] }),
     ...(status.PullWarning && { pull_warning: status.PullWarning }),
+    ...(status.IsStartFailure && { is_start_failure: true }),
   };
 }
 
-/** Converts a worker's report. `now` (ms) is used when it has no time, as in a stock worker's first report. */
+/** Converts a worker's report. `now` (ms) is used if the report has no timestamp, like a stock Docker worker's first report. */
 export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatus {
   const { container, port_status: ports } = status;
   return {
@@ -222,5 +223,6 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(ports?.ports && { PortStatus: { Ports: dockerPorts(ports.ports) } }),
     ...(status.image_digests?.length ? { ImageDigests: status.image_digests } : {}),
     ...(status.pull_warning && { PullWarning: status.pull_warning }),
+    ...(status.is_start_failure && { IsStartFailure: true }),
   };
 }

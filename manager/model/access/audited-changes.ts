@@ -1,10 +1,11 @@
-/** Describes changes for the audit log: which objects, and what differs in them. It leaves out all that may be secret. */
+/** Describes changes for the audit log: which objects changed, and how. Everything that may be secret is omitted. */
 import type { AuditedChange } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
+import { firstItems } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../change.ts';
 import { type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
-import { statesOf } from './change-rights.ts';
+import { beforeAndAfter } from './change-rights.ts';
 import { changedUsers } from './users.ts';
 
 const maxDifferences = 20;
@@ -13,7 +14,7 @@ const maxDifferenceLength = 400;
 /** `view` is the state before the changes. */
 export function auditedChanges(view: View, changes: readonly Change[]): AuditedChange[] {
   return changes.flatMap((change) => {
-    const { before, after } = statesOf(view, change);
+    const { before, after } = beforeAndAfter(view, change);
     const users = change.kind === 'cluster' ? changedUsers(before as Cluster, after as Cluster) : [];
     if (users.length > 0) return users.flatMap((user) => audited('user', user.before, user.after));
     return audited(change.kind, before, after);
@@ -30,6 +31,5 @@ function audited<K extends Kind>(kind: K, before?: ObjectOf[K], after?: ObjectOf
 }
 
 function shortened(lines: readonly string[]): string[] {
-  const shown = lines.slice(0, maxDifferences).map((line) => line.slice(0, maxDifferenceLength));
-  return lines.length > shown.length ? [...shown, `and ${lines.length - shown.length} more`] : shown;
+  return firstItems(lines, maxDifferences).map((line) => line.slice(0, maxDifferenceLength));
 }

@@ -1,6 +1,6 @@
 /**
- * Decides whether a caller may make changes. It looks at the changes that would go into the log, not at the request,
- * so the same rules hold for every route. Functions return the reason of a refusal, or undefined.
+ * Decides whether a caller may make changes. It checks the changes that would go into the log, not the request, so the same rules
+ * hold for every handler. Functions return the reason for a refusal, or undefined.
  */
 
 import { isClusterImage } from '../../../proto/images/cluster-images.ts';
@@ -28,7 +28,10 @@ import { refusalOfNames } from './service-names.ts';
 import { volumeNeeds } from './volume-rights.ts';
 
 /** The object before and after a change; undefined where it does not exist. */
-export function statesOf(view: View, change: Change): Record<'before' | 'after', AnyObject | undefined> {
+export function beforeAndAfter(
+  view: View,
+  change: Change,
+): Record<'before' | 'after', AnyObject | undefined> {
   const before = view.get<Kind>(change.kind, 'object' in change ? change.object.ID : change.id);
   if (change.op === 'merge')
     return { before, after: before && ({ ...before, ...change.fields } as AnyObject) };
@@ -37,7 +40,7 @@ export function statesOf(view: View, change: Change): Record<'before' | 'after',
 
 export function refusalOfChanges(view: View, caller: Caller, changes: readonly Change[]): string | undefined {
   if (caller.Role === 'admin') return undefined;
-  // A revision comes with the change of its service, about which the message is clearer.
+  // Revisions are checked last, because each accompanies a service change, and refusing that change gives a clearer message.
   const inOrder = changes.toSorted((a, b) => Number(a.kind === 'revision') - Number(b.kind === 'revision'));
   for (const change of inOrder) {
     const refusal = refusalOfChange(view, caller, change, changes);
@@ -46,7 +49,7 @@ export function refusalOfChanges(view: View, caller: Caller, changes: readonly C
   return undefined;
 }
 
-/** A command in a task gets all that the task has, so it needs the same rights as creating the task. */
+/** A command in a task has all of the task's access, so running it needs the same rights as creating the task. */
 export function refusalOfExec(
   view: View,
   caller: Caller,
@@ -55,8 +58,8 @@ export function refusalOfExec(
 ): string | undefined {
   if (caller.Role === 'admin') return undefined;
   const spec = view.get('revision', task?.RevisionID)?.Spec;
-  if (caller.Role === 'view') return needsRole(caller, 'a command in a task', 'deploy');
-  if (!task || !spec) return needsRole(caller, 'a command in a removed task', 'admin');
+  if (caller.Role === 'view') return needsRole(caller, 'running a command in a task', 'deploy');
+  if (!task || !spec) return needsRole(caller, 'running a command in a removed task', 'admin');
   const stack = stackOf(view, 'task', task);
   if (!hasStack(caller, stack)) return outsideOfStacks(caller, `service ${spec.Name}`, stack);
   return (
@@ -96,8 +99,8 @@ function refusalOfChange(
     if (refusals.length > 0) return refusals.includes(undefined) ? undefined : refusals[0];
   }
   if (!tables[kind].access.stackOf) return needsRole(caller, `changing a ${kind}`, 'admin');
-  const { before, after } = statesOf(view, change);
-  // Both, so that a label moves nothing into the caller's stacks or out of them.
+  const { before, after } = beforeAndAfter(view, change);
+  // The object is checked before and after the change, so that a label can't move it into or out of the caller's stacks.
   for (const object of [before, after]) {
     if (!object) continue;
     if (kind === 'network' && (object as Network).Spec.Ingress)
@@ -115,7 +118,8 @@ function refusalOfChange(
     const present = (before as Service | undefined)?.Spec;
     return (
       refusalOfService(view, caller, Spec, all) ??
-      // Otherwise a user could take over an admin's service, with its name and traffic, by removing what needs the grant.
+      // Also checks the old spec, so that a user can't take over an admin's service and its traffic by removing the restricted
+      // settings.
       (present && missingGrant(caller, `service ${name}`, needsOf(view, caller, present))) ??
       refusalOfNames(view, caller, { present, spec: Spec, changes: all }) ??
       refusalOfSharedHost(view, caller, present, Spec) ??
@@ -128,13 +132,13 @@ function refusalOfChange(
   return undefined;
 }
 
-/** Names are unique in the cluster: an object with another stack's name would block that stack or be used by it. */
+/** Names are unique in the cluster, so an object named after another stack would block that stack or be used by that stack. */
 function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): string | undefined {
   const [holder] = view.find(kind, 'name', name);
   const stack = holder ? stackOf(view, kind, holder) : stackOfName(view, name);
   if (hasStack(caller, stack)) return undefined;
   if (holder || stack !== undefined) return outsideOfStacks(caller, `the name of ${kind} ${name}`, stack);
-  return `user ${caller.Name} may only create objects whose names begin with the name of their stack: call ${kind} ${name} ${caller.Stacks[0]}_${name}`;
+  return `user ${caller.Name} may only create objects whose names begin with the name of their stack: rename ${kind} ${name} to ${caller.Stacks[0]}_${name}`;
 }
 
 function refusalOfService(
@@ -150,7 +154,7 @@ function refusalOfService(
   return missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec, all));
 }
 
-/** An image that the cluster keeps is the caller's if one of the caller's stacks has pushed it, or has been given it. */
+/** The caller may use an image stored in the cluster if one of the caller's stacks pushed the image or was granted access. */
 function refusalOfImage(view: View, caller: Caller, spec: ServiceSpec): string | undefined {
   const images = imagesFor(view, spec.TaskTemplate.ContainerSpec.Image);
   const [image] = images;
@@ -175,11 +179,11 @@ function refusalOfCredentials(before: Service | undefined, spec: ServiceSpec): s
   return `service ${spec.Name} has credentials for ${registries[0]}, and image ${Image} is in another registry: log in there and use --with-registry-auth, or remove the service first`;
 }
 
-/** The grants for the hosts, and for objects of others that a service uses. */
+/** Returns the grants that a service needs for access to hosts and for other users' objects. */
 function needsOf(view: View, caller: Caller, spec: ServiceSpec, all: readonly Change[] = []): Need[] {
   const objects = referencesOf(spec).flatMap(({ kind, target }): Need[] => {
     const object = kind === 'network' ? networkOfTarget(view, target) : view.get(kind, target as never);
-    // One that does not exist yet is created by the same changes, and checked with them.
+    // An object that does not exist yet is created in the same entry, and is checked as part of that entry.
     if (!object || hasStack(caller, stackOf(view, kind, object))) return [];
     return [[grantFor(kind, object.Spec.Name), `uses ${kind} ${object.Spec.Name} from outside of its stack`]];
   });

@@ -1,4 +1,4 @@
-/** Grants: what a user with the role `deploy` may do beyond the own stacks, and which of them a spec needs. */
+/** Grants say what a user with the role `deploy` may do beyond that user's stacks. This file finds the grants that a spec needs. */
 
 import { hostGrants, sharedKinds } from '../../../proto/objects/access.ts';
 import { daemonPortsLabel } from '../../../proto/objects/node-labels.ts';
@@ -17,23 +17,23 @@ export function isGrant(text: string): boolean {
   return hostGrants.some((grant) => grant === text) || sharedKinds.some((shared) => shared === kind);
 }
 
-/** A grant, and what needs it as the rest of a sentence about an object. */
+/** A required grant, and the reason as text that completes a sentence about the object. */
 export type Need = readonly [grant: string, because: string];
 
 function when(condition: unknown, grant: HostGrant, because: string): Need[] {
   return condition ? [[grant, because]] : [];
 }
 
-/** Every container has them, so they may be added again after `cap_drop: ALL`. */
+/** Every container has these capabilities by default, so they may be added again after `cap_drop: ALL`. */
 const defaultCapability =
   /^(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|MKNOD|NET_BIND_SERVICE|NET_RAW|SETFCAP|SETGID|SETPCAP|SETUID|SYS_CHROOT)$/i;
-/** The other drivers connect from the host to any address or socket. */
+/** All other log drivers can connect from the host to any address or socket. */
 const localLogDrivers = ['', 'json-file', 'journald', 'local', 'none'];
-/** Agents take these labels of containers and networks for their own. */
+/** Agents assume that nobody else sets these labels on containers and networks. */
 const reservedLabel = /^(com\.docker\.swarm\.|shoal\.(?!simulated\.))/;
 const plainNetworkOptions = ['encrypted', 'com.docker.network.driver.mtu'];
 
-/** The access to hosts that the tasks of a service get. */
+/** Returns the grants needed for the host access that a service's tasks get. */
 export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
   const { ContainerSpec, LogDriver, Networks = [] } = spec.TaskTemplate;
   const { Mounts = [], CapabilityAdd = [], Privileges = {}, OomScoreAdj = 0, Labels = {} } = ContainerSpec;
@@ -67,7 +67,7 @@ export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
   ];
 }
 
-/** A published port gets the connections to all addresses of every node, so it would replace any daemon's listener. */
+/** A published port receives the connections to all addresses of every node, so it would shadow any daemon on that port. */
 function isHostPort(view: View, port: number): boolean {
   if (usualHostPorts.includes(port) || view.cluster()?.DataPathPort === port) return true;
   if (port === httpPort || port === httpsPort) return view.find('service', 'routes', 'true').length > 0;
@@ -92,13 +92,13 @@ function hostAccessOfMount({ Type, Source = '', Target, VolumeOptions }: Mount):
     const isSocket = /\/(docker|shoal)\.sock[/.]*$/.test(Source) && !Source.includes('{{');
     return [[isSocket ? 'docker-socket' : 'bind-mounts', `mounts ${Source} of the host`]];
   }
-  // With options, the driver `local` mounts any directory or device of the host.
+  // With options, the `local` volume driver can mount any directory or device of the host.
   const { Name = '', Options = {} } = VolumeOptions?.DriverConfig ?? {};
   const hasDriver = !['', 'local'].includes(Name) || Object.keys(Options).length > 0;
   return when(hasDriver, 'bind-mounts', `sets a driver or its options for the volume on ${Target}`);
 }
 
-/** The access to hosts that a network gives. A chosen subnet becomes a route on them. */
+/** Returns the access to hosts that a network gives. A user-chosen subnet becomes a route on the hosts. */
 export function hostAccessOfNetwork({ DriverConfiguration, IPAMOptions, Labels }: NetworkSpec): Need[] {
   const { Name, Options } = DriverConfiguration;
   const option = Object.keys(Options ?? {}).find((name) => !plainNetworkOptions.includes(name));

@@ -1,7 +1,8 @@
-/** Which stack an object or a name belongs to, and whether that is one of a user's. */
+/** Finds the stack that an object or a name belongs to, and whether that stack is one of a user's stacks. */
 
 import type { Caller } from '../../../proto/objects/access.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { type Kind, type ObjectOf, tables } from '../tables.ts';
@@ -21,14 +22,14 @@ export function hasStack({ Stacks }: Caller, stack: string | undefined): boolean
   return Stacks.length === 0 || (stack !== undefined && Stacks.includes(stack));
 }
 
-/** The grant that shares an object, with all of its versions. */
+/** Returns the grant that gives access to all versions of an object. */
 export function grantFor(kind: string, name: string): string {
   return `${kind}:${withoutNumber(name)}`;
 }
 
 /**
- * The stack that a name such as `shop_db` is reserved for, among those that exist or are some user's. `shop_eu_db`
- * is of `shop_eu` if there is such a stack, else of `shop`.
+ * Returns the stack for which a name such as `shop_db` is reserved. Only stacks that exist or are assigned to a user count.
+ * `shop_eu_db` belongs to `shop_eu` if there is such a stack, and otherwise to `shop`.
  */
 export function stackOfName(view: View, name: string): string | undefined {
   for (let end = name.lastIndexOf('_'); end > 0; end = name.lastIndexOf('_', end - 1)) {
@@ -41,8 +42,8 @@ export function stackOfName(view: View, name: string): string | undefined {
 }
 
 /**
- * The stack of the volume with a name. Without a record, it is the stack that a node created it for, the stack that
- * the name is reserved for, or else that of the first service that mounts it.
+ * Returns the stack of the named volume. For a volume without a record, the first of these applies: the stack for which a node
+ * created the volume, the stack for which the name is reserved, or the stack of the first service that mounts the volume.
  */
 export function stackOfVolume(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name) ?? volumeNamed(view, withoutOldCopySuffix(name));
@@ -52,7 +53,7 @@ export function stackOfVolume(view: View, name: string): string | undefined {
   return copy?.Stack ?? stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));
 }
 
-/** The refusal for `what`, which is of `stack` and not the caller's. `grant` would allow it, if one would. */
+/** Returns the error for access to `what`, whose `stack` is not the caller's. `grant` is a grant that would allow the access. */
 export function outsideOfStacks(
   { Name, Stacks }: Caller,
   what: string,
@@ -61,7 +62,7 @@ export function outsideOfStacks(
 ): string {
   const where =
     what === `stack ${stack}` ? '' : ` (${stack === undefined ? 'in no stack' : `stack ${stack}`})`;
-  const own = `${Stacks.length === 1 ? 'stack' : 'stacks'} ${Stacks.join(', ')}`;
+  const own = nounWithNames('stack', Stacks);
   const flag = grant ? `--grant-add ${grant}` : stack && `--stack-add ${stack}`;
   const remedy = flag
     ? `An admin can allow it: shoal user update ${Name} ${flag}`

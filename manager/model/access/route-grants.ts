@@ -1,4 +1,4 @@
-/** Checks the routes of a user who is limited to stacks: their domains, their neighbours and their certificates. */
+/** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, and certificates. */
 import type { Caller } from '../../../proto/objects/access.ts';
 import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
@@ -8,7 +8,7 @@ import type { View } from '../view.ts';
 import type { Need } from './grants.ts';
 import { grantFor, hasStack, stackOf } from './ownership.ts';
 
-/** The grant `domain:example.com` is for that name and for all names below it. `changes` are made together with the spec. */
+/** The grant `domain:example.com` covers that name and all its subdomains. `changes` are committed together with the spec. */
 export function routeNeeds(
   view: View,
   caller: Caller,
@@ -38,7 +38,7 @@ export function routeNeeds(
   ];
 }
 
-/** A path would get the requests and cookies of the other stack's site. What an admin has set may stay. */
+/** A path on another stack's host name would receive that site's requests and cookies. Routes that an admin has set may stay. */
 export function refusalOfSharedHost(
   view: View,
   caller: Caller,

@@ -1,6 +1,6 @@
 /**
- * Checks the names that a service of a user who is limited to stacks takes or refers to. An alias or host name takes
- * traffic, a dependency delays a service's drain, and autoscaling sends it requests.
+ * Checks the names that a service claims or refers to, for a user who is limited to stacks. An alias or host name attracts
+ * traffic, a dependency delays the other service's drain, and autoscaling sends requests to the other service.
  */
 
 import type { Caller } from '../../../proto/objects/access.ts';
@@ -13,10 +13,10 @@ import type { View } from '../view.ts';
 import { hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
 
 interface ServiceChange {
-  /** The spec before the change. What it has, perhaps from an admin, may stay. */
+  /** The spec before the change. Its names may stay, because an admin may have set them. */
   readonly present: ServiceSpec | undefined;
   readonly spec: ServiceSpec;
-  /** All that are made together with it. */
+  /** All changes that are committed together with this change. */
   readonly changes: readonly Change[];
 }
 
@@ -49,10 +49,11 @@ function refusalOfReferences(
   const kept = present ? referredNames(present) : [];
   for (const service of referredNames(spec).filter((name) => !kept.includes(name))) {
     const found = namesOfDependency(spec.Labels, { service }).flatMap((name) => named(name) ?? []);
-    // Once the own service is removed, the name means the other one, which autoscaling would then send requests to.
+    // For autoscaling, all matching services count: if the user's service is removed, requests go to another service of that
+    // name.
     const meant = service === serviceOption(spec.Labels, 'autoscale.source') ? found : found.slice(0, 1);
     if (meant.some((one) => !isOwn(view, caller, one)))
-      return `service ${spec.Name} refers to service ${service} in shoal.depends-on or shoal.autoscale.source, and user ${caller.Name} has no access to it. For a service of the own stack, write ${spec.Labels[stackLabel]}_${service}`;
+      return `service ${spec.Name} refers to service ${service} in shoal.depends-on or shoal.autoscale.source, and user ${caller.Name} has no access to it. For a service in the same stack, write ${spec.Labels[stackLabel]}_${service}`;
   }
   return undefined;
 }
@@ -83,7 +84,7 @@ function dnsNamesOf(view: View, { TaskTemplate: { Networks = [], ContainerSpec }
   });
 }
 
-/** Their values are names of the caller, ids, or names of nodes. */
+/** These templates expand only to the caller's own names, to ids, or to node names. */
 const harmlessTemplate = /\{\{\s*\.(Service\.(ID|Name)|Task\.(ID|Name|Slot)|Node\.(ID|Hostname))\s*\}\}/g;
 
 function whyTaken(view: View, caller: Caller, name: string): string | undefined {
@@ -98,7 +99,7 @@ function whyTaken(view: View, caller: Caller, name: string): string | undefined 
   return isTaken ? 'a service outside of the user’s stacks has this name' : undefined;
 }
 
-/** Stacks may share an alias, since each gets its own. Services and containers outside of stacks have no such answer. */
+/** Stacks may share an alias, because each stack resolves it to its own service. Services outside of stacks can't share an alias. */
 function whySharesAlias(
   view: View,
   neighbours: readonly Service[],
@@ -116,14 +117,14 @@ function whySharesAlias(
   return isUsed ? 'a service or container outside of all stacks has this name on that network' : undefined;
 }
 
-/** An engine answers for the host names of its containers itself, without regard to the stack of the client. */
+/** An engine resolves its containers' host names itself, regardless of the client's stack, so a host name can hide an alias. */
 function whyHidesAlias(view: View, neighbours: readonly Service[], hostname: string): string | undefined {
   const stacks = new Set(neighbours.flatMap((one) => stackOf(view, 'service', one) ?? []));
   const services = [...neighbours, ...[...stacks].flatMap((stack) => view.find('service', 'stack', stack))];
   const isUsed = services.some(({ Spec }) =>
     aliasesOf(Spec).some((alias) => alias.toLowerCase() === hostname.toLowerCase()),
   );
-  return isUsed ? 'another stack on that network has this name as an alias' : undefined;
+  return isUsed ? 'another stack on that network uses this name as an alias' : undefined;
 }
 
 function aliasesOf(spec: ServiceSpec): string[] {

@@ -1,6 +1,6 @@
 /**
- * Reads and changes the users of the API. Each is an object of its own from feature version 2 on. Before that they
- * are the field `Users` of the cluster's object, where managers of 0.2.0 expect them, and one entry then moves them.
+ * Reads and changes the users of the API. From feature version 2 on, each user is a separate object. Before that, users are
+ * stored in the field `Users` of the cluster object, where managers of 0.2.0 expect them. One log entry migrates them.
  */
 import type { StoredUser, User } from '../../../proto/objects/access.ts';
 import { asId, type UserId } from '../../../proto/objects/ids.ts';
@@ -10,7 +10,7 @@ import { featureVersionOf } from '../feature-version.ts';
 import { indexOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 
-/** The cluster's object is written as a whole, so it holds no more users than this. */
+/** The cluster object is always written as a whole, so it may hold at most this many users. */
 const maxUsersInCluster = 1_000;
 
 function storedUser(user: User): StoredUser {
@@ -27,7 +27,7 @@ export function findUser(view: View, index: 'name' | 'fingerprint' | 'stack', ke
   return inCluster.find((user) => indexOf('user', index)!.keysOf(storedUser(user)).includes(key));
 }
 
-/** The change that stores `user` under `name`, or removes that user. An update is refused if the user changes meanwhile. */
+/** Returns the change that stores `user` under `name`, or removes that user. An update is refused if the user changes meanwhile. */
 export function changeOfUser(view: View, name: string, user: User | undefined): Change {
   const cluster = view.cluster()!;
   if (cluster.Users || featureVersionOf(view) < tables.user.since) {
@@ -54,7 +54,7 @@ export function changedUsers(
   });
 }
 
-/** The entry that moves the users out of the cluster's object; empty when it is not possible yet, or done. */
+/** Returns the changes that move the users out of the cluster object; empty if the migration is done or not possible yet. */
 export function userMigration(view: View): Change[] {
   const stored = view.cluster();
   if (!stored?.Users || featureVersionOf(view) < tables.user.since) return [];

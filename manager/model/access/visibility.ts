@@ -1,4 +1,4 @@
-/** What a caller who is no admin sees of objects and events. */
+/** Decides which objects and events a non-admin caller sees. */
 import type { Problem } from '../../../proto/api/problems.ts';
 import { type Caller, userRoles } from '../../../proto/objects/access.ts';
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
@@ -7,7 +7,7 @@ import { type IdOf, type Kind, nameOf, type ObjectOf, tables } from '../tables.t
 import type { View } from '../view.ts';
 import { grantFor, hasStack, stackOf, stackOfVolume } from './ownership.ts';
 
-/** The object as the caller may see it; undefined: not at all. */
+/** Returns the object as the caller may see it; undefined if the object is hidden from the caller. */
 export function visibleObject<K extends Kind>(
   view: View,
   caller: Caller,
@@ -21,7 +21,7 @@ export function visibleObject<K extends Kind>(
   return kind === 'node' ? (withVisibleVolumes(view, caller, shown as ClusterNode) as ObjectOf[K]) : shown;
 }
 
-/** Whether the caller may know about the volumes of a name, with or without a record. */
+/** Whether the caller may see volumes with this name, even if they have no record in the store. */
 export function seesVolume(view: View, caller: Caller, name: string): boolean {
   return caller.Stacks.length === 0 || isVisible(caller, 'volume', name, stackOfVolume(view, name));
 }
@@ -35,7 +35,7 @@ export function seesProblem(view: View, caller: Caller, { Object: { Type, ID, Na
   return object !== undefined && visibleObject(view, caller, Type, object) !== undefined;
 }
 
-/** Everybody sees nodes, but what they report of their volumes is about all stacks. */
+/** All users see nodes, but a node's list of volumes covers all stacks, so the list is filtered. */
 function withVisibleVolumes(view: View, caller: Caller, node: ClusterNode): ClusterNode {
   if (!node.Volumes || caller.Stacks.length === 0) return node;
   return { ...node, Volumes: node.Volumes.filter(({ Name }) => seesVolume(view, caller, Name)) };

@@ -19,16 +19,16 @@ export function volumeNeeds(view: View, caller: Caller, spec: ServiceSpec): Need
     const names = namesOfSource(spec, source);
     if (!isOwnVolume(view, caller, spec, source, names))
       return [[grant, `uses volume ${source} from outside of its stack`]];
-    // An engine keeps the options of an existing volume, so its name is enough to get the directory or device.
+    // An engine keeps an existing volume's options, so mounting the volume by name gives access to its directory or device.
     return hasDriver(view, names)
       ? [['bind-mounts', `uses volume ${source}, which has a driver or its options`]]
       : [];
   });
 }
 
-/** The name decides, because the snapshots of a directory outlive its record. */
+/** The volume's name is checked instead of its record, because the snapshots of a directory outlive the record. */
 export function directoryNeeds(name: string): Need[] {
-  return isDirectoryName(name) ? [['bind-mounts', 'is a directory of a host']] : [];
+  return isDirectoryName(name) ? [['bind-mounts', 'is a host directory']] : [];
 }
 
 function sourcesOf(spec: ServiceSpec): string[] {
@@ -37,7 +37,7 @@ function sourcesOf(spec: ServiceSpec): string[] {
   );
 }
 
-/** The name that a mount's source has in every task, or a pattern for its names. */
+/** The volume name of a mount's source, or a pattern if the name differs between tasks. */
 type Names = string | RegExp;
 
 function namesOfSource(spec: ServiceSpec, source: string): Names {
@@ -72,13 +72,13 @@ function hasDriver(view: View, names: Names): boolean {
   );
 }
 
-/** A volume is the caller's when its name says so, and no record, node or other stack's service says otherwise. */
+/** A volume is the caller's if its name belongs to the caller's stacks and no record, node or service ties it to another stack. */
 function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: string, names: Names): boolean {
   if (caller.Stacks.length === 0) return true;
   const name = source
     .replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name)
     .replace(/\{\{\s*\.(Task\.(Slot|ID)|Node\.(ID|Hostname))\s*\}\}(?!.*_)/g, '');
-  // Other templates could yield any name.
+  // A name with any other template could expand to anything.
   if (name.includes('{{') || !hasStack(caller, stackOfName(view, name))) return false;
   const isOwn = (service: Service) => hasStack(caller, stackOf(view, 'service', service));
   const users = view.list('service').filter(({ Spec }) => sourcesOf(Spec).includes(name));
@@ -92,7 +92,7 @@ function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: stri
     ...records.map((volume) => [volume.Spec.Name, stackOf(view, 'volume', volume)] as const),
     ...copiesOf(view, names).flatMap(({ Name, Stack }) => (Stack ? [[Name, Stack] as const] : [])),
   ];
-  // What an admin has given to one of the caller's services stays usable.
+  // A volume that an admin has given to one of the caller's services stays usable.
   return owners.every(
     ([one, stack]) => hasStack(caller, stack) || usersOf(view, one).some(({ service }) => isOwn(service)),
   );

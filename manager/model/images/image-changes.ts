@@ -15,9 +15,9 @@ import { beganAt } from '../stored-time.ts';
 import type { View } from '../view.ts';
 import { imagesFor, referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
 
-/** How long a push may take until the deploy that uses it. */
+/** How long a pushed image is kept while it waits to be deployed. */
 export const pushGraceMs = 3_600_000;
-/** Engines run no image with more layers. */
+/** Engines can't run an image with more layers than this. */
 const maxLayers = 128;
 
 const configSchema = z.object({
@@ -27,7 +27,7 @@ const configSchema = z.object({
   config: z.object({ Volumes: z.record(z.string().max(4096), z.unknown()).nullish() }).nullish(),
 });
 
-/** What the cluster needs of an image's configuration. Throws 'invalid-argument'. */
+/** Extracts the fields that the cluster needs from an image's configuration. Throws 'invalid-argument'. */
 export function readImageConfig(text: string): Pick<Image, 'Platform' | 'Volumes'> & { layers: string[] } {
   const refuse = (reason: string) =>
     new ShoalError('invalid-argument', `Config is not the configuration of an image: ${reason}`);
@@ -48,7 +48,7 @@ export function readImageConfig(text: string): Pick<Image, 'Platform' | 'Volumes
   };
 }
 
-/** Stores `pushed`, or renews its stack's record of the same image. A tagged push takes the tag from that stack's other records. */
+/** Stores `pushed`, or renews the stack's record of the same image. A tagged push removes the tag from the stack's other records. */
 export function pushChanges(view: View, pushed: Image): { image: Image; changes: Change[] } {
   const named = view
     .find('image', 'name', pushed.Spec.Name)
@@ -57,7 +57,7 @@ export function pushChanges(view: View, pushed: Image): { image: Image; changes:
   const untagged = named.filter((one) => pushed.IsTagged && one.IsTagged && one !== same).map(untag);
   if (!same)
     return { image: pushed, changes: [...untagged, { op: 'create', kind: 'image', object: pushed }] };
-  // The image is the same, so another user's push must not end what an admin's push means for deploys.
+  // Deploys trust an image that an admin pushed, and another user's push of the same image must not revoke that trust.
   const keepsPusher = same.IsTagged && (same.PushedBy === '' || !pushed.IsTagged);
   const image = {
     ...same,
@@ -69,8 +69,8 @@ export function pushChanges(view: View, pushed: Image): { image: Image; changes:
 }
 
 /**
- * Removes `images`, or only their tags where a rollback needs them. Throws 'conflict' when a service runs one.
- * The answer and the error name only the services in `visible`.
+ * Removes `images`, or only the tags of images that a rollback needs. Throws 'conflict' when a service runs one of the images.
+ * The response and the error name only the services in `visible`.
  */
 export function removalChanges(
   view: View,
@@ -100,14 +100,14 @@ export function removalChanges(
 }
 
 /**
- * The refusal of an entry that would leave a revision without its image, because a removal and a deploy were decided at
- * the same time. `view` is the state before the entry.
+ * Refuses an entry that would leave a revision without its image, which happens when a removal and a deploy race. `view` is the
+ * state before the entry.
  */
 export function imageRefusal(
   view: View,
   events: readonly StoreEvent[],
 ): (ApplyResult & { ok: false }) | undefined {
-  // Managers of 0.3.0 apply such an entry, and all managers must have the same result.
+  // Managers of Shoal 0.3.0 don't make this check, and all managers must accept or refuse the same entries.
   if (featureVersionOf(view) < 3) return undefined;
   for (const { kind, op, object } of events) {
     if (kind === 'image' && op === 'remove' && revisionsWith(view, object).length > 0)
@@ -122,13 +122,13 @@ export function imageRefusal(
     return {
       ok: false,
       code: 'invalid-argument',
-      message: `image ${name} was removed meanwhile: ${pushAgain(name)}`,
+      message: `image ${name} was removed in the meantime: ${pushAgain(name)}`,
     };
   }
   return undefined;
 }
 
-/** Removes the records that have neither a tag nor a revision. Each manager then removes the blobs that no record has. */
+/** Removes the image records that no tag or revision refers to. Each manager then removes the blobs that no record lists. */
 export const imageExpiry: Reconciler = {
   name: 'images',
   keysFor(event) {

@@ -1,4 +1,4 @@
-/** Which images the cluster keeps for a name or a spec, and who uses them. */
+/** Finds the stored images that match a name or a spec, and the services that use those images. */
 
 import {
   clusterHost,
@@ -20,13 +20,13 @@ export function referenceOf({ Spec, Digest }: Image): string {
   return clusterReference(Spec.Name, Digest);
 }
 
-/** The records of the image that a spec names. Each stack that has pushed it has one. */
+/** Returns the records of the image that a spec names: one for each stack that has pushed the image. */
 export function imagesFor(view: View, image: string): Image[] {
   const reference = storedReferenceOf(image);
   return reference === undefined ? [] : view.find('image', 'reference', reference);
 }
 
-/** The images that a name stands for, the newest first: one for each stack. Of two pushes at once, the later one counts. */
+/** Returns the images with a tag, newest first and one per stack. Of two concurrent pushes, the later push wins. */
 export function taggedImages(view: View, name: string): Image[] {
   const tagged = view.find('image', 'name', name).filter(({ IsTagged }) => IsTagged);
   return tagged
@@ -38,7 +38,7 @@ export function revisionsWith(view: View, image: Image): ServiceRevision[] {
   return view.find('revision', 'image', referenceOf(image));
 }
 
-/** The names of the services that run an image, and of the others that a rollback can return to it. */
+/** Returns the names of the services that run an image, and of other services that could roll back to the image. */
 export function usersOfImage(view: View, image: Image): { Services: string[]; History: string[] } {
   const revisions = revisionsWith(view, image);
   const namesOf = (some: readonly ServiceRevision[]) =>
@@ -49,7 +49,7 @@ export function usersOfImage(view: View, image: Image): { Services: string[]; Hi
   return { Services, History: namesOf(revisions).filter((name) => !Services.includes(name)) };
 }
 
-/** Whether one of a node's tasks has the image, or the node is getting a volume or loading a dump of a service with the image. */
+/** Whether a node needs the image for one of its tasks, or for a service whose volume it is receiving or whose dump it is loading. */
 export function needsImage(view: View, nodeId: string, image: string): boolean {
   const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
   if (view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID))) return true;
@@ -65,7 +65,7 @@ export function needsImage(view: View, nodeId: string, image: string): boolean {
   return [...moved, ...loading].some((service) => service?.Spec.TaskTemplate.ContainerSpec.Image === image);
 }
 
-/** Throws when a spec has the cluster's host in its image, but names none that the cluster keeps. */
+/** Throws when a spec's image uses the cluster's registry host, but the cluster doesn't keep that image. */
 export function requireStoredImage(view: View, spec: ServiceSpec): void {
   const { Image: image } = spec.TaskTemplate.ContainerSpec;
   if (!isClusterImage(image) || imagesFor(view, image).length > 0) return;
@@ -73,7 +73,7 @@ export function requireStoredImage(view: View, spec: ServiceSpec): void {
   throw new ShoalError(
     'invalid-argument',
     !image.includes('@') && taggedImages(view, name).length > 0
-      ? `image ${image} needs its digest: deploy without turning off the resolution of images, or write the reference that \`shoal image ls --format '{{.Reference}}'\` prints`
-      : `image ${image} is not one that the cluster keeps under ${clusterHost}: ${pushAgain(name)}`,
+      ? `image ${image} needs its digest: deploy with image resolution turned on, or write the reference that \`shoal image ls --format '{{.Reference}}'\` prints`
+      : `image ${image} is not among the images that the cluster keeps under ${clusterHost}: ${pushAgain(name)}`,
   );
 }

@@ -1,16 +1,16 @@
-/** The stored kinds for HTTPS on routes. Their types are here, because no client gets them. */
+/** The kinds of stored objects for HTTPS on routes. Their types are declared here, because clients never receive them. */
 import type { AcmeAccountId, CertificateId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Meta } from '../../../proto/objects/meta.ts';
 import { by, type StoredKind } from './kind.ts';
 
-/** Times are in RFC 3339. */
+/** Facts about a certificate. Times are in RFC 3339 format. */
 export interface CertificateFacts {
   readonly Issuer: string;
   readonly NotBefore: string;
   readonly NotAfter: string;
 }
 
-/** The facts of a certificate as node:crypto has read it. */
+/** Extracts the facts from a certificate that node:crypto has parsed. */
 export function certificateFactsOf(
   leaf: Record<'issuer' | 'validFrom' | 'validTo', string>,
 ): CertificateFacts {
@@ -23,10 +23,10 @@ export function certificateFactsOf(
 
 export interface CertificateOrder {
   readonly Directory: string;
-  /** Missing until the authority's answer is stored. */
+  /** The order's URL; absent until the authority's response is stored. */
   readonly URL?: string;
   readonly StartedAt: string;
-  /** Nodes answer it as long as it is here. */
+  /** Nodes respond to this challenge for as long as it is stored. */
   readonly Challenge?: { readonly Token: string; readonly KeyAuthorization: string };
 }
 
@@ -34,35 +34,35 @@ export interface CertificateOrder {
 export interface OrderFailure {
   readonly Message: string;
   readonly Remedy: string;
-  /** The first of Count failures in a row. */
+  /** The time of the first of `Count` consecutive failures. */
   readonly Since: string;
   readonly Count: number;
-  /** It is in the past while the leader repeats its own check of the name or the nodes. */
+  /** The time of the next attempt. It stays in the past while the leader repeats its own check of the name or the nodes. */
   readonly RetryAt: string;
-  /** The leader's check of the name or the nodes failed, the authority failed, or it refused the name. */
+  /** The cause: the leader's own check (`name`, `nodes`), an authority error (`authority`), or a refused host name (`refused`). */
   readonly Kind?: 'name' | 'nodes' | 'authority' | 'refused';
   /** The length of the wait that ends at RetryAt. */
   readonly WaitMs?: number;
-  /** How many of the failures were refusals, which authorities limit. */
+  /** How many of the failures were refusals. Authorities rate-limit refused orders. */
   readonly Refusals?: number;
-  /** A digest of the ACME settings. Other settings end the wait. */
+  /** A digest of the ACME settings. A change of the settings ends the back-off. */
   readonly Settings?: string;
 }
 
-/** Where the certificate of one host name comes from, and the state of its order. Its id is that name. */
+/** The source of one host name's certificate, and the state of its order. The object's id is the host name. */
 export interface HostCertificate extends Meta<CertificateId> {
-  /** From a user's secrets. While there is one, nothing is ordered. */
+  /** The certificate from a user's secrets. No certificate is ordered while this is set. */
   readonly Own?: CertificateFacts & { readonly Fingerprint: string; readonly SecretIDs: readonly SecretId[] };
-  /** Why the secrets that a service names give no certificate. */
+  /** Why the secrets that a service names contain no usable certificate. */
   readonly OwnFailure?: { readonly Message: string; readonly Since: string };
-  /** From an authority. It is kept while a renewal fails, and until it expires when its route is gone. */
+  /** The certificate issued by an authority. It is kept when renewals fail. If its route is removed, it is kept until it expires. */
   readonly Issued?: CertificateFacts & {
     readonly Directory: string;
     readonly Chain: string;
-    /** By the leader's clock. */
+    /** When the certificate was received, by the leader's clock. */
     readonly ReceivedAt?: string;
   };
-  /** A user has asked to replace Issued before its time. */
+  /** Set when a user has asked to renew the issued certificate early. */
   readonly IsRenewalRequested?: true | undefined;
   /** The order in progress, which the next leader continues. */
   readonly Order?: CertificateOrder | undefined;
@@ -83,7 +83,7 @@ export const certificate: StoredKind<HostCertificate> = {
 /** The cluster's account with one authority. */
 export interface AcmeAccount extends Meta<AcmeAccountId> {
   readonly Directory: string;
-  /** Both are missing until the authority has registered the key. */
+  /** `URL` and `Email` are missing until the authority has registered the key. */
   readonly URL?: string;
   readonly Email?: string | undefined;
   readonly Private: { readonly Key: string };

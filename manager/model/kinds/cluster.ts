@@ -1,4 +1,4 @@
-/** The stored kinds that belong to the whole cluster: its own object, its nodes and its users. */
+/** The kinds of stored objects that concern the whole cluster: the cluster object, nodes and users. */
 
 import { hiddenToken, type StoredUser } from '../../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
@@ -27,7 +27,7 @@ export const cluster: StoredKind<Cluster> = {
   ],
 };
 
-/** Hides the options of the default log driver, which may have a token. Those that differ from `before` are marked. */
+/** Hides the options of the default log driver, which may contain a token. Options that differ from `before` are marked. */
 function withoutLogOptions(cluster: Cluster, before = cluster): Cluster {
   const { LogDriver } = cluster.Spec.TaskDefaults;
   if (!LogDriver) return cluster;
@@ -49,17 +49,17 @@ function changedKeys(before: Cluster, after: Cluster): string[] {
 export const node: StoredKind<ClusterNode> = {
   since: 1,
   indexes: {
-    /** By hostname. */
+    /** Indexes nodes by hostname. */
     name: by(['Description'], ({ Description }) => some(Description.Hostname)),
     role: by(['Spec'], ({ Spec }) => [Spec.Role]),
-    /** By the request of its present certificate. */
+    /** Indexes nodes by the signing request of their current certificate. */
     request: by(['Private'], ({ Private }) => some(Private.Certificate?.Csr)),
     state: by(['Status'], ({ Status }) => [Status.State]),
-    /** Networks on which the node has an address of its own. */
+    /** Indexes nodes by the networks on which they have their own address. */
     network: by(['Attachments'], ({ Attachments }) => (Attachments ?? []).map(({ NetworkID }) => NetworkID)),
     servesRoutes: by(['Spec'], ({ Spec }) => some(Spec.Labels[servesRoutesLabel])),
     hasRouteStatus: by(['RouteServer'], ({ RouteServer }) => (RouteServer ? ['true'] : [])),
-    /** The names of the volumes on its engine. */
+    /** Indexes nodes by the names of the volumes on their engines. */
     volume: by(['Volumes'], ({ Volumes }) => (Volumes ?? []).map(({ Name }) => Name)),
   },
   uniqueName: false,
@@ -68,7 +68,7 @@ export const node: StoredKind<ClusterNode> = {
   audit: specDifferences,
 };
 
-/** A new certificate or a report of the node's data plane is no event. */
+/** A new certificate or a report from the node's data plane produces no event. */
 function nodeEvent(before: ClusterNode, after: ClusterNode): Attributes | undefined {
   const [was, is] = [before.ManagerStatus, after.ManagerStatus];
   const attributes = {

@@ -1,4 +1,4 @@
-/** The stored kind of images that the cluster keeps. */
+/** Declares how the store handles records of images that were pushed to the cluster. */
 import { clusterReference } from '../../../proto/images/cluster-images.ts';
 import type { Image } from '../../../proto/objects/objects.ts';
 import { valueDifferences } from '../services/spec-diff.ts';
@@ -11,9 +11,9 @@ export const image: StoredKind<Image> = {
     ...partOfStack<Image>().indexes,
     reference: by(['Spec', 'Digest'], ({ Spec, Digest }) => [clusterReference(Spec.Name, Digest)]),
   },
-  // A name has had several images, and each stack has its own record of one.
+  // One name can refer to several images over time, and each stack has its own record of an image.
   uniqueName: false,
-  // Events of the type `image` are the engine's.
+  // No events are emitted, because the event type `image` is reserved for the engine's own events.
   events: false,
   audit: (before, after) => valueDifferences(auditedFields(before), auditedFields(after)),
 };

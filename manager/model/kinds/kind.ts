@@ -1,6 +1,6 @@
 /**
- * The declaration of a kind of stored objects. The store, snapshots, backups, events, access control and the audit log
- * take all that they know about a kind from it.
+ * Declares one kind of stored object. The store, snapshots, backups, events, access control and the audit log rely only on this
+ * declaration to handle the kind.
  */
 import type { UserRole } from '../../../proto/objects/access.ts';
 import type { RevisionId, ServiceId } from '../../../proto/objects/ids.ts';
@@ -15,31 +15,31 @@ import { valueDifferences } from '../services/spec-diff.ts';
 export interface StoredKind<T> {
   /** The feature version that introduced the kind; see feature-version.ts. */
   readonly since: number;
-  /** By name, for View.find. The index `name` gives objects their names. */
+  /** The kind's indexes by name, for View.find. The index `name` defines the objects' names. */
   readonly indexes: Readonly<Record<string, TableIndex<T>>>;
   readonly uniqueName: boolean;
   readonly access: KindAccess<T>;
   /**
-   * The attributes of the event for an update, besides the name, or undefined when the update changes nothing that
-   * clients see. False: the kind has no events.
+   * Returns the attributes of an update's event, besides the name, or undefined if clients see no change. `false` means that the
+   * kind has no events.
    */
   readonly events: false | ((before: T, after: T) => Attributes | undefined);
-  /** The lines of the audit log for a change, without secrets. False: changes of the kind are not listed. */
+  /** Returns the audit log's lines for a change, without secrets. `false` means that changes of this kind are not listed. */
   readonly audit: false | ((before: T | undefined, after: T) => string[]);
 }
 
-/** What users who are no admins may do with objects of a kind. */
+/** What non-admin users may do with objects of a kind. */
 export interface KindAccess<T> {
   /** The lowest role that sees the objects. */
   readonly seenBy: UserRole;
   /**
-   * An object's stack, or undefined outside of stacks. The role `deploy` may change the objects of its stacks. False:
-   * the kind belongs to the whole cluster, and only admins may change it.
+   * Returns an object's stack, or undefined outside of stacks. The role `deploy` may change the objects of its stacks. `false`
+   * means that the kind belongs to the whole cluster, and only admins may change it.
    */
   readonly stackOf: false | ((object: T, services: Services) => string | undefined);
   /** Whether users who are limited to other stacks see this object too. */
   readonly isShared?: (object: T) => boolean;
-  /** Removes what the role must not see. */
+  /** Returns the object without the fields that `role` must not see. */
   readonly redacted?: (object: T, role: UserRole, services: Services) => T;
   /** Whether hidden objects are also hidden from a user's changes and plans, which could confirm a guessed value. */
   readonly isConfidential?: true;
@@ -70,7 +70,7 @@ export function by<T, F extends keyof T>(
   return { reads, keysOf, isHashed };
 }
 
-/** The keys for a value that may be missing. */
+/** Returns the index keys for an optional value: one key, or none if the value is missing. */
 export function some(value: string | undefined): readonly string[] {
   return value === undefined || value === '' ? [] : [value];
 }
@@ -87,7 +87,7 @@ export function stackByLabel({ Spec }: Labelled): string | undefined {
   return Spec.Labels[stackLabel] || undefined;
 }
 
-/** The declaration that suits an object with a unique name, whose label assigns it to a stack. */
+/** Returns the default declaration for objects that have a unique name and a label that assigns them to a stack. */
 export function partOfStack<T extends Labelled>(): Omit<StoredKind<T>, 'since'> {
   return {
     indexes: {
@@ -101,7 +101,7 @@ export function partOfStack<T extends Labelled>(): Omit<StoredKind<T>, 'since'> 
   };
 }
 
-/** What an update changed in the spec, apart from the content of a secret or config. */
+/** Describes what an update changed in the spec, except for the content of a secret or config. */
 export function specDifferences<T extends { readonly Spec: object }>(
   before: T | undefined,
   after: T,

@@ -1,4 +1,4 @@
-/** The stored kinds of services: the service, its revisions and its tasks. */
+/** Declares how the store handles services, their revisions and their tasks. */
 
 import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
@@ -38,7 +38,7 @@ export const service: StoredKind<Service> = {
     config: by(['Spec'], ({ Spec }) =>
       unique((Spec.TaskTemplate.ContainerSpec.Configs ?? []).map(({ ConfigID }) => ConfigID)),
     ),
-    /** Ports published on the hosts of its tasks; see portKey. */
+    /** Indexes services by the ports that they publish on their tasks' hosts; see portKey. */
     hostPort: by(['Spec'], ({ Spec }) =>
       unique(
         (Spec.EndpointSpec?.Ports ?? [])
@@ -47,18 +47,18 @@ export const service: StoredKind<Service> = {
       ),
     ),
     /**
-     * `true` for those that have routes, or publish ports in ingress mode or on an address. A node has the rule that guards
-     * 127.0.0.1 only while it has a network.
+     * The key is `true` for services that have routes, or publish ports in ingress mode or on a specific address. Ports on a
+     * specific address count because a node installs the rule that protects 127.0.0.1 only while it is attached to a network.
      */
     ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) || hasPortAddresses(Spec) ? ['true'] : [])),
-    /** `true` for those that have routes. */
+    /** The key is `true` for services that have routes. */
     routes: by(['Spec'], ({ Spec }) => (hasRoutes(Spec) ? ['true'] : [])),
     routeHost: by(['Spec'], ({ Spec }) => unique(routesOf(Spec.Labels).map(({ host }) => host))),
-    /** The names of secrets that it may take certificates from. */
+    /** Indexes services by the names of the secrets that may hold their certificates. */
     certificateSecret: by(['Spec'], ({ Spec }) => unique(certificateSecretNames(Spec.Labels))),
-    /** The names of services that it may depend on; see dependencies.ts. */
+    /** Indexes services by the names of their possible dependencies; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
-    /** The volumes that it mounts; see volumeKey. */
+    /** Indexes services by the volumes that they mount; see volumeKey. */
     volume: by(['ID', 'Spec'], ({ ID, Spec }) =>
       unique(volumeMountsOf(Spec, ID).map(({ nameIn }) => volumeKey(nameIn(1)))),
     ),
@@ -74,7 +74,7 @@ export const service: StoredKind<Service> = {
   audit: (before, after) => auditedDifferences(before?.Spec, after.Spec),
 };
 
-/** A change of the autoscaler's own data is no event. */
+/** A change that affects only the autoscaler's state produces no event. */
 function serviceEvent(before: Service, after: Service): Attributes | undefined {
   const imageOf = ({ Spec }: Service) => Spec.TaskTemplate.ContainerSpec?.Image;
   const isInternal =
@@ -93,7 +93,7 @@ export const revision: StoredKind<ServiceRevision> = {
   since: 1,
   indexes: {
     service: by(['ServiceID'], ({ ServiceID }) => [ServiceID]),
-    /** Only images that the cluster keeps. */
+    /** This index covers only images that are stored in the cluster. */
     image: by(['Spec'], ({ Spec }) => some(storedReferenceOf(Spec.TaskTemplate.ContainerSpec?.Image ?? ''))),
   },
   uniqueName: false,
@@ -102,7 +102,7 @@ export const revision: StoredKind<ServiceRevision> = {
     stackOf: (object, services) => stackByLabel(services.get('service', object.ServiceID) ?? object),
     redacted(object, role, services) {
       if (role !== 'view') return object;
-      // The progress of an update is found by comparing revisions, so values that differ must still differ.
+      // An update's progress is computed by comparing revisions, so values that differ must still differ after redaction.
       const present = services.get('service', object.ServiceID) ?? object;
       return {
         ...object,
@@ -121,7 +121,7 @@ export const task: StoredKind<Task> = {
     revision: by(['RevisionID'], ({ RevisionID }) => [RevisionID]),
     node: by(['NodeID'], ({ NodeID }) => some(NodeID)),
     desiredState: by(['DesiredState'], ({ DesiredState }) => [DesiredState]),
-    /** Observed state. */
+    /** Indexes tasks by their observed state. */
     state: by(['Status'], ({ Status }) => [Status.State]),
     slot: by(['ServiceID', 'Slot', 'NodeID'], (object) => [slotKey(object)], { isHashed: true }),
     network: by(['NetworksAttachments'], ({ NetworksAttachments }) =>
@@ -132,7 +132,7 @@ export const task: StoredKind<Task> = {
   access: {
     seenBy: 'view',
     stackOf({ ServiceID, RevisionID }, services) {
-      // Tasks outlive their service for a moment.
+      // Falls back to the revision, because tasks briefly outlive their service.
       const labelled = services.get('service', ServiceID) ?? services.get('revision', RevisionID);
       return labelled && stackByLabel(labelled);
     },
@@ -146,7 +146,7 @@ export function slotKey({ ServiceID, Slot, NodeID }: Pick<Task, 'ServiceID' | 'S
   return Slot === undefined ? `${ServiceID}@${NodeID ?? ''}` : `${ServiceID}/${Slot}`;
 }
 
-/** The key of a volume in the index of services: its name without numbers, which may be those of slots. */
+/** Returns a volume's key in the index of services: its name without digits, because digits may be slot numbers. */
 export function volumeKey(name: string): string {
   return name.replace(/\d+/g, '#');
 }

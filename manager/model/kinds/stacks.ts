@@ -1,4 +1,4 @@
-/** The stored kinds of stacks, and of the objects that their services use: networks, secrets and configs. */
+/** Declares how the store handles stacks and the objects that their services use: networks, secrets and configs. */
 import type { Config, Network, Secret, Stack } from '../../../proto/objects/objects.ts';
 import { by, partOfStack, type StoredKind, specDifferences, stackByLabel, unique } from './kind.ts';
 
@@ -6,7 +6,7 @@ export const stack: StoredKind<Stack> = {
   since: 1,
   indexes: {
     name: by(['Spec'], ({ Spec }) => [Spec.Name]),
-    /** The revisions of services in its deployments. */
+    /** Indexes stacks by the service revisions in their deployments. */
     revision: by(['Deployment', 'History'], ({ Deployment, History }) =>
       unique([Deployment, ...History].flatMap((one) => one?.Revisions ?? [])),
     ),
@@ -29,7 +29,7 @@ export const network: StoredKind<Network> = {
   since: 1,
   indexes: {
     ...partOfStack<Network>().indexes,
-    /** `true` for the ingress network. */
+    /** The key is `true` for the ingress network. */
     ingress: by(['Spec'], ({ Spec }) => (Spec.Ingress ? ['true'] : [])),
   },
   access: { seenBy: 'view', stackOf: stackByLabel, isShared: ({ Spec }) => Spec.Ingress === true },

@@ -1,4 +1,4 @@
-/** The stored kind of volumes. */
+/** Declares how the store handles volume records. */
 import type { RemovedVolume, Volume } from '../../../proto/objects/objects.ts';
 import { valueDifferences } from '../services/spec-diff.ts';
 import { by, partOfStack, type StoredKind, some } from './kind.ts';
@@ -9,10 +9,10 @@ export const volume: StoredKind<Volume> = {
   indexes: {
     ...partOfStack<Volume>().indexes,
     node: by(['NodeID'], ({ NodeID }) => [NodeID]),
-    /** By the kind of its operation. */
+    /** Indexes volumes by the kind of their operation. */
     operation: by(['Operation'], ({ Operation }) => some(Operation?.Kind)),
   },
-  // Events of the type `volume` are the engine's.
+  // No events are emitted, because the event type `volume` is reserved for the engine's own events.
   events: false,
   audit: (before, after) => valueDifferences(auditedFields(before), auditedFields(after)),
 };

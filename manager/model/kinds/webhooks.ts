@@ -1,4 +1,4 @@
-/** The stored kind of webhooks, which are notified of problems. Its type is here, because no client gets it. */
+/** Declares the stored webhooks, which are notified of problems. Their type is here because clients never receive it. */
 import type { Delivery, WebhookFormat } from '../../../proto/api/notifications.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { WebhookId } from '../../../proto/objects/ids.ts';
@@ -9,7 +9,7 @@ import { by, type StoredKind } from './kind.ts';
 export interface Webhook extends Meta<WebhookId> {
   readonly Spec: { readonly Name: string; readonly Origin: string; readonly Format: WebhookFormat };
   readonly Private: { readonly URL: string };
-  /** The problems whose start it was sent, and whose end it was not. */
+  /** The problems that were announced to the webhook and not yet reported as resolved. */
   readonly Announced: readonly Problem[];
   readonly LastSuccess?: Delivery;
   readonly LastFailure?: Delivery;
@@ -24,7 +24,7 @@ export const webhook: StoredKind<Webhook> = {
   audit: (before, after) => valueDifferences(before?.Spec ?? {}, after.Spec),
 };
 
-/** The field that records a delivery. */
+/** Returns the webhook field that records the result of a delivery. */
 export function deliveryField(delivery: Delivery): Partial<Webhook> {
   return delivery.IsDelivered ? { LastSuccess: delivery } : { LastFailure: delivery };
 }

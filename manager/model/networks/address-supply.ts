@@ -1,6 +1,6 @@
 /**
- * Counts the addresses of networks. The scheduler places only as many tasks as can get an address, and the allocator
- * then assigns the addresses. An address of a task that has no node counts as available: the allocator takes it back.
+ * Counts the addresses of networks. The scheduler places only as many tasks as can get an address, and the allocator then assigns
+ * the addresses. The address of a task without a node counts as available, because the allocator can reclaim it.
  */
 import type { NetworkId, NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, IPAMConfig, Network, Service, Task } from '../../../proto/objects/objects.ts';
@@ -18,7 +18,7 @@ import type { View } from '../view.ts';
 import { type Attachment, familiesOf } from './network-attachment.ts';
 import { lacksVirtualAddress } from './service-addresses.ts';
 
-/** Addresses `first` to `last` of one subnet, which may be assigned. */
+/** The assignable addresses of one subnet, from `first` to `last`. */
 export interface Range {
   readonly family: Family;
   readonly first: bigint;
@@ -30,10 +30,7 @@ export function rangesOf(network: Network): Range[] {
   return network.IPAMOptions.Configs.map(rangeOf).filter((range) => range !== undefined);
 }
 
-/**
- * The assignable addresses of a subnet: all except the first, which is the subnet's own, and the last of an IPv4
- * subnet, which is for broadcasts.
- */
+/** Returns a subnet's assignable addresses: all except the network address and, in IPv4, the broadcast address. */
 function rangeOf(config: IPAMConfig): Range | undefined {
   const subnet = parseSubnet(config.Subnet ?? '');
   if (!subnet) return undefined;
@@ -60,7 +57,7 @@ interface Capacity {
   readonly count: number;
 }
 
-/** The capacity is read for each event of a waiting task. */
+/** Capacities are cached, because they are read for each event of a waiting task. */
 const capacities = new WeakMap<Network, Capacity>();
 
 function capacityOf(network: Network): Capacity {
@@ -123,30 +120,30 @@ export function waitingHolders(view: View, id: NetworkId): Task[] {
   return view.find('task', 'state', 'pending').filter((task) => hasAddressOn(task, id));
 }
 
-/** One address for a task, one for its node, and the virtual address of its service. */
+/** A task needs at most three addresses: its own, one for its node, and its service's virtual address. */
 const mostNeeded = 3;
 
 /** The addresses that are left on one network while tasks are placed. */
 interface Balance {
   left: number;
   includesWaiting: boolean;
-  /** Whether a node has an address, where that differs from the store. */
+  /** Whether each node has an address. Only nodes that differ from the store are listed. */
   readonly nodes: Map<NodeId, boolean>;
 }
 
-/** The addresses that are left while tasks are placed. A task needs one on each network, and so does its node. */
+/** Tracks the free addresses while tasks are placed. A task and its node each need an address on each of the task's networks. */
 export class AddressSupply {
   readonly #view: View;
   readonly #ended: readonly Task[];
   readonly #balances = new Map<NetworkId, Balance>();
 
-  /** `ended`: tasks on nodes whose addresses count as released. */
+  /** `ended` lists assigned tasks whose addresses count as released. */
   constructor(view: View, ended: readonly Task[] = []) {
     this.#view = view;
     this.#ended = ended;
   }
 
-  /** The first network that has too few addresses for another task of `service` on `node`. */
+  /** Returns the first network that has too few addresses for another task of `service` on `node`. */
   lacking(
     attachments: readonly Attachment[],
     service: Service | undefined,
@@ -168,7 +165,7 @@ export class AddressSupply {
     }
   }
 
-  /** Explains for users why `network` is lacking. */
+  /** Explains to users why `network` has too few addresses. */
   explain(network: Network): string {
     const { family, count } = capacityOf(network);
     const prefix =
@@ -178,7 +175,7 @@ export class AddressSupply {
 
   #balanceOf(network: Network): Balance {
     const balance = this.#balances.get(network.ID) ?? this.#firstBalance(network);
-    // There may be very many waiting tasks, and they matter only on a network that is nearly full.
+    // Waiting tasks are counted only when the network is nearly full, because there may be very many of them.
     if (balance.left < mostNeeded && !balance.includesWaiting) {
       balance.includesWaiting = true;
       balance.left += waitingHolders(this.#view, network.ID).length;

@@ -4,6 +4,7 @@ import { overlapWithHost } from '../../../proto/networks/host-overlap.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, portKey } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { formatSubnet, overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../view.ts';
@@ -58,7 +59,7 @@ export function describeSubnetConflict(view: View, spec: NetworkSpec, self?: Net
   return isUseless ? `${refusals[0]!.text}: choose another` : undefined;
 }
 
-/** A warning about a subnet of `spec` that overlaps the networks of some nodes' hosts; undefined when none does. */
+/** Returns a warning if a subnet of `spec` overlaps a network of any node's host, and undefined otherwise. */
 export function describeHostOverlap(view: View, spec: NetworkSpec): string | undefined {
   const found = hostOverlaps(view.list('node'), spec);
   const worst = found.find(({ isRefused }) => isRefused) ?? found[0];
@@ -69,7 +70,7 @@ export function describeHostOverlap(view: View, spec: NetworkSpec): string | und
   return `${worst.text}: ${effect}${found.length > 1 ? ` (it overlaps on ${found.length} nodes)` : ''}`;
 }
 
-/** An entry for each node whose host's networks overlap a subnet of `spec`. */
+/** Returns an entry for each node whose host has a network that overlaps a subnet of `spec`. */
 function hostOverlaps(
   nodes: readonly ClusterNode[],
   spec: NetworkSpec,
@@ -79,7 +80,7 @@ function hostOverlaps(
     const found = subnets.flatMap((subnet) => {
       const overlap = overlapWithHost(subnet, HostNetworks);
       if (overlap === undefined) return [];
-      const text = `on node ${Description.Hostname || ID}, subnet ${formatSubnet(subnet)} of network ${spec.Name} ${overlap.what}`;
+      const text = `on node ${nodeName({ Description, ID })}, subnet ${formatSubnet(subnet)} of network ${spec.Name} ${overlap.what}`;
       return [{ text, isRefused: overlap.harm !== 'hides' }];
     });
     return found.find(({ isRefused }) => isRefused) ?? found[0] ?? [];

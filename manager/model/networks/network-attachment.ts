@@ -1,6 +1,6 @@
 /**
- * Determines the networks of a service's tasks on which the cluster assigns addresses. Used by the allocator (which
- * address) and the scheduler (whether and where a task may be placed).
+ * Finds the networks on which the cluster assigns addresses to a service's tasks. The allocator uses them to choose addresses,
+ * and the scheduler to decide whether and where a task may be placed.
  */
 
 import { needsIngress } from '../../../proto/networks/published-ports.ts';
@@ -8,7 +8,7 @@ import { asId, type NetworkId } from '../../../proto/objects/ids.ts';
 import type { Network, NetworkAttachmentConfig, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import type { View } from '../view.ts';
 
-/** Networks that every engine has by default and that are no objects of the cluster. */
+/** Networks that every engine has by default and that are not stored in the cluster. */
 const predefinedNames = new Set(['host', 'none', 'bridge']);
 const driversWithoutAddresses = new Set(['host', 'null', 'none']);
 
@@ -20,7 +20,7 @@ export function isPredefinedNetwork(target: string): boolean {
 /** The part of View that finding a network needs. */
 export type NetworkLookup = Pick<View, 'get' | 'find'>;
 
-/** The network of an attachment's target: an id or, from older clients, a name. */
+/** Returns the network that an attachment's target names. The target is an id or, from older clients, a name. */
 export function networkOfTarget(view: NetworkLookup, target: string): Network | undefined {
   return view.get('network', asId<NetworkId>(target)) ?? view.find('network', 'name', target)[0];
 }
@@ -30,7 +30,7 @@ export function ingressNetwork(view: NetworkLookup): Network | undefined {
   return view.find('network', 'ingress', 'true')[0];
 }
 
-/** Whether the cluster assigns the addresses on `network`, as on all networks but the engines' own. */
+/** Whether the cluster assigns the addresses on `network`. That holds for all networks except the engines' own. */
 export function hasClusterAddresses(network: Network): boolean {
   if (predefinedNames.has(network.Spec.Name) || network.Spec.Scope === 'local') return false;
   return !driversWithoutAddresses.has(network.Spec.DriverConfiguration.Name);
@@ -41,10 +41,7 @@ export interface Attachment {
   readonly config: NetworkAttachmentConfig;
 }
 
-/**
- * The cluster's networks of tasks with `spec`, each once: the ingress network first if they need it, then the
- * spec's in order.
- */
+/** Returns the cluster networks of tasks with `spec`, without duplicates: first the ingress network if needed, then the spec's. */
 export function clusterAttachments(
   view: NetworkLookup,
   spec: Pick<ServiceSpec, 'TaskTemplate' | 'EndpointSpec' | 'Labels'>,

@@ -8,8 +8,8 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { View } from '../view.ts';
 
 /**
- * Why a service's tasks must not start: no node can publish one of its new ports. A port with which a task has run
- * already does not count, so that a service that is in use, perhaps by name, still gets replacements for its tasks.
+ * Returns why a service's tasks must not start: no node can publish one of its new ports. A port is not new once a task has run
+ * with it. So a service that is in use, perhaps only through its DNS name, still gets replacement tasks.
  */
 export function whyNewPortFails(view: View, service: Service): string | undefined {
   if (!hasIngressPorts(service.Spec)) return undefined;
@@ -21,7 +21,7 @@ export function whyNewPortFails(view: View, service: Service): string | undefine
       const reason = whyUnpublished(nodes, service.ID, port, ingress);
       return reason === undefined ? [] : [{ port, reason }];
     });
-  // This is asked for each placement, and a service may have many tasks.
+  // This returns early, because the function runs for each placement and a service may have many tasks.
   if (failing.length === 0) return undefined;
   const ran = new Set(
     view
@@ -32,7 +32,7 @@ export function whyNewPortFails(view: View, service: Service): string | undefine
   const former = [...ran]
     .flatMap((id) => view.get('revision', id)?.Spec.EndpointSpec?.Ports ?? [])
     .filter(isIngressPort);
-  // A spec without a published port leaves its choice to the allocator.
+  // If the spec names no published port, the allocator chooses it, so such a port is identified by its target port.
   const known = new Set(former.map((port) => (port.PublishedPort ? portKey(port) : port.TargetPort)));
   return failing.find(({ port }) => !known.has(portKey(port)) && !known.has(port.TargetPort))?.reason;
 }

@@ -1,4 +1,4 @@
-/** What keeps a cluster from publishing ports on the addresses that a service asks for, in words. Pure. */
+/** Explains why a cluster can't publish ports on the addresses that a service requests. Pure. */
 import { dataPlaneOf, hasRoutingMesh, isProxy } from '../../../proto/networks/data-plane.ts';
 import { hasAddress, obeysAddresses } from '../../../proto/networks/node-addresses.ts';
 import {
@@ -13,18 +13,19 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
+import { andMore } from '../../../proto/syntax/wording.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { ingressNetwork } from './network-attachment.ts';
 
-/** Managers of earlier feature versions ignore the label, and any manager may become the leader. */
+/** Managers with earlier feature versions ignore the port address label, and any manager may become the leader. */
 const firstFeatureVersion = 2;
 
 function boundPorts(spec: ServiceSpec): (AddressedPort & { HostIP: string })[] {
   return withAddresses(spec).flatMap(({ HostIP, ...port }) => (HostIP ? [{ ...port, HostIP }] : []));
 }
 
-/** Throws ShoalError when the cluster would open a port on other addresses, or on none. */
+/** Throws ShoalError if the cluster would open a port on other addresses than requested, or not at all. */
 export function requirePortAddresses(view: View, spec: ServiceSpec): void {
   const ports = boundPorts(spec);
   if (ports[0] && featureVersionOf(view) < firstFeatureVersion) {
@@ -61,7 +62,7 @@ export function portAddressWarnings(view: View, spec: ServiceSpec): string[] {
   return warnings.map((warning) => `service ${spec.Name}: ${warning}`);
 }
 
-/** `docker stack deploy` leaves the addresses of a file out, and so removes them from the service. */
+/** `docker stack deploy` ignores the port addresses in a compose file, and so removes them from the service. */
 function lostAddresses(view: View, spec: ServiceSpec): string[] {
   const before = view.find('service', 'name', spec.Name)[0]?.Spec;
   if (before === undefined || !hasPortAddresses(before)) return [];
@@ -85,8 +86,9 @@ function closedPorts(view: View, spec: ServiceSpec): string[] {
     const [first, ...others] = nodes.filter(
       (node) => test(node) && meshPorts.some(({ HostIP }) => hasAddress(node, HostIP)),
     );
-    const more = others.length === 0 ? '' : ` and ${others.length} more`;
-    return first ? [`on node ${nodeName(first)}${more}, ports with an address ${what}`] : [];
+    return first
+      ? [`on node ${nodeName(first)}${andMore(others.length)}, ports with an address ${what}`]
+      : [];
   };
   const publishes = (node: ClusterNode) => hasRoutingMesh(dataPlaneOf(node)) || isProxy(node);
   return [

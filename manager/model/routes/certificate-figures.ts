@@ -1,5 +1,5 @@
 /** The managers' gauges for the certificates of routes. */
-import type { RouteCertificate } from '../../../proto/routes/listing.ts';
+import type { RouteCertificate } from '../../../proto/api/routes.ts';
 import type { View } from '../view.ts';
 import { certificateOf } from './route-listing.ts';
 
@@ -16,7 +16,7 @@ export const certificateGauges = [
   },
 ];
 
-/** Host names whose routes are gone have no figure. */
+/** Host names whose routes were removed get no value. */
 function figuresOf(read: (certificate: RouteCertificate) => number | undefined) {
   return (view: View) =>
     view.list('certificate').flatMap(({ ID: host }) => {

@@ -1,4 +1,4 @@
-/** What `shoal route retry` and `shoal route renew` change. */
+/** Computes the changes for `shoal route retry` and `shoal route renew`. */
 
 import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
 import { agreedAcmeSettings } from '../../../proto/routes/settings.ts';
@@ -6,20 +6,20 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
 
-/** Ends the back-off of a host name, so that the leader orders at once. Empty when no order has failed. */
+/** Ends a host name's back-off, so that the leader orders a certificate at once. Returns no changes if no order has failed. */
 export function retryChanges(view: Pick<View, 'get'>, host: string): Change[] {
   const id = asId<CertificateId>(host);
   if (view.get('certificate', id)?.Failure === undefined) return [];
   return [{ op: 'merge', kind: 'certificate', id, fields: { Failure: undefined } }];
 }
 
-/** Whether the change is one of `retryChanges`, which is all that users who are no admins may do to a certificate. */
+/** Whether the change comes from `retryChanges`. Non-admin users may make no other change to a certificate. */
 export function isRetry(change: Change): change is Extract<Change, { op: 'merge'; kind: 'certificate' }> {
   if (change.op !== 'merge' || change.kind !== 'certificate') return false;
   return Object.entries(change.fields).every(([field, value]) => field === 'Failure' && value === undefined);
 }
 
-/** Has the leader order new certificates with new keys for `hosts`, or for all names that have an ordered one. */
+/** Tells the leader to order new certificates with new keys for `hosts`, or for all host names with an ordered certificate. */
 export function renewalChanges(view: View, hosts: readonly string[] | 'all') {
   if (!agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {})) {
     throw new ShoalError(

@@ -3,7 +3,7 @@ import { type Labels, type Secret, stackLabel } from '../../../proto/objects/obj
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { View } from '../view.ts';
 
-/** The secret of each name: that of the service's stack, as a compose file calls it, or else any. */
+/** Resolves each name to a secret: first within the service's stack, as a compose file would, and then among all secrets. */
 export function certificateSecrets(
   view: Pick<View, 'find'>,
   labels: Labels,

@@ -1,4 +1,4 @@
-/** What keeps a service from having the routes that it asks for, in words. Pure. */
+/** Explains why a service can't have the routes that it requests. Pure. */
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
@@ -9,7 +9,7 @@ import { canStore } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
 
-/** Throws 'invalid-argument' when the rest of the spec doesn't go with its routes. */
+/** Throws 'invalid-argument' when the rest of the spec conflicts with its routes. */
 export function checkRouteOptions(spec: ServiceSpec): void {
   const refuse = (label: string, why: string): never => {
     throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${label} ${why}`);
@@ -25,7 +25,7 @@ export function checkRouteOptions(spec: ServiceSpec): void {
   if (network)
     refuse(
       routeLabel,
-      `needs the ingress network, which a task on the network ${network.Target} can't join: remove one of the two`,
+      `needs the ingress network, which a task on the network ${network.Target} can't join: remove the route or that network`,
     );
 }
 
@@ -38,7 +38,7 @@ export function requireRouteSupport(view: View, spec: ServiceSpec): void {
   );
 }
 
-/** The claims of a spec's routes; see store/exclusive-claims.ts. */
+/** Returns the exclusive claims that a spec's routes need; see store/exclusive-claims.ts. */
 export function routeClaims({ Labels }: Pick<ServiceSpec, 'Labels'>): string[] {
   return routesOf(Labels).map((route) => `route ${routeName(route)}`);
 }
@@ -47,7 +47,7 @@ export function describeTakenRoute(claim: string, holder: string): string {
   return `${claim} already belongs to service ${holder}: remove it there, or choose another host name or path`;
 }
 
-/** Describes a route of `spec` that another service than `self` has. */
+/** Describes a route of `spec` that a service other than `self` already has. */
 export function describeRouteConflict(view: View, spec: ServiceSpec, self: string): string | undefined {
   const isOther = (claim: string) => (view.claims.holder(claim)?.id ?? self) !== self;
   const claim = routeClaims(spec).find(isOther);
@@ -55,12 +55,12 @@ export function describeRouteConflict(view: View, spec: ServiceSpec, self: strin
   return holder ? describeTakenRoute(claim, holder.Spec.Name) : undefined;
 }
 
-/** Warnings about `spec` before it is stored. They also reach users of the docker CLI. */
+/** Returns warnings about the routes of `spec` before it is stored. The docker CLI shows these warnings too. */
 export function routeWarnings(view: View, spec: ServiceSpec): string[] {
   if (!hasRoutes(spec)) {
     if (!hasRoutes(spec.TaskTemplate.ContainerSpec)) return [];
     return [
-      `service ${spec.Name}: ${routeLabel} has no effect as a label of containers; in a compose file, put it under deploy.labels`,
+      `service ${spec.Name}: ${routeLabel} has no effect as a container label; in a compose file, put it under deploy.labels`,
     ];
   }
   const chosen = chosenRouteServers(view);

@@ -1,4 +1,4 @@
-/** Which changes of the store concern routes. */
+/** Determines which store events affect routes. */
 
 import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
@@ -10,7 +10,7 @@ import type { StoreEvent } from '../store-event.ts';
 import type { View } from '../view.ts';
 import { publishedRoutePorts, servicesOnRoutePorts } from './route-servers.ts';
 
-/** Whether a service got or lost routes, or names other secrets for their certificates. */
+/** Whether a service gained or lost routes, or changed the secrets that hold its certificates. */
 export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, { kind: 'service' }> {
   if (event.kind !== 'service') return false;
   if (event.op !== 'update' || !event.previous) return hasRoutes(event.object.Spec);
@@ -20,7 +20,7 @@ export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, {
   return labelsOf(event.object).some((value, at) => value !== before[at]);
 }
 
-/** Whether other nodes may be the ones that serve routes now. */
+/** Whether the event may have changed which nodes serve routes. */
 export function changesRouteServers(event: StoreEvent, view: View): boolean {
   if (event.kind === 'task')
     return servicesOnRoutePorts(view).some(({ ID }) => ID === event.object.ServiceID);

@@ -1,9 +1,10 @@
-/** What users are shown of routes. In: the store's view. Out: each route with its certificate, and the nodes that serve. */
+/** Lists routes for users. In: the store's view. Out: each route with its certificate, and the nodes that serve routes. */
+
+import type { ListedRoute, RouteCertificate, RouteNode } from '../../../proto/api/routes.ts';
 import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import type { ListedRoute, RouteCertificate, RouteNode } from '../../../proto/routes/listing.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
 import { canStore } from '../feature-version.ts';
@@ -44,7 +45,7 @@ function answeringTasks(view: View, service: Service): number {
     ).length;
 }
 
-/** Other services of the host name don't learn the names of the secrets. */
+/** Only services that name certificate secrets see this failure, so that other services can't learn the secrets' names. */
 export function ownFailureOf(service: Service, record: HostCertificate | undefined) {
   return optionLabel('route.certificate') in service.Spec.Labels ? record?.OwnFailure : undefined;
 }
@@ -59,19 +60,19 @@ export function certificateOf(view: View, service: Service, host: string): Route
   const served = Own ? servedAs('own', Own) : Issued && servedAs('acme', Issued);
   const ownFailure = ownFailureOf(service, record);
   if (ownFailure) {
-    const Remedy = `name secrets with the certificate and its key: ${replaceCertificateCommand(service)}`;
+    const Remedy = `specify secrets that contain the certificate and its key: ${replaceCertificateCommand(service)}`;
     return { State: 'failing', ...served, Reason: ownFailure.Message, Remedy };
   }
   if (Own) return { State: 'ready', ...served };
   const obstacle = whyNothingIsOrdered(view, service, host);
   if (obstacle) return { State: served ? 'ready' : 'none', ...served, ...obstacle };
-  // The first order begins before the nodes serve, and the leader takes a moment to notice that they do.
+  // This failure may be outdated: the first order begins before any node serves routes, and the leader retries a moment later.
   const isOver = Failure?.Kind === 'nodes' && isAnyNodeServing(view);
   if (isOver) return { State: 'ordering', ...served };
   if (!Failure)
     return { State: served && !Order && !record?.IsRenewalRequested ? 'ready' : 'ordering', ...served };
   const { Message: Reason, Remedy, RetryAt, Kind } = Failure;
-  // The leader repeats its own checks without storing a new time.
+  // No retry time is shown for the leader's own checks, because the leader repeats them without storing a new time.
   const hasTime = !Order && Kind !== 'name' && Kind !== 'nodes';
   return { State: 'failing', ...served, Reason, ...(Remedy && { Remedy }), ...(hasTime && { RetryAt }) };
 }
@@ -101,7 +102,7 @@ function whyNothingIsOrdered(view: View, service: Service, host: string) {
   if (!isPrivateName(settings, host)) return undefined;
   return {
     Reason: "Let's Encrypt issues no certificates for private host names",
-    Remedy: `to use your own: ${replaceCertificateCommand(service)}`,
+    Remedy: `to use your own certificate: ${replaceCertificateCommand(service)}`,
   };
 }
 
@@ -113,11 +114,11 @@ function routeNodeOf(view: View, node: ClusterNode): RouteNode {
   const named = { ID: node.ID, Name: nodeName(node) };
   const inability = node.Status.State === 'down' ? 'it is down' : whyCannotServeRoutes(view, node);
   if (inability) return { ...named, State: 'unable', Problems: [{ Message: inability }] };
-  // A user who is limited to stacks doesn't learn the host names of others.
+  // A user who is limited to stacks must not learn the host names of other stacks.
   const Problems = (node.RouteServer?.Problems ?? [])
     .filter(({ Host }) => Host === undefined || view.find('service', 'routeHost', Host).length > 0)
     .filter(({ Service }) => Service === undefined || view.find('service', 'name', Service).length > 0)
-    .map(({ Since: _since, Service: _service, ...problem }) => problem);
+    .map(({ Since: _since, Service: _service, Cause: _cause, UpdateFlags: _flags, ...problem }) => problem);
   const State = node.RouteServer?.IsServing ? 'serving' : Problems.length > 0 ? 'failing' : 'starting';
   return { ...named, State, Problems };
 }

@@ -7,20 +7,20 @@ import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { httpPort, httpsPort, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 
-/** The nodes that are chosen to serve routes, whether they are up and able to or not. */
+/** Returns the nodes that are chosen to serve routes, including nodes that are down or unable to serve. */
 export function chosenRouteServers(view: View): ClusterNode[] {
   const labelled = view.find('node', 'servesRoutes', 'true');
   if (labelled.length > 0) return labelled;
   return view.list('node').filter(({ Spec }) => Spec.Labels[servesRoutesLabel] !== 'false');
 }
 
-/** Why a node can't serve routes, as a sentence about it without its name. */
+/** Returns why a node can't serve routes, as a sentence that doesn't include the node's name. */
 export function whyCannotServeRoutes(view: View, node: ClusterNode): string | undefined {
   const { kind } = dataPlaneOf(node);
   if (kind === 'docker') return 'it runs Docker Engine without shoald';
-  if (kind !== 'vxlan') return 'it has no networks between hosts';
+  if (kind !== 'vxlan') return 'it has no overlay networks';
   if (!hasCapability(node.Description.Engine.Labels, 'routes')) return 'its shoald is older than 0.3.0';
-  // Otherwise HAProxy would take the ports while the task restarts.
+  // Tasks that are not running yet count too, or HAProxy would take the ports while the task restarts.
   const holder = servicesOnRoutePorts(view).find(({ ID }) =>
     view
       .find('task', 'service', ID)
@@ -29,12 +29,12 @@ export function whyCannotServeRoutes(view: View, node: ClusterNode): string | un
   return holder && `service ${holder.Spec.Name} publishes port ${httpPort} or ${httpsPort} there`;
 }
 
-/** The services that publish the ports of routes on the hosts of their tasks. */
+/** Returns the services that publish, in host mode, a port that routes need. */
 export function servicesOnRoutePorts(view: View): Service[] {
   return [httpPort, httpsPort].flatMap((port) => view.find('service', 'hostPort', `tcp/${port}`));
 }
 
-/** The ports of routes that a spec publishes. */
+/** Returns the ports that a spec publishes and that routes need too. */
 export function publishedRoutePorts(spec: ServiceSpec | undefined): PortConfig[] {
   return (spec?.EndpointSpec?.Ports ?? []).filter(
     ({ Protocol = 'tcp', PublishedPort }) =>
@@ -42,7 +42,7 @@ export function publishedRoutePorts(spec: ServiceSpec | undefined): PortConfig[]
   );
 }
 
-/** Whether the node is to run HAProxy while there are routes. Only such nodes get private keys. */
+/** Whether the node must run HAProxy while there are routes. Only such nodes get private keys. */
 export function isRouteServer(view: View, node: ClusterNode): boolean {
   const label = node.Spec.Labels[servesRoutesLabel];
   const isChosen =

@@ -17,7 +17,7 @@ import type { View } from '../view.ts';
 /** How often agents measure, and each service is evaluated. */
 export const measureEveryMs = 5_000;
 
-/** The target usage of one task; `percent` of its reservation, or else of its limit. */
+/** The target usage of one task. `percent` refers to the task's reservation, or to its limit if it has no reservation. */
 export type AutoscaleTarget = ServiceOptions['autoscale.target'];
 
 export interface AutoscaleOptions {
@@ -28,7 +28,7 @@ export interface AutoscaleOptions {
   readonly upWindowMs: number;
   readonly downWindowMs: number;
   readonly cooldownMs: number;
-  /** The name of the service whose tasks are measured, as written; undefined: the service itself. */
+  /** The name of the service whose tasks are measured, as the label gives it. Undefined means the service itself. */
   readonly source: string | undefined;
   /** The port and path at which a task serves its metrics. */
   readonly port: number | undefined;
@@ -40,10 +40,7 @@ const defaultTargets = {
   memory: { kind: 'percent', value: 80 },
 } as const;
 
-/**
- * The settings of a stored service; undefined when it is not autoscaled, or its labels are not valid for this
- * version.
- */
+/** Returns a stored service's autoscaling options; undefined if it is not autoscaled or this release rejects its labels. */
 export function autoscaleOptions(labels: Labels): AutoscaleOptions | undefined {
   const max = serviceOption(labels, 'autoscale.max');
   if (max === undefined) return undefined;
@@ -67,8 +64,8 @@ export function autoscaleOptions(labels: Labels): AutoscaleOptions | undefined {
 }
 
 /**
- * The service whose tasks are measured: itself or the named one, preferably in its own stack; undefined when that
- * does not exist.
+ * Returns the service whose tasks are measured: the service itself, or the named source, looked up in the same stack first.
+ * Returns undefined if the source does not exist.
  */
 export function measuredService(
   view: View,
@@ -98,7 +95,7 @@ function faultOf(spec: ServiceSpec): string | undefined {
   if (about === undefined) return undefined;
   const label = (option: keyof ServiceOptions) => optionLabel(option);
   if (!spec.Mode.Replicated && !spec.Mode.ReplicatedJob)
-    return `${about} is for services of mode replicated and replicated-job: the others have a task on each node`;
+    return `${about} is for services of mode replicated and replicated-job: global services have one task on each node`;
   const max = serviceOption(labels, 'autoscale.max');
   if (max === undefined) return `${about} has no effect without ${label('autoscale.max')}`;
   const metric = serviceOption(labels, 'autoscale.metric');
@@ -115,7 +112,7 @@ function metricFault(labels: Labels): string | undefined {
   if (target?.kind !== 'amount')
     return `${optionLabel('autoscale.target')} must be the metric's target value per task, as a number above 0`;
   if (serviceOption(labels, 'autoscale.port') === undefined)
-    return `${optionLabel('autoscale.metric')} needs ${optionLabel('autoscale.port')}, the port at which its tasks serve it`;
+    return `${optionLabel('autoscale.metric')} needs ${optionLabel('autoscale.port')}, the port on which the tasks serve the metric`;
   return undefined;
 }
 
@@ -127,9 +124,9 @@ function usageFault(spec: ServiceSpec, kind: 'cpu' | 'memory'): string | undefin
   }
   const target = serviceOption(labels, 'autoscale.target') ?? defaultTargets[kind];
   if (kind === 'cpu' && target.kind !== 'percent')
-    return `${optionLabel('autoscale.target')} of cpu must be a percentage, such as 70%`;
+    return `${optionLabel('autoscale.target')} for cpu must be a percentage, such as 70%`;
   if (kind === 'memory' && target.kind === 'amount')
-    return `${optionLabel('autoscale.target')} of memory must be a percentage or a size, such as 80% or 200m`;
+    return `${optionLabel('autoscale.target')} for memory must be a percentage or a size, such as 80% or 200m`;
   const { Limits, Reservations } = spec.TaskTemplate.Resources ?? {};
   if (kind === 'memory' && target.kind === 'percent' && !(Reservations?.MemoryBytes || Limits?.MemoryBytes))
     return `${optionLabel('autoscale.target')} is a percentage of the memory that a task reserves, or of its limit, and the service has neither: set one, or give a size such as 200m`;
@@ -139,16 +136,16 @@ function usageFault(spec: ServiceSpec, kind: 'cpu' | 'memory'): string | undefin
 export interface TaskUsage {
   /** When the leader received the sample, in ms since the epoch. */
   readonly atMs: number;
-  /** Processors in use times 10^9; undefined until two samples were taken. */
+  /** The number of CPUs in use times 10^9; undefined until two samples were taken. */
   readonly nanoCpus: number | undefined;
   readonly memoryBytes: number;
-  /** The metrics in use by services, by metricKey. */
+  /** The values of the metrics that services scale by, keyed by metricKey. */
   readonly metrics: Readonly<Record<string, number>>;
   /** Why a metric is missing, by its key. */
   readonly problems: Readonly<Record<string, string>>;
 }
 
-/** The newest sample of a task, however old; undefined when there is none. */
+/** Returns a task's newest sample, regardless of its age, or undefined if there is none. */
 export type UsageOf = (taskId: TaskId) => TaskUsage | undefined;
 
 /** Whether a service is scaled by its tasks' usage. */

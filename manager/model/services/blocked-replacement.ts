@@ -1,7 +1,6 @@
 /**
- * A new task may need what the task that it replaces still holds: a host port, memory, a GPU, an address. When an update starts
- * the new task first, each then waits for the other. The scheduler writes this into the new task's status, and the
- * update acts on it.
+ * A new task may need a resource that the old task still holds: a host port, memory, a GPU or an address. In a start-first
+ * update, both tasks then wait for each other. The scheduler records this in the new task's status, and the update acts on it.
  */
 
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
@@ -11,21 +10,21 @@ import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 
-const remedy = 'stops only when this one runs: use the update order stop-first';
+const remedy = 'stops only when this task is running: use the update order stop-first';
 
-/** The error of such a task; `reason` says why no node is suitable. */
+/** Returns the error message for a new task that is blocked by the old task. `reason` says why no node is suitable. */
 export function blockedReason(reason: string, isStopFirst = false): string {
-  return `${reason}; the task that it replaces holds what it needs, and ${isStopFirst ? 'is stopped first' : remedy}`;
+  return `${reason}; the old task holds a resource that this task needs, and ${isStopFirst ? 'is stopped first' : remedy}`;
 }
 
-/** Whether the scheduler has found that only the replaced task is in the way of `task`. */
+/** Whether the scheduler has found that `task` is blocked only by the task that it replaces. */
 export function isBlockedByReplaced({ Status }: Task): boolean {
   return Status.State === 'pending' && Status.BlockedAt === Status.Timestamp;
 }
 
 /**
- * The warning for a service whose next update will find every host port taken, because the new task is to start
- * first and the service already has a task on every node that it may use; undefined when a node is left.
+ * Returns a warning if the service's next update will find every host port taken, because it is start-first and the service
+ * already has a task on every eligible node. Returns undefined if a node is free.
  */
 export function blockedUpdateWarning(view: View, spec: ServiceSpec): string | undefined {
   if (spec.UpdateConfig?.Order !== 'start-first' || exclusiveVolume(spec)) return undefined;

@@ -1,16 +1,15 @@
 /**
- * New versions of configs and secrets. Each version is an object of its own, so a service's spec, its revisions and
- * its rollback refer to exactly the data that they were given.
+ * New versions of configs and secrets. Each version is a separate object, so a service's spec, its revisions and its rollback
+ * refer to exactly the data that they were given.
  *
- * The newest version has the user's name. The one before it is kept as NAME@n for a rollback, and older ones as
- * long as a service, or a revision that it can return to, uses them. (Names given by users contain no @.) The
- * result is the changes of one log entry: for the objects, and for every service that uses them, depending on its
- * label (proto/options/rotation.ts).
+ * The newest version has the name that the user chose. The previous version is kept as NAME@n for a rollback. Older versions are
+ * kept while a service, or a revision that it can return to, uses them. (Users' names contain no @.) The result is one log entry
+ * that changes the objects and every service that uses them, according to the service's label (proto/options/rotation.ts).
  */
 import type { ConfigId, NewId, RevisionId, SecretId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Config, Secret, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isLive } from '../../../proto/objects/task-state.ts';
 import type { Rotation } from '../../../proto/options/rotation.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -23,7 +22,7 @@ export type DataKind = 'config' | 'secret';
 type DataObject = Config | Secret;
 type DataId = ConfigId | SecretId;
 
-/** A service that used the previous version, and how it gets the new one; a job uses it from its next run on. */
+/** A service that used the previous version, and how it gets the new version. A job uses the new version from its next run on. */
 export interface RotatedService {
   readonly service: Service;
   readonly rotation: Rotation['kind'] | 'next-run';
@@ -36,12 +35,12 @@ export interface DataRotation {
   readonly changes: readonly Change[];
 }
 
-/** The user's name of an object, without a version number. */
+/** Returns an object's name as the user chose it, without the version number. */
 export function withoutNumber(name: string): string {
   return name.replace(/@\d+$/, '');
 }
 
-/** Earlier versions, the newest first. */
+/** Returns the earlier versions of a config or secret, newest first. */
 function earlierVersions(view: View, kind: DataKind, name: string): DataObject[] {
   const objects: readonly DataObject[] = view.list(kind);
   return objects
@@ -50,8 +49,8 @@ function earlierVersions(view: View, kind: DataKind, name: string): DataObject[]
 }
 
 /**
- * Creates a version with `Data` (base64) as the newest one. Nothing changes when the present one has the same data.
- * Throws 'failed-precondition' when `current` is an earlier version. `now` in ms since the epoch.
+ * Creates a new version with `Data` (base64), unless the current version has the same data. Throws 'failed-precondition' when
+ * `current` is not the newest version. `now` is in ms since the epoch.
  */
 export function newVersion(
   view: View,
@@ -72,10 +71,7 @@ export function newVersion(
   };
 }
 
-/**
- * The changes that replace `current` by an object of `Spec` and keep `current` as an earlier version; services stay
- * unchanged.
- */
+/** Returns the changes that replace `current` with a new object and keep it as an earlier version. Services don't change. */
 export function replaceObject(
   view: View,
   kind: DataKind,
@@ -96,8 +92,8 @@ export function replaceObject(
 }
 
 /**
- * Makes the previous version the newest one again; a second call reverses the first. Throws 'failed-precondition'
- * when there is none.
+ * Makes the previous version the newest again; a second call undoes the first. Throws 'failed-precondition' if there is no
+ * previous version.
  */
 export function previousVersion(
   view: View,
@@ -126,7 +122,7 @@ export function previousVersion(
   };
 }
 
-/** The changes that remove earlier versions together with their object, except those in use by a service. */
+/** Returns the changes that remove a config's or secret's earlier versions, except versions that a service uses. */
 export function earlierRemovals(view: View, kind: DataKind, name: string): Change[] {
   return earlierVersions(view, kind, name)
     .filter((object) => view.find('service', kind, object.ID).length === 0)
@@ -198,8 +194,8 @@ export function withVersions(spec: ServiceSpec, versions: ReadonlyMap<string, Da
 }
 
 /**
- * Updates a service to `spec`, which differs only in versions, as its label says. Also returns the service's
- * revision afterwards.
+ * Updates a service to `spec`, which differs only in config and secret versions. The service's rotation label decides how. Also
+ * returns the service's resulting revision.
  */
 export function rotateService(
   view: View,
@@ -222,9 +218,9 @@ export function rotateService(
 }
 
 /**
- * Moves running tasks to the new revision without a restart: their agent notices the changed files, writes them and
- * sends the signal. Docker Engines can't do that, so their tasks keep the old revision and are replaced by the
- * rolling update. An update under way continues, and its rollback target stays.
+ * Moves running tasks to the new revision without a restart: their agent notices the changed files, writes them and sends the
+ * signal. Docker Engines can't do that, so their tasks keep the old revision and are replaced by the rolling update. An update in
+ * progress continues and keeps its rollback target.
  */
 function moveRunningTasks(
   view: View,
@@ -253,10 +249,9 @@ function moveRunningTasks(
   return [...replaceService(update.changes, kept), ...moved];
 }
 
-/** Whether the files of a task can be replaced while it runs: it has no node yet, or a Shoal agent. */
+/** Whether a task's files can be replaced without a restart: the task has no node yet, or its node runs a Shoal agent. */
 function canReplaceFiles(view: View, task: Task): boolean {
-  if (task.DesiredState === 'shutdown' || task.DesiredState === 'remove') return false;
-  if (isTerminal(task.Status.State)) return false;
+  if (!isLive(task)) return false;
   if (task.NodeID === undefined) return true;
   return view.get('node', task.NodeID)?.Description.Engine.Labels[engineIdLabel] !== undefined;
 }

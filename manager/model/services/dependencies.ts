@@ -1,19 +1,18 @@
 /**
- * Dependencies between services: `depends_on` of compose files, stored as the option `shoal.depends-on`. A task
- * starts only when all dependencies of its service are met; a running one is not stopped when that changes.
+ * Dependencies between services: `depends_on` of compose files, stored as the option `shoal.depends-on`. A task starts only when
+ * all dependencies of its service are met. A running task is not stopped when a dependency fails later.
  *
- * A dependency is met when, for its condition,
+ * A dependency is met under these conditions:
  *
  * - service_started: one of its tasks has a container that was started, or has completed
  * - service_healthy: one of its tasks runs; a task with a health check runs only once the check has passed
- * - service_completed_successfully: as many tasks completed as the service asks for; of a job, tasks of its present
- *   run
+ * - service_completed_successfully: as many tasks completed as the service asks for; for a job, only the current run counts
  *
- * A running task counts only if its node and that node's engine respond, as its status may be outdated otherwise.
- * It no longer counts once it is to stop: a lost node that is back reports its status before those of its tasks.
+ * A running task counts only if its node and that node's engine respond, because its status may be outdated otherwise. A task
+ * that is meant to stop doesn't count, because a lost node that returns reports its own status before the status of its tasks.
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { compareTaskStates } from '../../../proto/objects/task-state.ts';
+import { compareTaskStates, isActive } from '../../../proto/objects/task-state.ts';
 import { type Dependency, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
 import { modeName, slotKey } from '../tables.ts';
@@ -21,8 +20,8 @@ import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
 
 /**
- * What the dependencies are needed for: starting a task; an update, which may require updated dependencies; or a
- * task that replaces one on another node, which requires dependencies that stay where they are.
+ * Why dependencies are checked: to start a task; for an update, which may require updated dependencies; or to move a task to
+ * another node, which requires dependencies that are not moving themselves.
  */
 type Occasion = 'start' | 'update' | 'move';
 
@@ -32,8 +31,8 @@ export function dependentsOf(view: View, service: Pick<Service, 'Spec'>): Servic
 }
 
 /**
- * The unmet dependencies of a service, one line each. With `isUpdate` only tasks of the dependencies' present
- * revisions count, as an update of the service may need updated dependencies.
+ * Returns one line for each unmet dependency of a service. With `isUpdate`, only tasks of the dependencies' current revisions
+ * count, because an update of the service may need updated dependencies.
  */
 export function unmetDependencies(view: View, service: Pick<Service, 'Spec'>, isUpdate = false): string[] {
   return serviceOption(service.Spec.Labels, 'dependsOn').flatMap((dependency) => {
@@ -47,9 +46,9 @@ function describeUnmet({ service, condition }: Dependency, reason: string): stri
 }
 
 /**
- * The dependencies, one line each, that tasks leaving their nodes wait for before others replace them. As these
- * tasks run already, only a dependency that is about to run counts: waiting for one that has no node or has failed
- * would keep a drained node from becoming empty.
+ * Returns one line for each dependency that must start before the service's tasks are moved off their nodes. These tasks already
+ * run, so only a dependency that is about to run counts. Waiting for a dependency that has no node or has failed would keep a
+ * drained node from becoming empty.
  */
 export function startingDependencies(
   view: View,
@@ -67,10 +66,10 @@ export function startingDependencies(
 
 /** Whether a service has a task that is probably about to run. */
 function isStarting(view: View, service: Service, seen: ReadonlySet<string>): boolean {
-  const next = relevantTasks(view, service).filter(({ Status, DesiredState, Private }) => {
-    const isWanted = DesiredState !== 'shutdown' && DesiredState !== 'remove';
+  const next = relevantTasks(view, service).filter((task) => {
+    const { Status, Private } = task;
     const isBefore = compareTaskStates(Status.State, 'running') < 0;
-    return isWanted && isBefore && !Status.Err && Private.Cause !== 'failure';
+    return isActive(task) && isBefore && !Status.Err && Private.Cause !== 'failure';
   });
   if (next.some((task) => task.DesiredState !== 'ready')) return true;
   const isHeld = unmetDependencies(view, service).length > 0;
@@ -117,7 +116,7 @@ function findDependency(view: View, spec: ServiceSpec, dependency: Dependency): 
   return undefined;
 }
 
-/** The tasks that count for a dependency; of a job, those of its present run. */
+/** Returns the tasks that count for a dependency. For a job, only the tasks of its current run count. */
 function relevantTasks(view: View, service: Service): readonly Task[] {
   const tasks = view.find('task', 'service', service.ID);
   const run = service.JobStatus?.JobIteration.Index;
@@ -167,7 +166,7 @@ function missingCompletions(view: View, service: Service, tasks: readonly Task[]
   return `${done.size} of ${wanted} completed${lastError(tasks)}`;
 }
 
-/** The last error of a service's tasks, for services that wait for it. */
+/** Returns the last error of a dependency's tasks, to show to the services that wait for the dependency. */
 function lastError(tasks: readonly Task[]): string {
   const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
   const waiting = tasks.findLast(({ Status }) => Status.State === 'pending' && Status.Err);
@@ -176,8 +175,8 @@ function lastError(tasks: readonly Task[]): string {
 }
 
 /**
- * A cycle of services that wait for each other, by name, with the first one again at the end (`web`, `db`, `web`);
- * none of them would ever start. `specs` replace or add to the stored ones. Undefined when there is no cycle.
+ * Finds a cycle of services that wait for each other and so would never start. Returns their names, with the first name repeated
+ * at the end (`web`, `db`, `web`), or undefined if there is no cycle. `specs` replace or add to the stored specs.
  */
 export function dependencyCycle(view: View, specs: readonly ServiceSpec[]): string[] | undefined {
   const changed = new Map(specs.map((spec) => [spec.Name, spec]));

@@ -1,11 +1,14 @@
 /**
- * Determines dirty tasks. A task is dirty when its revision differs from the service's spec in a property of its
- * container.
+ * Determines dirty tasks. A task is dirty when its revision differs from the service's spec in a property of its container.
  *
- * As in SwarmKit these differences don't count: labels, the number of replicas, update settings, registry
- * credentials, which only the next pull needs (moby#31063), placement as long as the task's node satisfies the
- * constraints, and another notation with the same meaning. Unlike in SwarmKit, neither does a digest that is added to
- * the image's name, if the task's agent has reported that the container has that image.
+ * As in SwarmKit, these differences don't count:
+ * - labels, the number of replicas and update settings
+ * - registry credentials, which only the next pull needs (moby#31063)
+ * - placement, as long as the task's node satisfies the constraints
+ * - another notation with the same meaning
+ *
+ * Unlike in SwarmKit, adding a digest to the image's name doesn't count either, if the task's agent has reported that the
+ * container runs that image.
  */
 
 import { fullImageName } from '../../../proto/images/references.ts';
@@ -21,7 +24,7 @@ import { placedSpec } from '../volumes/directories.ts';
 
 type Difference = 'none' | 'placement' | 'container';
 
-/** Returns a test for tasks of `service` that compares each revision only once. */
+/** Returns a predicate for dirty tasks of `service` that compares each revision only once. */
 export function dirtyTest(view: View, service: Service): (task: Task) => boolean {
   const differenceOf = differenceTest(view, service.Spec);
   const constraints = parseConstraints(
@@ -38,11 +41,11 @@ export function dirtyTest(view: View, service: Service): (task: Task) => boolean
 
 interface Comparison {
   readonly difference: Difference;
-  /** The digest that a task's image must have for that result. */
+  /** If set, `difference` applies only to tasks whose image has this digest. */
   readonly digest?: string;
 }
 
-/** Returns what `spec` changes for a task of its service. It compares each revision only once. */
+/** Returns a function that says what `spec` changes for a task of its service. It compares each revision only once. */
 export function differenceTest(view: View, spec: ServiceSpec): (task: Task) => Difference {
   const known = new Map<RevisionId, Comparison>();
   const compare = (own: ServiceSpec | undefined): Comparison => {
@@ -58,7 +61,7 @@ export function differenceTest(view: View, spec: ServiceSpec): (task: Task) => D
   };
 }
 
-/** The digest in the image of `after`, if that image is the one of `before` with a digest added to its name. */
+/** Returns the digest in the image of `after`, if adding that digest is the only difference from the image of `before`. */
 export function addedDigest(before: ServiceSpec, after: ServiceSpec): string | undefined {
   const [name = '', digest] = after.TaskTemplate.ContainerSpec.Image.split('@');
   return digest && fullImageName(name) === fullImageName(before.TaskTemplate.ContainerSpec.Image)
@@ -72,7 +75,7 @@ function withImageOf(spec: ServiceSpec, other: ServiceSpec): ServiceSpec {
   return { ...spec, TaskTemplate: { ...TaskTemplate, ContainerSpec } };
 }
 
-/** What changes for a task between two specs of its service. */
+/** Returns how a task is affected by the differences between two specs of its service. */
 export function compareSpecs(left: ServiceSpec, right: ServiceSpec): Difference {
   const [one, other] = [partsOf(left), partsOf(right)];
   if (!sameValue(one.endpoint, other.endpoint) || !sameValue(one.container, other.container)) {

@@ -1,10 +1,10 @@
-/** What went wrong in a slot. Each task has what happened before it, because the history of tasks is short. Pure. */
+/** Tracks the failures in a slot. Each task stores its predecessors' failures, because the task history is short. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Task } from '../../../proto/objects/objects.ts';
 import type { View } from '../view.ts';
 
-/** A task that ran this long has ended the failures before it. */
+/** A task that runs this long resets its slot's series of failures. */
 export const stableRunMs = 10 * 60_000;
 const longestText = 1_000;
 
@@ -14,7 +14,7 @@ export function endedByItself(task: Task): boolean {
   return State === 'complete' || State === 'failed' || State === 'rejected';
 }
 
-/** The failures of the slot, with the end of `task`, which ended by itself, as the last one. */
+/** Returns the slot's failures, with the exit of `task` as the last failure. `task` must have ended by itself. */
 export function failuresWith(task: Task): Failures {
   const { State, Err, Timestamp } = task.Status;
   const { RunningSince, EndedAt = Date.parse(Timestamp) } = task.Private;
@@ -32,12 +32,12 @@ export function failuresWith(task: Task): Failures {
 export function notRunningSince(view: View, { CreatedAt, NodeID, Private }: Task): number | undefined {
   const { RunningSince, EmptySince, EndedAt, RetiredAt = Number.POSITIVE_INFINITY } = Private;
   if (RunningSince === undefined) return EmptySince ?? Date.parse(CreatedAt);
-  // A task that was lost with its node ends only when the node is back.
+  // A task on a lost node gets an end time only when the node returns.
   const stoppedAt = EndedAt ?? lostSince(view, NodeID);
   return stoppedAt && Math.min(stoppedAt, RetiredAt);
 }
 
-/** Since when nothing is known about the node's containers, because it is down or its engine does not answer. */
+/** Returns the time since which the node is down or its engine doesn't respond, so that its containers' state is unknown. */
 export function lostSince(view: View, id: NodeId | undefined): number | undefined {
   const { DownSince, EngineDownSince } = view.get('node', id)?.Private ?? {};
   return DownSince ?? EngineDownSince;

@@ -1,6 +1,6 @@
 /**
- * The networks, secrets and configs that a service refers to. They must exist, which the store checks when it
- * applies an entry, as two writers that both checked before writing may conflict.
+ * The networks, secrets and configs that a service refers to. The store checks that they exist when it applies an entry, because
+ * checks before the proposal can't prevent a conflict between two writers.
  */
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isPredefinedNetwork, networkOfTarget } from '../networks/network-attachment.ts';
@@ -12,13 +12,13 @@ export type ReferredKind = (typeof referredKinds)[number];
 
 export interface Reference {
   readonly kind: ReferredKind;
-  /** The object's id; for a network possibly its name, from older clients. */
+  /** The object's id. Older clients may send a network's name instead. */
   readonly target: string;
   /** The object's name. */
   readonly name: string;
 }
 
-/** All references of a service, each once, in the spec's order. */
+/** Returns a service's references without duplicates, in the spec's order. */
 export function referencesOf(spec: ServiceSpec): Reference[] {
   const { Networks, ContainerSpec } = spec.TaskTemplate;
   const found = new Map<string, Reference>();

@@ -7,10 +7,7 @@
 import { registryOf } from '../../../proto/images/references.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 
-/**
- * `spec`, a present or earlier one of `service`, with the present credentials, unless they are for another
- * registry.
- */
+/** Returns a current or earlier `spec` of `service` with the current credentials, unless they are for another registry. */
 export function withCurrentCredentials(service: Pick<Service, 'Spec'>, spec: ServiceSpec): ServiceSpec {
   const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
   const { TaskTemplate } = spec;

@@ -1,10 +1,12 @@
-/** Services without the values in which passwords are usual, for the role `view` and the audit log. */
+/** Removes the values that often contain passwords from services, for the role `view` and the audit log. */
 import type { Driver, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { differencesOf } from './spec-diff.ts';
+import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
+import type { FieldChange, ServiceChangeRecord } from '../../../proto/objects/service.ts';
+import { changeLine, fieldChanges, updateLine } from './spec-diff.ts';
 
 const hidden = '(hidden)';
 
-/** What is shown in place of the value in NAME=VALUE. */
+/** Returns the text to show instead of the value in NAME=VALUE. */
 type Hide = (pair: string) => string;
 
 function redactedOptions(options: Record<string, string>, hide: Hide): Record<string, string> {
@@ -15,7 +17,7 @@ export function redactedDriver({ Name, Options }: Driver, hide: Hide = () => hid
   return { Name, ...(Options && { Options: redactedOptions(Options, hide) }) };
 }
 
-/** Replaces the values of variables and of drivers' options. */
+/** Hides the values of environment variables and driver options. */
 export function redactedSpec(spec: ServiceSpec, hide: Hide = () => hidden): ServiceSpec {
   const { LogDriver, Networks } = spec.TaskTemplate;
   const { PullOptions: _credentials, ...ContainerSpec } = spec.TaskTemplate.ContainerSpec;
@@ -41,7 +43,7 @@ export function redactedSpec(spec: ServiceSpec, hide: Hide = () => hidden): Serv
   };
 }
 
-/** A `hide` that puts `mark` for the values that `other` does not have, so that two redacted specs still differ. */
+/** Returns a `hide` function that writes `mark` for values that `other` lacks, so that two redacted specs still differ. */
 export function markingDifferences(
   other: ServiceSpec,
   mark: string,
@@ -57,20 +59,25 @@ export function markingDifferences(
 
 export function redactedService(service: Service): Service {
   const { Spec, PreviousSpec, Private } = service;
-  // A record is plain text, in which the end of a value can't be found.
-  const History = (Private.History ?? []).map((record) => ({
-    ...record,
-    What: record.What.replace(/\b(Env|LogDriver|Mounts|Networks(?=.*DriverOpts))\b.*/s, `$1: ${hidden}`),
-  }));
   return {
     ...service,
     Spec: redactedSpec(Spec),
     ...(PreviousSpec && { PreviousSpec: redactedSpec(PreviousSpec) }),
-    Private: { ...Private, History },
+    Private: { ...Private, History: (Private.History ?? []).map(redactedRecord) },
   };
 }
 
-/** The differences for the audit log. A new service is compared with one that has no settings. */
+function redactedRecord(record: ServiceChangeRecord): ServiceChangeRecord {
+  if (!record.Update) return { ...record, What: olderRecordWithoutValues(record.What, 'view') };
+  const Changes = record.Update.Changes.map((change): FieldChange => {
+    const { Field, MayBeSecret } = change;
+    return MayBeSecret && /\b(Env|LogDriver|Mounts|Networks)\b/.test(Field) ? { Field, MayBeSecret } : change;
+  });
+  const Update = { ...record.Update, Changes };
+  return { ...record, What: updateLine(Update), Update };
+}
+
+/** Returns the spec differences for the audit log. A new service is compared with a service that has no settings. */
 export function auditedDifferences(before: ServiceSpec | undefined, after: ServiceSpec): string[] {
   const empty = {
     Name: after.Name,
@@ -79,13 +86,13 @@ export function auditedDifferences(before: ServiceSpec | undefined, after: Servi
     TaskTemplate: { ContainerSpec: { Image: '(not set)' } },
   };
   const old = before ?? empty;
-  return differencesOf(
+  return fieldChanges(
     withoutValues(old, () => hidden),
     withoutValues(after, markingDifferences(old, '(new value)', withoutValues)),
-  );
+  ).map(changeLine);
 }
 
-/** Also without command lines and others' labels, because the log may be written to a file that is not encrypted. */
+/** Also hides command lines and third-party labels, because the audit log may be written to an unencrypted file. */
 function withoutValues(spec: ServiceSpec, hide: Hide): ServiceSpec {
   const labels = (all: Record<string, string>) =>
     Object.fromEntries(

@@ -1,29 +1,27 @@
 /**
- * The number of tasks of a service: in its spec, its limit, and after an update of an autoscaled service. An update
- * that repeats the number given before does not mean to undo the autoscaling, e.g. when a file is deployed again or
- * an image is changed; another number does. Pure.
+ * Determines a service's number of tasks: the number in its spec, the cluster's limit, and the number after an autoscaled service
+ * is updated. An update that repeats the previously requested number keeps the autoscaled number, for example when a file is
+ * deployed again or an image is changed. An update with a different number overrides the autoscaled number. Pure.
  */
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { highestMaxReplicas } from '../../../proto/options/cluster-settings.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { autoscaleOptions } from './autoscaling.ts';
 
-/** `spec`, the new one of `service`, with the present number of tasks, unless it asks for a new number. */
+/** Returns the new `spec` of `service` with the current number of tasks, unless the spec requests a new number. */
 export function withAutoscaledReplicas(service: Service, spec: ServiceSpec): ServiceSpec {
   const isUnchanged = scaleOf(spec.Mode) === service.Private.Autoscale?.Asked;
   return isUnchanged ? withCurrentReplicas(service, spec) : spec;
 }
 
-/**
- * Like withAutoscaledReplicas, for an earlier spec of the service: its number of tasks never counts as a new one.
- */
+/** Like withAutoscaledReplicas, but for an earlier spec of the service, whose number of tasks never counts as a new request. */
 export function withCurrentReplicas(service: Service, spec: ServiceSpec): ServiceSpec {
   const current = scaleOf(service.Spec.Mode);
   const isScaled = service.Private.Autoscale && autoscaleOptions(spec.Labels ?? {}) !== undefined;
   return isScaled && current !== undefined ? { ...spec, Mode: withScale(spec.Mode, current) } : spec;
 }
 
-/** The autoscaling state that is kept when `spec` (a result of withAutoscaledReplicas) becomes the service's. */
+/** Returns the autoscaling state to keep when the service is updated to `spec`, a result of withAutoscaledReplicas. */
 export function keptAutoscale(service: Service, spec: ServiceSpec): Service['Private']['Autoscale'] {
   const state = service.Private.Autoscale;
   const asked = scaleOf(spec.Mode);
@@ -43,8 +41,8 @@ export function withScale(mode: ServiceMode, count: number): ServiceMode {
 }
 
 /**
- * Why `spec` asks for too many tasks; undefined when it does not. The present number and lower ones are always
- * allowed, as the limit may have been set after the service was created.
+ * Returns an error message if `spec` asks for too many tasks. The current number and lower numbers are always allowed, because
+ * the limit may have been set after the service was created.
  */
 export function scaleFault(
   spec: ServiceSpec,

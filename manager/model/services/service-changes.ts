@@ -17,6 +17,7 @@ import type {
   ServiceSpec,
   UpdateStatus,
 } from '../../../proto/objects/objects.ts';
+import type { FieldChange } from '../../../proto/objects/service.ts';
 import { sameServiceSpec, sameValue, storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -26,7 +27,7 @@ import type { View } from '../view.ts';
 import { addedDigest, differenceTest } from './dirty-task.ts';
 import { withCurrentCredentials } from './pull-credentials.ts';
 import { keptAutoscale, withAutoscaledReplicas, withCurrentReplicas } from './replica-count.ts';
-import { differencesOf } from './spec-diff.ts';
+import { fieldChanges, shortened, updateLine } from './spec-diff.ts';
 import { isAttempt } from './update-progress.ts';
 
 /** The author of a change, and a description if the specs don't show the reason. */
@@ -44,7 +45,7 @@ export interface ServiceChanges {
   readonly changes: Change[];
 }
 
-/** The changes that create a service of `spec` with its first revision. `now` in ms since the epoch. */
+/** Returns the changes that create a service from `spec` with its first revision. `now` is in ms since the epoch. */
 export function createServiceChanges(
   spec: ServiceSpec,
   now: number,
@@ -63,7 +64,7 @@ export function createServiceChanges(
       : {}),
     Private: {
       RevisionID: revision.ID,
-      History: [recordOf(revision, now, author, 'created')],
+      History: [buildChangeRecord(revision, now, author, 'created')],
     },
   };
   return {
@@ -85,10 +86,9 @@ export type ServiceUpdate =
   | { readonly rollbackTo: RevisionId };
 
 /**
- * The changes that update `service`. Its Version.Index is the one that the caller read: the store refuses the entry
- * with 'out-of-sequence' when the service was changed since. Throws ShoalError 'not-supported' when the update
- * renames the service or changes its mode, 'failed-precondition' when there is nothing to roll back to, 'not-found'
- * when the revision is not this service's.
+ * Returns the changes that update `service`. The store refuses them with 'out-of-sequence' if the service has changed since the
+ * caller read it. Throws ShoalError 'not-supported' when the update renames the service or changes its mode,
+ * 'failed-precondition' when there is nothing to roll back to, and 'not-found' when the revision belongs to another service.
  */
 export function updateServiceChanges(
   view: View,
@@ -112,9 +112,11 @@ export function updateServiceChanges(
     return withCredentialsOf(
       isPausedByRejection(view, service) ? resumed(service, now) : service,
       target,
-      recordOf(target.revision, now, author, 'new registry credentials'),
+      buildChangeRecord(target.revision, now, author, 'new registry credentials'),
     );
   }
+  const changes = fieldChanges(service.Spec, Spec);
+  const summary = changes.length > 0 ? '' : `${isRollback ? 'rollback, ' : ''}nothing differs`;
   const next: Service = {
     ...kept,
     Spec,
@@ -136,10 +138,7 @@ export function updateServiceChanges(
       ...job?.cron,
       RevisionID: target.revision.ID,
       PreviousRevisionID: service.Private.RevisionID,
-      History: withRecord(
-        service,
-        recordOf(target.revision, now, author, describe(service, Spec, isRollback)),
-      ),
+      History: withRecord(service, buildChangeRecord(target.revision, now, author, summary, changes)),
     },
   };
   return { service: next, changes: [...target.changes, { op: 'update', kind: 'service', object: next }] };
@@ -150,8 +149,8 @@ function withoutAutoscale({ Autoscale: _, ...rest }: Service['Private']): Servic
 }
 
 /**
- * An update of registry credentials only: tasks continue, a job does not run again, an update under way continues,
- * and the rollback target stays.
+ * Updates only the registry credentials. Tasks keep running, a job does not run again, and an update in progress continues with
+ * the same rollback target.
  */
 function withCredentialsOf(
   service: Service,
@@ -170,8 +169,8 @@ function withCredentialsOf(
 }
 
 /**
- * Whether the update is paused because a node has rejected a task, as it does when it can't pull the image. After other
- * failures, credentials that are renewed regularly must not make the update stop one more task each time.
+ * Whether the update is paused because a node rejected a task, as happens when the image can't be pulled. New credentials resume
+ * only such an update. After other failures, each regular renewal of the credentials would stop one more task.
  */
 function isPausedByRejection(view: View, service: Service): boolean {
   const state = service.UpdateStatus?.State;
@@ -180,7 +179,7 @@ function isPausedByRejection(view: View, service: Service): boolean {
   return tasks.some((task) => isAttempt(service, task) && task.Status.State === 'rejected');
 }
 
-/** A service whose paused update or rollback starts again. */
+/** Returns the service with its paused update or rollback resumed. */
 function resumed(service: Service, now: number): Service {
   const isRollback = service.UpdateStatus?.State === 'rollback_paused';
   const UpdateStatus: UpdateStatus = {
@@ -197,29 +196,34 @@ function isCredentialsOnly(before: ServiceSpec, after: ServiceSpec): boolean {
   return sameServiceSpec(withPullOptions(before, fresh), after);
 }
 
-function withPullOptions(
+export function withPullOptions(
   spec: ServiceSpec,
   PullOptions: NonNullable<ServiceSpec['TaskTemplate']['ContainerSpec']['PullOptions']>,
 ): ServiceSpec {
-  const { TaskTemplate } = spec;
+  const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, PullOptions };
+  return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } };
+}
+
+export function buildChangeRecord(
+  revision: ServiceRevision,
+  now: number,
+  author: Author,
+  summary: string,
+  changes: readonly FieldChange[] = [],
+): ServiceChangeRecord {
+  const Summary = [author.what, summary].filter(Boolean).join(': ');
+  const What = updateLine({ Summary, Changes: changes });
   return {
-    ...spec,
-    TaskTemplate: { ...TaskTemplate, ContainerSpec: { ...TaskTemplate.ContainerSpec, PullOptions } },
+    Number: revision.Number,
+    RevisionID: revision.ID,
+    At: timestamp(now),
+    By: author.by,
+    What,
+    Update: { Summary, Changes: changes.map(shortened) },
   };
 }
 
-function recordOf(revision: ServiceRevision, now: number, author: Author, what: string): ServiceChangeRecord {
-  const What = [author.what, what].filter((part) => part).join(': ');
-  return { Number: revision.Number, RevisionID: revision.ID, At: timestamp(now), By: author.by, What };
-}
-
-function describe(service: Service, spec: ServiceSpec, isRollback: boolean): string {
-  const differences = differencesOf(service.Spec, spec).join('; ');
-  if (differences !== '') return differences;
-  return isRollback ? 'rollback, nothing differs' : 'nothing differs';
-}
-
-/** A service's history with another record. */
+/** Returns the service's history with `record` added. */
 export function withRecord(service: Service, record: ServiceChangeRecord): ServiceChangeRecord[] {
   return [...(service.Private.History ?? []), record].slice(-keptRecords);
 }
@@ -229,7 +233,7 @@ interface Target {
   readonly changes: Change[];
 }
 
-/** The revision to update to; created when it does not exist yet. */
+/** Returns the revision to update to, and creates that revision if it does not exist yet. */
 function targetOf(view: View, service: Service, update: ServiceUpdate, newId: NewId): Target {
   if ('rollbackTo' in update) {
     const revision = view.get('revision', update.rollbackTo);
@@ -309,7 +313,7 @@ function nextRun(
   const { Cron } = service.Private;
   if (cronOptions(spec.Labels) === undefined) return { JobStatus, cron: {} };
   const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) !== (service.Spec.TaskTemplate.ForceUpdate ?? 0);
-  // A rollback also changes that number, if the job was forced to run in between.
+  // A rollback changes ForceUpdate too if the job was forced to run in between, but must not start a run.
   if (!isForced || isRollback) return undefined;
   const Iteration = JobStatus.JobIteration.Index;
   const run: CronRun = { ScheduledAt: now, StartedAt: now, Iteration, Outcome: 'running' };

@@ -1,23 +1,52 @@
-/**
- * Describes the differences between two specs of a service for users: one line per field; different notations of
- * the same value don't count.
- */
+/** Finds the fields that differ between two specs, and formats them as lines. Different notations of a value count as equal. */
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { DescribedUpdate, FieldChange } from '../../../proto/objects/service.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 
 const longestValue = 120;
 const shownBefore = 20;
+/** A value whose JSON is longer than this is shortened in plans and histories. */
+const longestKeptValue = 1_000;
+const mostKeptWords = 20;
 
-/**
- * Lines like `ContainerSpec.Image: web:1 → web:2`; empty when both specs mean the same. Credentials are left out.
- */
-export function differencesOf(before: ServiceSpec, after: ServiceSpec): string[] {
+/** Returns the fields that differ, ignoring registry credentials. Empty when the specs are equivalent. */
+export function fieldChanges(before: ServiceSpec, after: ServiceSpec): FieldChange[] {
   return compare('', comparable(before), comparable(after));
 }
 
-/** The same for any two values. */
+/** A line for each field that differs between any two values. */
 export function valueDifferences(before: object, after: object): string[] {
-  return compare('', before, after);
+  return compare('', before, after).map(changeLine);
+}
+
+/** A line like `ContainerSpec.Image: web:1 → web:2`. */
+export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }: FieldChange): string {
+  if (IsReordered) return `${Field}: another order`;
+  if (Removed)
+    return `${Field}: ${[...Removed.map((one) => short(`-${one}`)), ...Added.map((one) => short(`+${one}`))].join(' ')}`;
+  return `${Field}: ${From === undefined && To === undefined ? '(hidden)' : shortTexts(From, To).join(' → ')}`;
+}
+
+export function updateLine({ Summary, Changes }: DescribedUpdate): string {
+  return [Summary, Changes.map(changeLine).join('; ')].filter(Boolean).join(': ');
+}
+
+/** Limits the size of a change's values, because a service stores the changes of its last 20 updates. */
+export function shortened(change: FieldChange): FieldChange {
+  const { From, To, Removed, Added = [] } = change;
+  const words = (all: readonly string[]) => all.map((one) => short(one));
+  if (Removed) return { ...change, Removed: words(Removed), Added: words(Added) };
+  if (Math.max(text(From).length, text(To).length) <= longestKeptValue) return change;
+  const [from, to] = shortTexts(From, To);
+  const kept = (value: unknown, otherwise: string) =>
+    isWordList(value)
+      ? words(value.length > mostKeptWords ? [...value.slice(0, mostKeptWords), '…'] : value)
+      : otherwise;
+  return {
+    ...change,
+    ...(From !== undefined && { From: kept(From, from) }),
+    ...(To !== undefined && { To: kept(To, to) }),
+  };
 }
 
 function comparable(spec: ServiceSpec): unknown {
@@ -25,29 +54,36 @@ function comparable(spec: ServiceSpec): unknown {
   return canonicalServiceSpec({ ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } });
 }
 
-function compare(path: string, before: unknown, after: unknown): string[] {
+function compare(path: string, before: unknown, after: unknown): FieldChange[] {
   if (sameValue(before, after)) return [];
   if (isMap(before) && isMap(after)) {
     const keys = [...new Set([...Object.keys(before), ...Object.keys(after)])];
     return keys.flatMap((key) => compare(path === '' ? key : `${path}.${key}`, before[key], after[key]));
   }
-  const name = path.replace(/^TaskTemplate\./, '');
-  const key = keys[name.slice(name.lastIndexOf('.') + 1)];
-  if (key && isObjectList(before) && isObjectList(after)) return compareLists(path, key, before, after);
-  if (isWordList(before) && isWordList(after) && wordSets.test(name)) {
-    const gone = before.filter((one) => !after.includes(one)).map((one) => `-${one}`);
-    const come = after.filter((one) => !before.includes(one)).map((one) => `+${one}`);
-    return [`${name}: ${[...gone, ...come].map((one) => short(one)).join(' ') || 'another order'}`];
-  }
-  const [from, to] = [text(before), text(after)];
-  const same = sameStart(from, to);
-  return [`${name}: ${short(from.slice(same), same)} → ${short(to.slice(same), same)}`];
+  const Field = path.replace(/^TaskTemplate\./, '');
+  const reordered = [{ Field, IsReordered: true } as const];
+  const key = keys[Field.slice(Field.lastIndexOf('.') + 1)];
+  const items = key && isObjectList(before) && isObjectList(after) && compareLists(path, key, before, after);
+  if (items) return items.length > 0 ? items : reordered;
+  const mayBeSecret = secretFields.test(Field) || secretKeys.test(JSON.stringify([before, after]));
+  const field = { Field, ...(mayBeSecret && { MayBeSecret: true as const }) };
+  if (!isWordList(before) || !isWordList(after) || !wordSets.test(Field))
+    return [
+      { ...field, ...(before !== undefined && { From: before }), ...(after !== undefined && { To: after }) },
+    ];
+  const Removed = before.filter((one) => !after.includes(one));
+  const Added = after.filter((one) => !before.includes(one));
+  return Removed.length + Added.length > 0 ? [{ ...field, Removed, Added }] : reordered;
 }
 
-/** Lists of words in which each stands for itself. */
+/** Matches, in a field's path or in a key inside a value, the fields whose values the audit log also omits. */
+const secretFields = /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver/;
+const secretKeys = /"(Test|Options|DriverOpts)":/;
+
+/** Lists of strings whose items are independent of each other. */
 const wordSets = /(Env|Constraints|CapabilityAdd|CapabilityDrop|Hosts|Groups)$/;
 
-/** Lists of objects → by what an object is told from the others. */
+/** Maps each list of objects to the function that identifies an item in that list. */
 const keys: Readonly<Record<string, (item: Record<string, unknown>) => string>> = {
   Mounts: ({ Target }) => String(Target),
   Networks: ({ Target }) => String(Target),
@@ -57,24 +93,26 @@ const keys: Readonly<Record<string, (item: Record<string, unknown>) => string>> 
   Ports: ({ PublishedPort, TargetPort, Protocol }) => `${PublishedPort ?? ''}:${TargetPort}/${Protocol}`,
 };
 
-/** What differs, item by item: what a list has in common would hide it. */
+/** Compares lists item by item, so that equal items don't obscure the difference. Returns undefined if two items share a key. */
 function compareLists(
   path: string,
   key: (item: Record<string, unknown>) => string,
   before: readonly Record<string, unknown>[],
   after: readonly Record<string, unknown>[],
-): string[] {
+): FieldChange[] | undefined {
   const [was, is] = [before, after].map((list) => new Map(list.map((item) => [key(item), item])));
-  if (was!.size < before.length || is!.size < after.length)
-    return [
-      `${path.replace(/^TaskTemplate\./, '')}: ${text(before)} → ${text(after)}`.slice(0, 4 * longestValue),
-    ];
+  if (was!.size < before.length || is!.size < after.length) return undefined;
   const names = [...new Set([...was!.keys(), ...is!.keys()])];
-  const found = names.flatMap((name) => compare(`${path} ${name}`, was!.get(name), is!.get(name)));
-  return found.length > 0 ? found : [`${path.replace(/^TaskTemplate\./, '')}: another order`];
+  return names.flatMap((name) => compare(`${path} ${name}`, was!.get(name), is!.get(name)));
 }
 
-/** So many characters both begin with that can be left out: a few stay, to see where it is. */
+function shortTexts(before: unknown, after: unknown): [string, string] {
+  const [from, to] = [text(before), text(after)];
+  const same = sameStart(from, to);
+  return [short(from.slice(same), same), short(to.slice(same), same)];
+}
+
+/** Returns how many characters of the common prefix to omit. A few are kept, so that the reader can find the place. */
 function sameStart(from: string, to: string): number {
   if (Math.max(from.length, to.length) <= longestValue) return 0;
   const limit = Math.min(from.length, to.length);

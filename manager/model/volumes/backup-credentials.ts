@@ -29,7 +29,7 @@ export function backupCredentials(view: View, settings = backupSettings(view)): 
   );
 }
 
-/** Throws when the secret is the one for backups and would no longer be valid with this spec. */
+/** Throws if the secret holds the backup credentials and would become invalid with this spec. */
 export function checkBackupSecret(view: View, spec: SecretSpec): void {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
   if (settings?.secret === spec.Name) credentialsOf(spec, settings);
@@ -39,13 +39,13 @@ export function refuseBackupSecretRemoval(view: View, name: string): void {
   if (backupSettingsOf(view.cluster()?.Spec.Labels)?.secret !== name) return;
   throw new ShoalError(
     'in-use',
-    `secret '${name}' has the credentials for backups: first choose another one with "shoal swarm update --backup-secret SECRET"`,
+    `secret '${name}' has the credentials for backups: first choose another secret with "shoal swarm update --backup-secret SECRET"`,
   );
 }
 
 function credentialsOf({ Name, Labels, Data = '' }: SecretSpec, settings: BackupSettings): BackupCredentials {
   const refuse = (fault: string) => new ShoalError('invalid-argument', `secret ${Name} ${fault}`);
-  // The stack's users could read it, and with it the backups of all stacks.
+  // The secret must not belong to a stack, whose users could read it and thereby access the backups of all stacks.
   if (Labels[stackLabel]) throw refuse('has the credentials for backups, so it must not belong to a stack');
   if (Name.includes('@')) throw refuse('is an earlier version: use the name without @');
   const credentials = readBackupCredentials(`secret ${Name}`, Buffer.from(Data, 'base64'), settings.target);

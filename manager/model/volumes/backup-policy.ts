@@ -23,8 +23,9 @@ export function hasBackupLabels(labels: Labels): boolean {
 }
 
 /**
- * Of the services that use the volume and have such labels: the one with a schedule, then a writer, then the first by
- * name. A service of another stack never counts, because its retention would delete this stack's snapshots.
+ * Chooses among the services that mount the volume and have backup labels. Prefers a service with a schedule, then a service that
+ * writes to the volume, then the first by name. A service of another stack is never chosen, because its retention policy would
+ * delete this stack's snapshots.
  */
 export function backupServiceOf(view: View, volume: Volume): Service | undefined {
   if (isSlotPin(volume.Spec.Name)) return undefined;
@@ -53,9 +54,7 @@ export function scheduleOfLabels(labels: Labels): BackupSchedule | undefined {
   return text === undefined ? undefined : { text, timezone: serviceOption(labels, 'backup.timezone') };
 }
 
-/**
- * The volume first, and then those that are saved as of the same moment: a database may keep its log in a second volume.
- */
+/** Returns `volume`, followed by the volumes that are saved at the same moment. A database may keep its log in a second volume. */
 export function volumesSavedWith(view: View, volume: Volume): Volume[] {
   const service = backupServiceOf(view, volume);
   const others = volumesPlacedWith(view, volume).filter(
@@ -72,7 +71,7 @@ export function volumesSavedWith(view: View, volume: Volume): Volume[] {
 
 export interface BackupOperation extends VolumeOperation {
   Kind: 'backup';
-  /** Only its failures count as attempts of the scheduled run. */
+  /** Marks a scheduled backup. Only its failures count as failed attempts of the scheduled run. */
   IsScheduled?: true;
   Check?: RequestedCheck;
 }
@@ -93,7 +92,7 @@ export function refusalOfCheck(view: View, { NodeID, Hostname }: Volume): string
   return `node ${Hostname} can't check repositories: upgrade it to Shoal 0.4.0 or newer`;
 }
 
-/** The changes that start a backup of the volumes, none of which has an operation. */
+/** Returns the changes that start a backup of the volumes. None of the volumes may have an operation in progress. */
 export function startBackup(
   volumes: readonly Volume[],
   ID: string,

@@ -1,8 +1,8 @@
 /**
  * Decides when a backup or a check is due. In: a schedule, the stored state and the time. Out: the next state. Pure.
  *
- * A run stays due until it has succeeded or was given up, so a new leader continues it. One run replaces all that were
- * missed. A check of the repository is part of a backup if there is one in time.
+ * A run stays due until it succeeds or is abandoned, so a new leader continues it. One run makes up for all missed runs. A
+ * repository check is done as part of a backup if a backup runs soon enough.
  */
 import type { CheckResult, Upkeep } from '../../../proto/backup/upkeep.ts';
 import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
@@ -10,11 +10,11 @@ import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { nextRunAt } from '../../../proto/options/cron-schedule.ts';
 import { beganAt, type Present } from '../stored-time.ts';
 
-/** After the first, second and third failure. Together they outlast any stale lock of restic, which takes 30 minutes. */
+/** Delays after the first, second and third failure. Together they exceed the 30 minutes after which restic's locks go stale. */
 const retryDelaysMs = [60_000, 10 * 60_000, 30 * 60_000];
-/** The maximum difference between the clocks of two leaders without a time being run twice. */
+/** Two leaders' clocks may differ by up to this much without causing a scheduled backup to run twice. */
 const maximumClockDifferenceMs = 60_000;
-/** Longer than all retries. */
+/** A backup is overdue after this time, which is longer than all retry delays together. */
 const overdueAfterMs = 3_600_000;
 const runningOverdueAfterMs = 12 * 3_600_000;
 
@@ -53,7 +53,7 @@ export function scheduleStep(
   return untilMs > now ? { kind: 'wait', untilMs } : { kind: 'run' };
 }
 
-/** A backup that began at or after the due time is that run, whoever started it. */
+/** A backup that began at or after the due time counts as the scheduled run, even if a user started it. */
 export function afterSuccess(
   { LastError: _, ...state }: BackupState = {},
   LastSuccess: NonNullable<BackupState['LastSuccess']>,
@@ -79,8 +79,8 @@ export function afterFailure(
   return Attempts > retryDelaysMs.length ? advanced(failed, now) : failed;
 }
 
-/** The first backup after each time of the schedule checks. */
-export function upkeepOf(
+/** Plans a backup's repository maintenance. The first backup after each scheduled check time also checks the repository. */
+export function planUpkeep(
   { LastSuccess, Check }: BackupState = {},
   schedule: BackupSchedule,
   requested: RequestedCheck | undefined,
@@ -91,7 +91,7 @@ export function upkeepOf(
   return { lastGood: LastSuccess?.Snapshot, isDamaged: Check?.Damage !== undefined, check };
 }
 
-/** The check that is due now, unless a backup is going to make it before the next one is due. */
+/** Returns the check that is due now, unless a backup will perform it before the next check is due. */
 export function checkBetweenBackups(
   { LastSuccess, LastError, Schedule, Check }: BackupState,
   schedule: BackupSchedule,
@@ -104,16 +104,16 @@ export function checkBetweenBackups(
 
 function isCheckDue(last: string, { text, timezone }: BackupSchedule, now: number): boolean {
   const lastMs = Date.parse(last);
-  // The last check may have been made while a clock was ahead.
+  // The last check's time may be in the future, if a clock was ahead then.
   return lastMs > now || (nextRunAt(text, timezone, lastMs) ?? now) <= now;
 }
 
-/** Only a check of all data can show that damage has ended. */
+/** Only a check of all data can show that a repository is no longer damaged. */
 function nextCheck(last: BackupState['Check']): 'all' | number {
   return last?.Damage ? 'all' : (last?.Count ?? 0);
 }
 
-/** `At`: when the check or its backup started. */
+/** `At` is the time at which the check, or the backup that included it, started. */
 export function afterCheck(state: BackupState, result: CheckResult | undefined, At: string): BackupState {
   if (!result) return state;
   const { damage, error, removed } = result;
@@ -130,7 +130,7 @@ export function afterCheck(state: BackupState, result: CheckResult | undefined, 
   return { ...state, Check };
 }
 
-/** Whether no backup has succeeded long after a scheduled time, or from a failed run until the time of the next one. */
+/** Whether backups are overdue: no backup has succeeded long after the scheduled time or, after a failure, by the next run. */
 export function isOverdue({ Schedule, LastError }: BackupState, isRunning: boolean, now: number): boolean {
   if (!Schedule) return false;
   if (LastError?.DueSince) {
@@ -140,7 +140,7 @@ export function isOverdue({ Schedule, LastError }: BackupState, isRunning: boole
   return now - Date.parse(Schedule.DueAt) > (isRunning ? runningOverdueAfterMs : overdueAfterMs);
 }
 
-/** The state with the first run after `afterMs` as the due one. */
+/** Returns the state with its due time advanced to the first run after `afterMs`. */
 function advanced({ Schedule, LastError, ...rest }: BackupState, afterMs: number): BackupState {
   const dueMs = Schedule && nextAfter(Schedule, afterMs);
   return {

@@ -10,7 +10,7 @@ import { isOverdue } from './backup-schedule.ts';
 import { volumeNamed } from './claims.ts';
 import { refusalOfHost } from './operations.ts';
 
-/** The cluster and the volumes that have a schedule, or had a backup attempted. */
+/** Returns the backup status of the cluster and of each volume, if it has a schedule or an attempted backup. */
 export function backupStatuses(view: View, now: number): BackupStatus[] {
   const cluster = view.cluster();
   const status = (Volume: string, State: BackupState | undefined, isRunning: boolean): BackupStatus[] =>
@@ -26,8 +26,8 @@ export function backupStatuses(view: View, now: number): BackupStatus[] {
 }
 
 /**
- * The state of the backups of a volume, or of the cluster for the empty name. Undefined while a backup may be changing the
- * repository, and while the volume's node can't check it.
+ * Returns the backup state of a volume, or of the cluster if `name` is empty. Returns undefined while a backup may be changing
+ * the repository, or while the volume's node can't check the repository.
  */
 export function checkableState(view: View, name: string, now: number): BackupState | undefined {
   const cluster = view.cluster();
@@ -43,7 +43,7 @@ export function checkableState(view: View, name: string, now: number): BackupSta
   return volume.Backup;
 }
 
-/** Stores the state of the backups of a volume, or of the cluster for the empty name. */
+/** Stores the backup state of a volume, or of the cluster if `name` is empty. */
 export function withBackupState(view: View, name: string, Backup: BackupState): Change[] {
   if (name === '') return [{ op: 'merge', kind: 'cluster', id: view.cluster()!.ID, fields: { Backup } }];
   const volume = volumeNamed(view, name);
@@ -51,8 +51,8 @@ export function withBackupState(view: View, name: string, Backup: BackupState): 
 }
 
 /**
- * The hosts whose locks in a repository no longer count. A node ends its restic when it loses the leader, and a
- * repository has one backup at a time. A lock of any other host may belong to a person or to another cluster.
+ * Returns the hosts whose repository locks are stale. They are stale because a node stops restic when it loses the leader, and a
+ * repository has only one backup at a time. Locks of other hosts may belong to a person or to another cluster.
  */
 export function lostHosts(view: View, state: BackupState | undefined): string[] {
   const nodes = view.list('node');

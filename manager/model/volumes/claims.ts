@@ -22,18 +22,18 @@ export function volumeNamed(view: View, name: string): Volume | undefined {
   return view.find('volume', 'name', name)[0];
 }
 
-/** The names of the records that decide on which node a task runs. */
+/** Returns the names of the volume records that determine on which node a task runs. */
 export function claimsOfTask(view: View, task: Task): readonly string[] {
   const spec = view.get('revision', task.RevisionID)?.Spec;
   return spec ? claimsOfSlot(view, task, spec) : noNames;
 }
 
-/** The existing records of claimsOfTask. */
+/** Returns the existing volume records for the names that claimsOfTask returns. */
 export function volumesOfTask(view: View, task: Task): Volume[] {
   return claimsOfTask(view, task).flatMap((name) => volumeNamed(view, name) ?? []);
 }
 
-/** As claimsOfTask, for a task with the mounts of `spec`. Labels and replicas are those that the service has now. */
+/** Like claimsOfTask, but for a task with the mounts of `spec`. Labels and replicas come from the service's current spec. */
 export function claimsOfSlot(
   view: View,
   { ServiceID, Slot }: Pick<Task, 'ServiceID' | 'Slot'>,
@@ -46,10 +46,10 @@ export function claimsOfSlot(
   if (sticky === false || (sticky === undefined && mounts.length === 0)) return noNames;
   const pin = slotPinName(present.Name, Slot);
   const directories = mounts.filter((mount) => directoryOf(view, mount)).map(({ nameIn }) => nameIn(1));
-  // The record of a directory keeps all slots on its node, so they need no pins.
+  // A host directory's record already keeps all slots on its node, so the slots need not be pinned separately.
   const isPinned = sticky === true && directories.length === 0 && volumeNamed(view, pin) !== undefined;
   const isClaimed = (mount: VolumeMount, name: string): boolean => {
-    // With `sticky`, replicas that mount one name each keep a copy of their own, on their own node.
+    // With `sticky`, replicas that mount the same name each keep a separate copy on their own node.
     if (sticky && mount.scope === 'service' && (isPinned || Slot > 1)) return false;
     if (volumeNamed(view, name)) return true;
     if (isExternal(view, name)) return false;
@@ -64,13 +64,13 @@ export function claimsOfSlot(
   return [...new Set(isPinned || (sticky && names.length === 0) ? [...names, pin] : names)];
 }
 
-/** The record of a mount that shows a directory of the host. */
+/** Returns the record of the host directory that a mount refers to, if any. */
 export function directoryOf(view: View, { path, nameIn }: VolumeMount): Volume | undefined {
   const volume = path === undefined ? undefined : volumeNamed(view, nameIn(1));
   return volume?.Path === path ? volume : undefined;
 }
 
-/** False when the service's tasks have no claims, whatever is recorded. */
+/** Returns false if the service's tasks can't have claims, regardless of which records exist. */
 export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
   const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(
     ({ Type }) => Type === 'volume' || (Type === 'bind' && projectServiceLabel in Labels),
@@ -78,7 +78,7 @@ export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
   return hasVolume || serviceOption(Labels, 'volume.sticky') === true;
 }
 
-/** Every name that a slot could claim, depending on labels, replicas and records. */
+/** Returns every volume name that a slot could claim under any labels, number of replicas and records. */
 export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
   const mounts = volumeMountsOf(Spec, ID).filter((mount) => mayBeRecorded(mount) || mount.path);
   return [...mounts.map(({ nameIn }) => nameIn(slot)), slotPinName(Spec.Name, slot)];
@@ -97,7 +97,7 @@ export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
   return modeName(Mode) === 'Replicated' && most <= 1;
 }
 
-/** Whether a service's task returns to its last node if it can, because it wrote to a directory of that host. */
+/** Whether a service's task prefers its previous node, because it writes to a directory on that host. */
 export function prefersLastNode(spec: ServiceSpec): boolean {
   const hasBind = writableBinds(spec).length > 0;
   return hasBind && isSingle(spec) && serviceOption(spec.Labels, 'volume.sticky') !== false;

@@ -1,4 +1,4 @@
-/** Compares what nodes report of their volumes with the records. Pure. */
+/** Compares the volumes that nodes report with the volume records in the store. Pure. */
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeCopy, VolumeEvidence } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
@@ -8,7 +8,7 @@ export function copyOn(node: ClusterNode | undefined, name: string): VolumeCopy 
   return node?.Volumes?.find(({ Name }) => Name === name);
 }
 
-/** Stock engines and older agents don't. */
+/** Whether the node reports its volumes. Docker Engine workers and older Shoal agents don't. */
 export function reportsVolumes(node: ClusterNode): boolean {
   return hasCapability(node.Description.Engine.Labels, 'volumes');
 }
@@ -18,17 +18,17 @@ export function reportsCopiesOf(node: ClusterNode, { Path }: Pick<Volume, 'Path'
   return hasCapability(node.Description.Engine.Labels, Path ? 'host-directories' : 'volumes');
 }
 
-/** A spec doesn't show that a volume was created by hand with a driver or an NFS server. Only nodes know. */
+/** Only nodes' reports show that a volume was created by hand with a driver or an NFS server; the spec doesn't. */
 export function isExternal(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
 }
 
-/** Whether a copy may hold data: it was not only created for a task that never started. */
+/** Whether a copy may hold data. A copy that was created for a task that never started holds none. */
 export function mayHoldData(copy: VolumeCopy | undefined): copy is VolumeCopy {
   return copy !== undefined && copy.Marker?.Generation !== 0;
 }
 
-/** Whether the node's copy stayed behind when the user removed the volume, and the user has not chosen it again. */
+/** Whether the node's copy is left over from a volume that the user removed, and the user has not assigned the copy again. */
 export function isRemovedCopy(view: View, node: ClusterNode, name: string): boolean {
   const removals = view.find('removedVolume', 'name', name);
   if (removals.length === 0) return false;
@@ -44,21 +44,21 @@ export function isRemovedCopy(view: View, node: ClusterNode, name: string): bool
   );
 }
 
-/** The nodes on which a volume of the name may hold data. For a node that is down, its last report counts. */
+/** Returns the nodes on which the named volume may hold data. For a down node, its last report counts. */
 export function nodesWithData(view: View, name: string): ClusterNode[] {
   return view
     .find('node', 'volume', name)
     .filter((node) => mayHoldData(copyOn(node, name)) && !isRemovedCopy(view, node, name));
 }
 
-/** What a node reports of the volume's present generation. */
+/** Returns what a node reports about its copy of the volume's current generation. */
 export function evidenceOn(node: ClusterNode | undefined, volume: Volume): VolumeEvidence | undefined {
   const copy = copyOn(node, volume.Spec.Name);
   if (!mayHoldData(copy)) return undefined;
   return copy.Marker?.ID === volume.ID && copy.Marker.Generation === volume.Generation ? 'marker' : 'volume';
 }
 
-/** `missing`: the owner no longer has the volume. `replaced`: it has another one of that name. */
+/** Returns `missing` if the owner no longer has the volume, or `replaced` if the owner has a different volume of that name. */
 export function damageOf(view: View, volume: Volume): 'missing' | 'replaced' | undefined {
   const node = view.get('node', volume.NodeID);
   if (!volume.Seen || !node || !reportsCopiesOf(node, volume)) return undefined;

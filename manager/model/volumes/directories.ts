@@ -1,6 +1,6 @@
 /**
- * Decides what follows from the directories of hosts that Compose projects use in place: which of them get a record,
- * where their services run, and what must not leave a node without them. Pure.
+ * Rules for the host directories that Compose projects mount directly: which directories get a volume record, where their
+ * services run, and what must not move to another node without its directories. Pure.
  */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -21,13 +21,13 @@ import { claimsOfSlot, directoryOf, mayBeRecorded, volumeNamed } from './claims.
 import { damageOf, ownerName } from './copies.ts';
 import { boundUsersOf, liveTasksOf, namesPlacedWith, usersOf } from './users.ts';
 
-/** The position of the constraint with which `compose up` has tied a service to a node; -1 without one. */
+/** Returns the index of the constraint with which `compose up` tied a service to a node, or -1 if there is none. */
 function pinIndex({ Labels, TaskTemplate }: ServiceSpec): number {
   const constraints = projectServiceLabel in Labels ? TaskTemplate.Placement?.Constraints : undefined;
   return constraints?.findLastIndex((one) => one.startsWith('node.id==')) ?? -1;
 }
 
-/** The paths that a service writes to on its one node. Those that are directories get a record. */
+/** Returns the writable host paths of a service that is tied to one node. Paths that are directories get a volume record. */
 export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[] {
   const { Mode, Labels } = spec;
   if (pinIndex(spec) < 0 || Mode.Global || Mode.GlobalJob || serviceOption(Labels, 'volume.sticky') === false)
@@ -35,7 +35,7 @@ export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[
   return volumeMountsOf(spec, serviceId).filter(({ path, isWritable }) => path && isWritable);
 }
 
-/** The paths without a record that a task uses now. Before its start, the engine may not have created them. */
+/** Returns the host paths without a volume record that a task uses now. They may not exist until the task starts. */
 export function unrecordedPaths(view: View, task: Task): VolumeMount[] {
   const { Status, DesiredState, RevisionID, ServiceID } = task;
   const isInUse =
@@ -49,8 +49,8 @@ export function unrecordedPaths(view: View, task: Task): VolumeMount[] {
 }
 
 /**
- * The spec by which a service's tasks are placed. The record of a directory takes the place of the constraint from
- * `compose up`, so the service follows the directory to another node, also after a rollback.
+ * Returns the spec to use for placing a service's tasks. A directory's volume record replaces the constraint from `compose up`,
+ * so the service follows the directory to another node, even after a rollback.
  */
 export function placedSpec(view: View, ServiceID: Task['ServiceID'], spec: ServiceSpec): ServiceSpec {
   const pin = pinIndex(spec);
@@ -62,13 +62,13 @@ export function placedSpec(view: View, ServiceID: Task['ServiceID'], spec: Servi
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement: { ...Placement, Constraints } } };
 }
 
-/** Whether the record of a directory keeps a pinned slot on its node, so that the pin is not needed. */
+/** Whether a slot's pin to a node is redundant, because a directory's volume record already keeps the slot there. */
 export function isReplacedPin(view: View, name: string): boolean {
   const services = isSlotPin(name) ? usersOf(view, name).map(({ service }) => service) : [];
   return services.some(({ ID, Spec }) => volumeMountsOf(Spec, ID).some((mount) => directoryOf(view, mount)));
 }
 
-/** A container keeps a directory that was deleted, so it has to be replaced when the user provides another one. */
+/** Evicts the tasks of a missing directory: a container keeps the deleted directory mounted, and wouldn't see its replacement. */
 export function evictionsFromMissing(view: View, name: string): Change[] {
   const volume = volumeNamed(view, name);
   if (!volume?.Path || damageOf(view, volume) !== 'missing') return [];
@@ -86,10 +86,7 @@ function pathsOf({ TaskTemplate }: ServiceSpec): string[] {
   return (TaskTemplate.ContainerSpec.Mounts ?? []).flatMap((mount) => hostPathOf(mount) ?? []);
 }
 
-/**
- * Why a drain leaves these volumes, which move together, on their node; undefined when it moves them. Completes
- * "because …".
- */
+/** Returns why a drain leaves this group of volumes on its node, as text that follows "because"; undefined if the drain moves it. */
 export function reasonToStay(view: View, volumes: readonly Volume[]): string | undefined {
   const directory = volumes.find(({ Path }) => Path);
   if (directory)
@@ -104,10 +101,13 @@ export function reasonToStay(view: View, volumes: readonly Volume[]): string | u
   const { Spec, NodeID } = volumes[0]!;
   const stack = Spec.Labels[stackLabel];
   if (users.length > 0 || !stack || !hasDirectories(view, NodeID, stack)) return undefined;
-  return `stack ${stack} may need it again beside directories of that node, which are not moved`;
+  return `stack ${stack} may need it again together with directories on that node, which are not moved`;
 }
 
-/** After `compose down`, only these say that a project has data in place. An unused pin may stand for a path. */
+/**
+ * Whether a Compose project has data in host directories on the node. After `compose down`, only volume records and the node's
+ * report show this. An unused slot pin counts too, because it may represent a host path.
+ */
 function hasDirectories(view: View, nodeId: NodeId, stack: string): boolean {
   const records = view.find('volume', 'node', nodeId).filter(({ Spec }) => Spec.Labels[stackLabel] === stack);
   const isUnusedPin = (name: string) => isSlotPin(name) && usersOf(view, name).length === 0;
@@ -123,7 +123,7 @@ function hasDirectories(view: View, nodeId: NodeId, stack: string): boolean {
   );
 }
 
-/** Why these volumes can't get new data on `target` together, because of a directory among them; undefined when they can. */
+/** Returns why a host directory among these volumes prevents replacing their data on `target` together, if any does. */
 export function refusalOfNewDirectories(
   view: View,
   volumes: readonly Volume[],
@@ -132,7 +132,7 @@ export function refusalOfNewDirectories(
   for (const volume of volumes) {
     const { Path, NodeID, Spec } = volume;
     if (!Path) continue;
-    // What is on a lost node can't come along anyway.
+    // Data on a lost node can't be moved anyway, so it doesn't count as left behind.
     const isLeaving = target !== NodeID && view.get('node', NodeID)?.Status.State === 'ready';
     const nested = (isLeaving ? view.find('volume', 'node', NodeID) : volumes).find(
       (other) =>
@@ -147,7 +147,7 @@ export function refusalOfNewDirectories(
   return undefined;
 }
 
-/** A place without a record that the services of a directory would lose on another node. */
+/** Describes an unrecorded path or volume that the directory's services would lose by moving to another node. */
 function leftBehind(view: View, name: string): string | undefined {
   const users = namesPlacedWith(view, name).flatMap((one) => boundUsersOf(view, one));
   for (const { ID, Spec } of users.map(({ service }) => service)) {

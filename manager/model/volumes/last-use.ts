@@ -1,6 +1,7 @@
-/** Finds out from tasks where a volume was used last. That decides where it is as long as it has no record. Pure. */
+/** Finds out from tasks where a volume was last used. The last use determines the location of a volume without a record. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
+import { isOlderStartFailure } from '../../../proto/objects/older-sentences.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -11,14 +12,11 @@ import { claimsOfTask } from './claims.ts';
 import { isRemovedCopy } from './copies.ts';
 import { boundUsersOf, tasksUsing } from './users.ts';
 
-/** How Docker's agents and ours begin the error of a container whose program could not be executed. */
-const startFailure = 'starting container failed';
-
-/** False only when the task's program has certainly not run, and will not without another order. */
+/** Returns false only if the task's program has certainly not run, and won't run without a new instruction from the managers. */
 export function mayHaveStarted({ Status, Private, NodeID }: Task): boolean {
   if (Private.RunningSince !== undefined || Status.State === 'complete') return true;
   if (NodeID === undefined || Status.State === 'pending' || Status.State === 'rejected') return false;
-  if (Status.State === 'failed') return !Status.Err?.startsWith(startFailure);
+  if (Status.State === 'failed') return !(Status.IsStartFailure ?? isOlderStartFailure(Status.Err));
   if (Status.State === 'shutdown' && !Status.ContainerStatus) return false;
   return Private.History?.some(({ Desired }) => Desired === 'running' || Desired === 'complete') ?? true;
 }
@@ -29,14 +27,14 @@ export function hasStarted(view: View, task: Task): boolean {
   return task.Private.RunningSince !== undefined || (isFinal && mayHaveStarted(task));
 }
 
-/** Whether a task is on a node, and has not started yet as far as the managers know, but may. */
+/** Whether a task is assigned to a node and may still start, but has not started as far as the managers know. */
 function isAboutToStart(task: Task): boolean {
   const { State } = task.Status;
   if (compareTaskStates(State, 'assigned') < 0 || isTerminal(State)) return false;
   return task.DesiredState === 'ready' || mayHaveStarted(task);
 }
 
-/** What became of the tasks for which a volume was reserved. */
+/** Returns whether the tasks for which a volume was reserved have used it, may still use it, or ended without using it. */
 export function reservationState(view: View, { Spec, NodeID }: Volume): 'used' | 'open' | 'unused' {
   const tasks = tasksUsing(view, Spec.Name, NodeID);
   if (tasks.some((task) => hasStarted(view, task))) return 'used';
@@ -45,25 +43,25 @@ export function reservationState(view: View, { Spec, NodeID }: Volume): 'used' |
 
 export interface VolumeUse {
   readonly nodeId: NodeId;
-  /** False while the task may still end without having started. */
+  /** Whether the use is certain. It is false while the task may still end without having started. */
   readonly isCertain: boolean;
 }
 
-/** Such a task says nothing about where the data is: an engine creates an empty volume for it on any node. */
+/** A read-only mount doesn't show where the data is, because an engine creates an empty volume for it on any node. */
 function onlyReads(view: View, { RevisionID, ServiceID, Slot = 1 }: Task, name: string): boolean {
   const spec = view.get('revision', RevisionID)?.Spec;
   const mounts = spec ? volumeMountsOf(spec, ServiceID).filter((mount) => mount.nameIn(Slot) === name) : [];
   return mounts.length > 0 && mounts.every(({ isWritable }) => !isWritable);
 }
 
-/** Where a slot with these tasks, the oldest first, used the volume last; undefined when that node was removed. */
+/** Returns where a slot last used the volume; undefined if that node was removed. `tasks` are the slot's tasks, oldest first. */
 export function lastUseInSlot(view: View, tasks: readonly Task[], name: string): VolumeUse | undefined {
   const labels = view.get('service', tasks[0]?.ServiceID)?.Spec.Labels ?? {};
   const isSticky = serviceOption(labels, 'volume.sticky');
   const users = tasks.filter(
     (task) => (isSticky || claimsOfTask(view, task).includes(name)) && !onlyReads(view, task, name),
   );
-  // Each task has the node for the next one, because the slot's history is removed earlier.
+  // Each task stores the slot's last node in `Home`, because the slot's older tasks may be removed from the history.
   const certain = users.map((task) => (hasStarted(view, task) ? task.NodeID : task.Private.Home));
   const certainNode = certain.findLast((id) => id !== undefined);
   const nodeId = certainNode ?? users.findLast(isAboutToStart)?.NodeID;
@@ -72,10 +70,10 @@ export function lastUseInSlot(view: View, tasks: readonly Task[], name: string):
   return { nodeId: node.ID, isCertain: certainNode !== undefined };
 }
 
-/** All tasks of the slots that mount the volume now and run on its node. */
+/** Returns all tasks of the slots that currently mount the volume and run on the volume's node. */
 export function tasksBoundTo(view: View, name: string): Task[] {
   return boundUsersOf(view, name).flatMap(({ service: { ID: ServiceID, Spec }, slot }) => {
-    // With `sticky`, only the first slot follows a name that all slots mount.
+    // With `sticky`, a volume name that all slots mount determines the node of only the first slot.
     const Slot = slot ?? (serviceOption(Spec.Labels, 'volume.sticky') ? 1 : undefined);
     return Slot === undefined
       ? view.find('task', 'service', ServiceID)
@@ -84,8 +82,8 @@ export function tasksBoundTo(view: View, name: string): Task[] {
 }
 
 /**
- * The last use in each slot that mounts the volume. Slots that were scaled away count only when no other has used it,
- * because their nodes may never confirm that they have stopped.
+ * Returns the last use in each slot that mounts the volume. Slots that were removed by scaling down count only if no other slot
+ * has used the volume, because their nodes may never confirm that the tasks have stopped.
  */
 export function lastUses(view: View, name: string): VolumeUse[] {
   const usesOf = (tasks: readonly Task[]): VolumeUse[] =>

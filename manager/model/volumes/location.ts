@@ -1,4 +1,4 @@
-/** Decides on which node a task has to run because of its volumes, or why it can run on none. Pure. */
+/** Decides on which node a task must run because of its volumes, or why it can't run on any node. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { allowsOverlap } from '../../../proto/options/volume-mounts.ts';
@@ -11,18 +11,18 @@ import { liveTasksOf } from './users.ts';
 import * as reasons from './wait-reasons.ts';
 
 export type VolumeLocation =
-  /** None of the volumes exists yet. */
+  /** The task can run anywhere, because none of its volumes exists yet. */
   | { readonly kind: 'anywhere' }
-  /** `name`: one of the volumes that are there. */
+  /** The task must run on this node. `name` is one of its volumes on that node. */
   | { readonly kind: 'node'; readonly nodeId: NodeId; readonly name: string }
   | { readonly kind: 'blocked'; readonly reason: string };
 
-/** The owners of new volumes that are decided but not stored yet, by name. */
+/** The nodes chosen for new volumes whose records are not stored yet, by volume name. */
 export type Reservations = ReadonlyMap<string, NodeId>;
 
 const noReservations: Reservations = new Map();
 
-/** The nodes that may have the volume's present data. With more than one, the user has to choose. */
+/** Returns the nodes that may have the volume's current data. If there are several, the user must choose. */
 export function candidatesFor(view: View, name: string): NodeId[] {
   const volume = volumeNamed(view, name);
   if (volume) return [volume.NodeID];
@@ -30,7 +30,7 @@ export function candidatesFor(view: View, name: string): NodeId[] {
   return used.size > 0 ? [...used] : nodesWithData(view, name).map(({ ID }) => ID);
 }
 
-/** `names` are the task's claims. */
+/** Decides where a task may run. `names` are the volumes that the task claims. */
 export function locate(
   view: View,
   task: Task,
@@ -59,12 +59,13 @@ function nodesFor(view: View, task: Task, name: string): NodeId[] {
   return own ? [own.nodeId] : candidatesFor(view, name);
 }
 
-/** Why no task may start on a recorded volume now. */
+/** Returns why no task may currently start with a recorded volume. */
 function obstacleOf(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name);
   if (!volume) return undefined;
   if (volume.Operation?.StopsUsers) return reasons.operation(volume);
-  // Another task on the same node would keep the reservation, so a task that fails there could never leave.
+  // New tasks wait until the reservation is released. They would otherwise renew it, and a service that fails on this node could
+  // never leave.
   if (volume.IsReserved && !volume.Operation && reservationState(view, volume) === 'unused')
     return reasons.release(view, volume);
   const node = view.get('node', volume.NodeID);

@@ -1,11 +1,12 @@
 /**
- * Finds services whose mounts split data, tie all replicas to one node, change the order of updates, or are left out
- * of their backups. Pure.
+ * Finds services whose mounts leave different data on each node, tie all replicas to one node, change the update order, or are
+ * left out of backups. Pure.
  */
 
 import type { MountWarning } from '../../../proto/api/volumes.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { ClusterNode, Mount, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { Mount, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
@@ -17,7 +18,9 @@ import {
   volumeMountsOf,
   writableBinds,
 } from '../../../proto/options/volume-mounts.ts';
+import { nounWithNames } from '../../../proto/syntax/wording.ts';
 import { featureVersionOf } from '../feature-version.ts';
+import { namedNodes } from '../named-nodes.ts';
 import type { View } from '../view.ts';
 import { backupServiceOf, scheduleOfLabels } from './backup-policy.ts';
 import { claimsOfSlot, directoryOf, isSingle, volumeNamed } from './claims.ts';
@@ -29,7 +32,7 @@ const placementLabel = /^shoal\.volume\.(sticky|overlap)$/;
 const anyNode = 'node.hostname==NODE';
 const optOut = 'add the label shoal.volume.sticky=false';
 
-/** `Constraint` ends the warning, and keeps the service where its data is. */
+/** A warning's `Constraint` is a placement constraint that resolves the warning and keeps the service where its data is. */
 export function mountWarnings(view: View, service: Service): (MountWarning & { Constraint?: string })[] {
   if (!service.Spec.TaskTemplate.ContainerSpec?.Mounts?.length) return [];
   const warnings = [
@@ -47,7 +50,7 @@ export function mountWarnings(view: View, service: Service): (MountWarning & { C
 
 type Warning = readonly [message: string, remedy: string, constraint?: string | undefined];
 
-/** A compose file has three places for labels, and only those of the service are options. */
+/** A compose file has three places for labels, and only the service's labels work as options. */
 function labelWarnings({ Spec }: Service): Warning[] {
   const { Labels, Mounts = [] } = Spec.TaskTemplate.ContainerSpec;
   const misplaced = [Labels, ...Mounts.map(({ VolumeOptions }) => VolumeOptions?.Labels)]
@@ -85,7 +88,7 @@ function placementWarnings(view: View, service: Service): Warning[] {
     .map(({ nameIn }) => nameIn(1))
     .filter((name) => !isExternal(view, name));
   if (Spec.Mode.Global || Spec.Mode.GlobalJob) return written.length > 0 ? [globalWarning(written)] : [];
-  // Every slot stays on its node, with its own data, as the label asks.
+  // With `sticky`, the user has chosen to keep every slot on its node with its own data.
   if (sticky) return [];
   const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
   const binds = claims.length === 0 ? writableBinds(Spec) : [];
@@ -96,7 +99,7 @@ function placementWarnings(view: View, service: Service): Warning[] {
   return [...(written.length > 0 ? [replicasWarning(written)] : []), ...bindWarnings];
 }
 
-/** Nodes that are down count, because they may come back. */
+/** Nodes that are down are counted too, because they may come back. */
 function hasChoiceOfNodes(view: View, { TaskTemplate }: ServiceSpec): boolean {
   const constraints = parseConstraints(TaskTemplate.Placement?.Constraints);
   let count = 0;
@@ -108,8 +111,7 @@ function hasChoiceOfNodes(view: View, { TaskTemplate }: ServiceSpec): boolean {
 }
 
 function volumesText(names: readonly string[]): string {
-  const unique = [...new Set(names)];
-  return `${unique.length === 1 ? 'volume' : 'volumes'} ${unique.join(', ')}`;
+  return nounWithNames('volume', [...new Set(names)]);
 }
 
 function globalWarning(names: readonly string[]): Warning {
@@ -128,7 +130,7 @@ function replicasWarning(names: readonly string[]): Warning {
 
 function oneNodeWarning(view: View, name: string): Warning {
   const volume = volumeNamed(view, name);
-  const constraint = constraintFor(view, view.get('node', volume?.NodeID));
+  const constraint = constraintFor(view, volume?.NodeID);
   return [
     `all of its replicas run on ${volume ? `node ${ownerName(view, volume)}` : 'one node'}, because they share volume ${name}`,
     `use a network volume or a volume for each replica to spread them, or confirm this with the constraint ${constraint ?? anyNode}`,
@@ -144,29 +146,24 @@ function bindWarning(paths: readonly string[], constraint: string | undefined): 
   ];
 }
 
-/** Undefined unless all running tasks of the service are on one node. */
+/** Returns a constraint for the node that runs all of the service's running tasks; undefined if there is no such node. */
 function constraintOfTasks(view: View, { ID }: Service): string | undefined {
   const running = view.find('task', 'service', ID).filter(({ Status }) => Status.State === 'running');
   const [nodeId, ...others] = new Set(running.map(({ NodeID }) => NodeID));
-  return others.length === 0 ? constraintFor(view, view.get('node', nodeId)) : undefined;
+  return others.length === 0 ? constraintFor(view, nodeId) : undefined;
 }
 
-function constraintFor(view: View, node: ClusterNode | undefined): string | undefined {
-  if (!node) return undefined;
-  const { Hostname } = node.Description;
-  const isUnique = view
-    .list('node')
-    .every((one) => one.ID === node.ID || one.Description.Hostname !== Hostname);
-  // A node chooses its own name, and the constraint becomes part of a command.
-  return isUnique && /^[\w.-]+$/.test(Hostname) ? `node.hostname==${Hostname}` : `node.id==${node.ID}`;
+function constraintFor(view: View, id: NodeId | undefined): string | undefined {
+  const named = namedNodes(view.list('node')).find(({ node }) => node.ID === id);
+  return named && `node.${named.reference === id ? 'id' : 'hostname'}==${named.reference}`;
 }
 
-/** A node has found its directories long before. */
+/** A node normally reports a running task's host directories in much less than this time. */
 const recordingMs = 10_000;
 
 /**
- * The data that a service's backup schedule does not save. Each message completes "it has a backup schedule, but …".
- * With `now`, it includes the paths at which a running task's node has found no directory.
+ * Describes the data that a service's scheduled backups don't save. Each message completes "it has a backup schedule, but …". If
+ * `now` is given, the result includes paths at which a running task's node has found no directory.
  */
 export function unsavedData(view: View, service: Service, now?: number): MountWarning[] {
   const { ID, Spec } = service;
@@ -189,7 +186,7 @@ export function unsavedData(view: View, service: Service, now?: number): MountWa
     return [
       warning([
         'it mounts no named volume',
-        'mount a named volume where it keeps its data, also at a VOLUME of its image',
+        'mount a named volume at each path where the service keeps data, including any VOLUME of its image',
       ]),
     ];
   const unsaved = written.flatMap((mount): Warning[] => {
@@ -203,8 +200,8 @@ export function unsavedData(view: View, service: Service, now?: number): MountWa
   return isDumped ? [] : unsaved.map(warning);
 }
 
-const useVolume = 'mount a named volume in its place, which "shoal volume import NAME PATH" fills';
-const useDirectory = 'mount the directory around it';
+const useVolume = 'mount a named volume instead, and fill it with "shoal volume import NAME PATH"';
+const useDirectory = 'mount the directory that contains it';
 
 function faultOf(
   view: View,
@@ -221,7 +218,10 @@ function faultOf(
   if (named.path && !directoryOf(view, named)) return faultOfPath(view, service, named, now);
   const name = named.nameIn(1);
   if (!named.path && (!named.isLocal || isExternal(view, name)))
-    return [`volume ${name} has a driver or a network server`, 'back it up where its data is'];
+    return [
+      `volume ${name} uses a volume driver or a network server`,
+      'back it up on the system that stores its data',
+    ];
   const isGlobal = Spec.Mode.Global ?? Spec.Mode.GlobalJob;
   if (isGlobal || !claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec).includes(name))
     return [
@@ -230,7 +230,7 @@ function faultOf(
     ];
   const volume = volumeNamed(view, name);
   if (volume && !backupServiceOf(view, volume))
-    return [`volume ${name} belongs to another stack`, 'give a service of that stack the schedule'];
+    return [`volume ${name} belongs to another stack`, 'set the schedule on a service of that stack'];
   const owner = view.get('node', volume?.NodeID);
   if (!volume || !owner || reportsCopiesOf(owner, volume)) return undefined;
   return [
@@ -239,7 +239,7 @@ function faultOf(
   ];
 }
 
-/** Why a path of the host will get no record. */
+/** Returns why a host path will not be recorded as a volume. */
 function faultOfPath(
   view: View,
   { ID, Spec }: Service,
@@ -247,13 +247,11 @@ function faultOfPath(
   now?: number,
 ): Warning | undefined {
   const { path = '' } = mount;
-  if (!mount.isWritable) return [`${path} is only read`, 'give the service that writes to it the schedule'];
+  if (!mount.isWritable)
+    return [`${path} is mounted read-only`, 'set the schedule on the service that writes to it'];
   if (!writtenPaths(Spec, ID).includes(mount)) return [`${path} is not tied to one node`, useVolume];
   if (featureVersionOf(view) < 3)
-    return [
-      `${path} is a directory of the host, and a manager runs a release before 0.4.0`,
-      'upgrade all managers',
-    ];
+    return [`${path} is a host directory, and a manager runs a release before 0.4.0`, 'upgrade all managers'];
   const constraints = parseConstraints(Spec.TaskTemplate.Placement?.Constraints);
   const node = view.list('node').find((one) => matchesConstraints(constraints, one));
   if (node && !reportsCopiesOf(node, { Path: path }))
@@ -268,7 +266,7 @@ function faultOfPath(
   return isRefused
     ? [
         `${path} is a single file, or shoald runs in a container and can't see it`,
-        `${useDirectory}, run shoald on the host`,
+        `${useDirectory}, run shoald directly on the host`,
       ]
     : undefined;
 }

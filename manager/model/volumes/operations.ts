@@ -1,4 +1,4 @@
-/** The changes that start, continue and end an operation on volumes, and the checks that must pass for it. Pure. */
+/** Returns the changes that start, continue and end an operation on volumes, and checks the operation's preconditions. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -33,7 +33,7 @@ export function withOperation(volumes: readonly Volume[], Operation: VolumeOpera
   return volumes.map((volume) => ({ op: 'update', kind: 'volume', object: { ...volume, Operation } }));
 }
 
-/** The record after its operation has ended. */
+/** Returns the volume record as it is after its operation has ended. */
 export function withOutcome({ Operation, ...volume }: Volume, now: number, error?: string): Volume {
   if (!Operation) return volume;
   const { ID, Kind } = Operation;
@@ -41,17 +41,17 @@ export function withOutcome({ Operation, ...volume }: Volume, now: number, error
   return { ...volume, Outcome: { ID, Kind, EndedAt, ...(error !== undefined && { Error: error }) } };
 }
 
-/** Records that pin a slot have no data. */
+/** Whether the record has data. Records that only pin a slot to a node have none. */
 export function hasData({ Spec }: Volume): boolean {
   return !isSlotPin(Spec.Name);
 }
 
-/** The volumes that a move of `volume` takes along. Those that are on other nodes already stay there. */
+/** Returns the volumes that move together with `volume`. Volumes that are already on other nodes stay there. */
 export function volumesMovedWith(view: View, volume: Volume): Volume[] {
   return volumesPlacedWith(view, volume).filter(({ NodeID }) => NodeID === volume.NodeID);
 }
 
-/** What the owner has to find before it sends the volume. */
+/** Returns the identity that the owner must verify on its copy before it sends the volume. */
 export function sourceOf({ ID, Spec, Generation, Seen }: Volume): SourceVolume {
   return { name: Spec.Name, ...(Seen === 'marker' && { marker: { ID, Generation } }) };
 }
@@ -63,13 +63,13 @@ export function refusalOfHost(node: ClusterNode): string | undefined {
   return node.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
 }
 
-/** Why a node can't handle the volume, if that is a directory of the host; undefined when it can. */
+/** If the volume is a host directory, returns why the node can't handle it. Returns undefined when the node can. */
 export function refusalOfDirectories(node: ClusterNode, volume: Pick<Volume, 'Path'>): string | undefined {
   if (!volume.Path || reportsCopiesOf(node, volume)) return undefined;
   return `node ${nodeName(node)} can't handle the directory ${volume.Path}: upgrade it to Shoal 0.4.0 or newer`;
 }
 
-/** Where data stays after it was replaced; completes "is kept …". */
+/** Says where replaced data is kept, as text that completes "is kept …". */
 export function keptAs({ Path }: Pick<Volume, 'Path'>): string {
   return Path ? `as ${Path}.old-DATE-TIME until you delete it` : 'as an old copy for a week';
 }
@@ -87,7 +87,7 @@ export function refusalOfSource(view: View, volume: Volume): string | undefined 
   return `volume ${Name} has no data yet, because no task has used it on node ${ownerName(view, volume)}. To change only its node, use "shoal volume assign ${Name} NODE --empty"`;
 }
 
-/** Why new data must not take the place of what `target` has under the volume's name; undefined when it may. */
+/** Returns why new data must not overwrite the volume of the same name on `target`; undefined if overwriting is allowed. */
 export function refusalOfOverwrite(
   volume: Volume,
   target: ClusterNode,
@@ -97,26 +97,26 @@ export function refusalOfOverwrite(
   const copy = copyOn(target, name);
   const refusal = refusalOfDirectories(target, volume);
   if (refusal) return refusal;
-  // The node looks at the directory itself. The engine's volume only leads there.
+  // The node checks the host directory itself. The engine's volume is only a pointer to that directory.
   if (copy?.IsExternal && volume.Path) return undefined;
   if (copy?.IsExternal)
-    return `volume ${name} on node ${node} has a driver or a network server. Remove it there with "docker volume rm ${name}", or choose another node`;
+    return `volume ${name} on node ${node} uses a volume driver or a network server. Remove it there with "docker volume rm ${name}", or choose another node`;
   if (!mayHoldData(copy)) return undefined;
   const generation = copy.Marker?.ID === volume.ID ? copy.Marker.Generation : undefined;
   if (generation !== undefined && generation > volume.Generation)
-    return `node ${node} has a newer copy of volume ${name} than the recorded one. Compare them with "shoal volume inspect --pretty ${name}"`;
+    return `node ${node} has a newer copy of volume ${name} than the copy that the cluster has recorded. Compare them with "shoal volume inspect --pretty ${name}"`;
   if (isForced) return undefined;
   if (generation !== undefined && generation < volume.Generation) {
     if (generation >= (volume.AssignedGeneration ?? 0)) return undefined;
-    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the present one lacks. Compare them with "shoal volume inspect --pretty ${name}". With --force, that copy is kept ${keptAs(volume)}`;
+    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the current copy lacks. Compare them with "shoal volume inspect --pretty ${name}". With --force, that copy is kept ${keptAs(volume)}`;
   }
   return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect --pretty ${name}". With --force, that data is kept ${keptAs(volume)}`;
 }
 
-/** The record after its new data was activated on its owner. The data on `source` is to become an old copy. */
+/** Returns the record after its new data was activated on its owner. The data on `source` will become an old copy. */
 export function afterActivation({ FormerOwners, ...volume }: Volume, source: NodeId): Volume {
   const { Generation, NodeID } = volume;
-  // A directory stays as it is: other programs may use it, or the nodes may share it.
+  // A source directory is left untouched, because other programs may use it or the nodes may share it.
   if (volume.Path) return { ...volume, Seen: 'marker' };
   const earlier = FormerOwners?.Generation === Generation - 1 ? FormerOwners.NodeIDs : [];
   const NodeIDs = [...new Set([...earlier, source])].filter((id) => id !== NodeID);

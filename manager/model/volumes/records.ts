@@ -1,4 +1,4 @@
-/** Makes the records of volumes. Pure. */
+/** Creates and updates the records of volumes. Pure. */
 
 import type { NodeId, RemovedVolumeId, VolumeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -17,10 +17,10 @@ import { volumeNamed } from './claims.ts';
 import { damageOf, isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
 import { boundUsersOf, usersOf } from './users.ts';
 
-/** Copies of earlier generations have no known age. */
+/** A record keeps the end times of this many generations. The age of older copies is unknown. */
 const keptGenerations = 10;
 
-/** `node` need not be in the cluster yet: the first one that joins with its name and the volume becomes the owner. */
+/** `node` need not be in the cluster yet. The first node to join with that name and this volume becomes the owner. */
 export function newVolume(
   id: VolumeId,
   Name: string,
@@ -33,7 +33,7 @@ export function newVolume(
     Spec: { Name, Labels: stack ? { [stackLabel]: stack } : {} },
     ...(Path && { Path }),
     NodeID: node.ID,
-    Hostname: node.Description.Hostname || node.ID,
+    Hostname: nodeName(node),
     Generation: 1,
   };
 }
@@ -49,16 +49,16 @@ export function newRemovedVolume(
 }
 
 /**
- * The record after whatever `node` has, or is about to get, became the volume's data. All other copies are outdated
- * from then on, and the leader stops the tasks that use them.
+ * Returns the record with the copy on `node` (existing or about to be created) as the volume's current data. All other copies are
+ * then outdated, and the leader stops the tasks that use them.
  */
 export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, node: ClusterNode): Volume {
   return { ...volume, NodeID: node.ID, Hostname: nodeName(node), Generation: volume.Generation + 1 };
 }
 
 /**
- * Notes when the present generation ends, which is the age of the copy that it leaves behind. The time at which that
- * copy is set aside would be wrong, because a node that was away does that only when it returns.
+ * Records when the current generation ends, which gives the age of the old copy. The time at which a node archives that copy
+ * would be misleading, because an offline node does so only when it returns.
  */
 export function withEndedGeneration(view: View, volume: Volume, now: number, isMoved = false): Volume {
   const owner = view.get('node', volume.NodeID);
@@ -69,8 +69,8 @@ export function withEndedGeneration(view: View, volume: Volume, now: number, isM
 }
 
 /**
- * Until when a copy with this marker was the volume's data; undefined when that is not known. `isReplaced`: the volume's
- * present data may not come from that copy.
+ * Returns until when a copy with this marker was the volume's data; undefined if unknown. In the result, `isReplaced` means that
+ * the volume's current data might not descend from that copy.
  */
 export function lastUseOfCopy({ ID, Generation, Ended = [] }: Volume, marker: VolumeMarker | undefined) {
   if (marker?.ID !== ID) return undefined;
@@ -80,14 +80,15 @@ export function lastUseOfCopy({ ID, Generation, Ended = [] }: Volume, marker: Vo
   return { until: since[0].Until, isReplaced: moves < Generation - marker.Generation };
 }
 
-/** The series of the volume's new snapshots. Another one begins whenever the data may lack what earlier backups have. */
+/** Returns the series id for the volume's new snapshots. A new series begins when data in earlier backups may be missing. */
 export function seriesOf({ ID, AssignedGeneration = 0 }: Volume): string {
   return `${ID}-${AssignedGeneration}`;
 }
 
 /**
- * The names without a record whose data only `node` has. Its report is removed with the node, so they need a record
- * then. Volumes that a service uses on any node are left out, because a record would make its tasks wait.
+ * Returns the unrecorded volumes whose data exists only on `node`. They need a record when the node is removed, because its
+ * report is removed too. Volumes that a service uses on any node are omitted, because a record would make that service's tasks
+ * wait.
  */
 export function unrecordedOnlyOn(view: View, node: ClusterNode): string[] {
   if (!canStore(view, 'volume')) return [];

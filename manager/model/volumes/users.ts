@@ -1,4 +1,4 @@
-/** Finds the services and tasks that use a volume, and the volumes that have to be on one node with it. Pure. */
+/** Finds the services and tasks that use a volume, and the other volumes that must be on the same node. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
@@ -7,15 +7,15 @@ import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, claimsOfTask, volumeNamed } from './claims.ts';
 
-/** A service whose spec mounts a volume. It may have no task. */
+/** A service whose spec mounts a volume, whether or not the service has tasks. */
 export interface VolumeUser {
   readonly service: Service;
-  /** The slot whose volume it is; undefined when all slots mount it. */
+  /** The slot that mounts the volume; undefined when all slots mount it. */
   readonly slot: number | undefined;
   readonly isWritable: boolean;
 }
 
-/** All services that mount the name, also those that are placed without regard to it, such as global ones. */
+/** Returns all services that mount the volume, including services whose placement ignores it, such as global services. */
 export function usersOf(view: View, name: string): VolumeUser[] {
   if (isSlotPin(name)) {
     const [, serviceName = '', slot] = /^slot:(.*)\.(\d+)$/.exec(name) ?? [];
@@ -33,15 +33,15 @@ export function usersOf(view: View, name: string): VolumeUser[] {
   });
 }
 
-/** The lowest slot in which a mount has the name. */
+/** Returns the lowest slot in which the mount's source expands to `name`. */
 function slotWith({ scope, nameIn }: VolumeMount, name: string): number | undefined {
   if (scope !== 'slot') return scope === 'service' && nameIn(1) === name ? 1 : undefined;
-  // The slot's number may follow other digits.
+  // Every suffix of each run of digits is tried, because the slot's number may follow other digits.
   const endings = (name.match(/\d+/g) ?? []).flatMap((run) => [...run].map((_, at) => Number(run.slice(at))));
   return endings.find((slot) => slot > 0 && nameIn(slot) === name);
 }
 
-/** The users whose tasks run on the volume's node. */
+/** Returns the services whose tasks must run on the volume's node. */
 export function boundUsersOf(view: View, name: string): VolumeUser[] {
   return usersOf(view, name).filter((user) => claimsOfUser(view, user).includes(name));
 }
@@ -51,7 +51,7 @@ function claimsOfUser(view: View, { service, slot = 1 }: VolumeUser): readonly s
   return Global || GlobalJob ? [] : claimsOfSlot(view, { ServiceID: service.ID, Slot: slot }, service.Spec);
 }
 
-/** The name itself, and those of all volumes that tasks mount together with it, directly or through other volumes. */
+/** Returns `name` and the names of all volumes that tasks mount together with that volume, directly or transitively. */
 export function namesPlacedWith(view: View, name: string): string[] {
   const names = new Set([name]);
   for (const next of names) {
@@ -70,12 +70,12 @@ function slotsOf({ ID, Spec }: Service): number[] {
   return Array.from({ length: count }, (_, at) => at + 1);
 }
 
-/** The existing records of namesPlacedWith, which move together. */
+/** Returns the existing records for the names from namesPlacedWith. These volumes move together. */
 export function volumesPlacedWith(view: View, volume: Volume): Volume[] {
   return namesPlacedWith(view, volume.Spec.Name).flatMap((name) => volumeNamed(view, name) ?? []);
 }
 
-/** The tasks on a node that claim the name, including ended ones and those of removed services. */
+/** Returns the node's tasks that claim the volume, including ended tasks and tasks of removed services. */
 export function tasksUsing(view: View, name: string, nodeId: NodeId): Task[] {
   return view.find('task', 'node', nodeId).filter((task) => claimsOfTask(view, task).includes(name));
 }
@@ -85,4 +85,20 @@ export function liveTasksOf(view: View, { Spec, NodeID }: Volume): Task[] {
   return tasksUsing(view, Spec.Name, NodeID).filter(
     ({ Status }) => compareTaskStates(Status.State, 'assigned') >= 0 && !isTerminal(Status.State),
   );
+}
+
+/** Returns the services that currently mount the volume. Slots that were removed by scaling down don't count. */
+export function presentUsersOf(view: View, name: string): VolumeUser[] {
+  return (isSlotPin(name) ? boundUsersOf : usersOf)(view, name).filter((user) => hasSlot(view, user));
+}
+
+/** Whether the service has the slot, or is about to create it. */
+function hasSlot(view: View, { service, slot }: VolumeUser): boolean {
+  const replicas = service.Spec.Mode.Replicated?.Replicas;
+  if (slot === undefined || replicas === undefined) return true;
+  const tasks = view.find('task', 'service', service.ID);
+  const slots = new Set(
+    tasks.filter(({ DesiredState }) => DesiredState !== 'remove').map(({ Slot }) => Slot),
+  );
+  return slots.has(slot) || (slots.size < replicas && slot <= replicas);
 }

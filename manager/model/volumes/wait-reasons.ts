@@ -3,7 +3,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task, Volume } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
-import type { View } from '../view.ts';
+import { nodeNameById, type View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
 import { ownerName } from './copies.ts';
 
@@ -12,21 +12,16 @@ interface Place {
   readonly nodeId: NodeId;
 }
 
-function nameOf(view: View, id: NodeId): string {
-  const node = view.get('node', id);
-  return node ? nodeName(node) : id;
-}
-
-/** "volume data is on node h1" */
+/** Says where a volume is, for example "volume data is on node h1". */
 export function whereabouts(name: string, node: string): string {
   return isSlotPin(name)
     ? `slot ${name.slice(name.indexOf(':') + 1)} is pinned (shoal.volume.sticky) to node ${node}`
     : `volume ${name} is on node ${node}`;
 }
 
-/** A reason is stored with its task. The remedies change with backups and nodes, so it only says where they are. */
+/** Names the command that lists the remedies. They are not included, because a stored reason would become outdated. */
 function waysFor(name: string): string {
-  return `"shoal volume inspect --pretty ${name}" shows the ways to continue`;
+  return `"shoal volume inspect --pretty ${name}" shows how to continue`;
 }
 
 export function ownerDown(view: View, name: string, node: ClusterNode): string {
@@ -36,7 +31,7 @@ export function ownerDown(view: View, name: string, node: ClusterNode): string {
   return `${whereabouts(name, nodeName(node))}, which is down. The task continues when the node is back. If the node is lost, ${ways}`;
 }
 
-/** `refusal`: why the owner, which is not down, can't run the task. */
+/** Explains that the volume's node is up but can't run the task. `refusal` gives the reason. */
 export function ownerUnsuitable(view: View, name: string, node: ClusterNode, refusal: string): string {
   const place = whereabouts(name, nodeName(node));
   const move = volumeNamed(view, name)
@@ -49,7 +44,7 @@ export function ownerUnsuitable(view: View, name: string, node: ClusterNode, ref
 }
 
 export function ownerRemoved({ Spec: { Name }, Hostname }: Volume): string {
-  const rejoin = isSlotPin(Name) ? '' : 'Let that machine join. If it is lost, ';
+  const rejoin = isSlotPin(Name) ? '' : 'Join that machine to the cluster again. If it is lost, ';
   return `${whereabouts(Name, Hostname)}, which is not in the cluster. ${rejoin}${waysFor(Name)}`;
 }
 
@@ -61,7 +56,7 @@ export function damaged(view: View, volume: Volume, damage: 'missing' | 'replace
 }
 
 export function choice(view: View, name: string, nodes: readonly NodeId[]): string {
-  const names = nodes.map((id) => nameOf(view, id)).sort();
+  const names = nodes.map((id) => nodeNameById(view, id)).sort();
   return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with ${names
     .map((node) => `"shoal volume assign ${name} ${node}"`)
     .slice(0, 3)
@@ -69,8 +64,8 @@ export function choice(view: View, name: string, nodes: readonly NodeId[]): stri
 }
 
 export function apart(view: View, one: Place, other: Place): string {
-  const node = nameOf(view, one.nodeId);
-  return `${whereabouts(one.name, node)}, but ${whereabouts(other.name, nameOf(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${node}"`;
+  const node = nodeNameById(view, one.nodeId);
+  return `${whereabouts(one.name, node)}, but ${whereabouts(other.name, nodeNameById(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${node}"`;
 }
 
 export function operation({ Spec, Operation }: Volume): string {

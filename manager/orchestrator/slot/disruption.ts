@@ -1,6 +1,6 @@
 /**
- * Decides whether a task has to leave its node: at once (the node is lost, or drained at once), or in an orderly way,
- * when another task serves in its place (the node is drained, or the task is moved).
+ * Decides whether a task must leave its node. It leaves at once when the node is lost or drained with `at-once`. It leaves
+ * gracefully, once a replacement serves, when the node is drained normally or the task is moved.
  */
 
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -12,13 +12,13 @@ import { mustStopFirst, toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
 import { isAssigned, isServing } from './slot.ts';
 
-/** Label of a node. With the value `at-once` all its tasks stop at once when it is drained. */
+/** A node label. With the value `at-once`, draining the node stops all its tasks at once. */
 const nodeDrainLabel = 'shoal.drain';
 
 /**
- * The order in which a service's tasks leave a drained node: that of its label, else that of its updates. Without
- * either, a service with several replicas starts the new task first, because it is designed to run more than one; a
- * service with one replica stops the old one first.
+ * Returns whether tasks leave a drained node start-first or stop-first. The service's label decides, or else its update order.
+ * Without either, a service with several replicas uses start-first, because it is designed to run several tasks, and a service
+ * with one replica uses stop-first.
  */
 function drainOrder(context: ServiceContext): DrainOrder {
   const { service } = context;
@@ -26,8 +26,9 @@ function drainOrder(context: ServiceContext): DrainOrder {
 }
 
 /**
- * The order in which a task moves to a better node. It is that of drainOrder, but several replicas start the new task
- * first whatever their update order is (clients write stop-first there by default), because nothing forces the move.
+ * Returns the order for moving a task to a better node. It equals drainOrder, except that a service with several replicas uses
+ * start-first whatever its update order is. Nothing forces such a move, and clients write stop-first as the update order by
+ * default.
  */
 export function moveOrder(context: ServiceContext, task: Task): DrainOrder {
   const isDrain = context.view.get('node', task.NodeID)?.Spec.Availability === 'drain';
@@ -45,24 +46,24 @@ function defaultOrder({ service }: ServiceContext): DrainOrder {
 }
 
 /**
- * The reason for users why a serving task has to leave its node in an orderly way; undefined when it may stay or has
- * to stop at once.
+ * Returns the reason, for users, why a serving task must leave its node gracefully. Undefined when the task may stay or must stop
+ * at once.
  */
 export function drainReason(context: ServiceContext, task: Task): string | undefined {
   if (!isServing(task) || modeName(context.service.Spec.Mode) !== 'Replicated') return undefined;
   const node = context.view.get('node', task.NodeID);
   if (!node || node.Status.State === 'down' || task.Private.Eviction) return undefined;
   if (node.Spec.Availability !== 'drain') return task.Private.Move?.Reason;
-  // A task that is to run only once is not run again on another node.
+  // A task with the restart condition `none` must run only once, so it is not moved to another node.
   if (specOf(context, task).TaskTemplate.RestartPolicy?.Condition === 'none') return undefined;
   const isAtOnce = drainOrder(context) === 'at-once' || node.Spec.Labels[nodeDrainLabel] === 'at-once';
   return isAtOnce ? undefined : `node ${nodeName(node)} is drained`;
 }
 
 /**
- * The reason for users why a task can't stay on its node at all; undefined when it can. Constraints count only when
- * the node changed, that is, when the task's own constraints are violated, too: after a change of the spec the
- * rolling update moves tasks.
+ * Returns the reason, for users, why a task can't stay on its node at all, or undefined when it can stay. Constraints count only
+ * when the task's own revision violates them too, which means that the node changed. After a change of the spec, the rolling
+ * update moves the tasks.
  */
 export function lossReason(context: ServiceContext, task: Task): string | undefined {
   if (task.NodeID === undefined) return undefined;
@@ -80,7 +81,7 @@ export function isLostWith(task: Task, { Status, Private }: ClusterNode): boolea
   return isAssigned(task) && (Status.State === 'down' || isEngineLost);
 }
 
-/** Whether a task stays for now although its node has a problem. */
+/** Whether a task is kept for now although its node has a problem. */
 function isTolerated(context: ServiceContext, task: Task, node: ClusterNode): boolean {
   if (toleratedUntil(context, task, node) !== undefined) return true;
   if (context.leavesLost && isLostWith(task, node)) return true;

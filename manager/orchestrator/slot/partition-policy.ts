@@ -1,16 +1,16 @@
 /**
- * Tasks on nodes that are down: when they count as lost, and until when they may still run. It depends on the
- * service's labels `shoal.partition` and `shoal.partition.stop-on-isolation` (proto/options/service-options.ts,
- * proto/options/isolation.ts). The loss of a node is noticed within seconds, but a node that is only disconnected
- * keeps running its tasks.
+ * Decides when tasks on down nodes count as lost, and until when they may still be running. That depends on the service's labels
+ * `shoal.partition` and `shoal.partition.stop-on-isolation` (proto/options/service-options.ts, proto/options/isolation.ts). The
+ * loss of a node is noticed within seconds, but a node that is only disconnected keeps running its tasks.
  */
 
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { defaultGraceMs, isolationHoldMs } from '../../../proto/options/isolation.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
+import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { ChangeOf } from '../../model/change.ts';
 import { endedByItself } from '../../model/services/failures.ts';
@@ -19,20 +19,20 @@ import { slotKey } from '../../model/tables.ts';
 import { volumeOnNodeOf } from '../../model/volumes/location.ts';
 import { ownerDown } from '../../model/volumes/wait-reasons.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
-import { isActive, isAssigned } from './slot.ts';
+import { isAssigned } from './slot.ts';
 
 const firstRepeatedLossMs = 5_000;
 const maximumRepeatedLossMs = 60_000;
 
 type TaskMerge = Extract<ChangeOf<'task'>, { op: 'merge' }>;
 
-/** The time in ms that a service's container has to stop. */
+/** Returns the stop grace period of a service's containers, in ms. */
 export function graceMsOf(spec: ServiceSpec): number {
   const grace = spec.TaskTemplate.ContainerSpec.StopGracePeriod;
   return grace === undefined ? defaultGraceMs : grace / 1e6;
 }
 
-/** Whether a service never has two running tasks in a slot, whatever happens to nodes. Its agents ensure that. */
+/** Whether the agents guarantee that a slot of the service never has two running tasks, whatever happens to nodes. */
 export function isFenced(service: Service): boolean {
   return serviceOption(service.Spec.Labels, 'partition.stopOnIsolation') !== undefined;
 }
@@ -43,8 +43,8 @@ export function mustStopFirst(service: Service): boolean {
 }
 
 /**
- * The volume because of which a task stays on its node while that is down: a replacement could only start there, and
- * would restart a program that may still be running.
+ * Returns the volume that keeps a task on its down node. A replacement could start only on that node, and would restart a program
+ * that may still be running.
  */
 function keepingVolume({ view }: ServiceContext, task: Task, { Status }: ClusterNode): string | undefined {
   const hasEnded = Status.HasLeft || Status.HasShutDown || isTerminal(task.Status.State);
@@ -52,13 +52,12 @@ function keepingVolume({ view }: ServiceContext, task: Task, { Status }: Cluster
 }
 
 /**
- * The time (ms since the epoch) from which on a task on a node that is down is replaced; infinite for as long as the
- * node is down. It depends on the service's present settings, and on those that the task's agent was sent with the
- * task.
+ * Returns when (ms since the epoch) a task on a down node is replaced; Infinity means not while the node is down. The time
+ * depends on the service's current settings, and on the settings that the agent received with the task.
  */
 function replacedAt(context: ServiceContext, task: Task, node: ClusterNode): number {
   if (keepingVolume(context, task, node) !== undefined) return Number.POSITIVE_INFINITY;
-  // The user has chosen another copy of its volume.
+  // The task was evicted because the user has chosen another copy of its volume.
   if (task.Private.Eviction?.isForVolume) return stoppedByAgentAt(context, task, node) ?? 0;
   const { afterMs } = serviceOption(context.service.Spec.Labels, 'partition');
   const waitMs = Math.max(afterMs, repeatedLossMs(context, task));
@@ -66,9 +65,8 @@ function replacedAt(context: ServiceContext, task: Task, node: ClusterNode): num
 }
 
 /**
- * The time to wait for the node of a replacement that had not started, before there is another replacement. It
- * doubles with each loss: when overloaded nodes go down and come back, immediate replacements would only increase the
- * load.
+ * Returns how long to wait when a replacement task was itself lost before it started. The delay doubles with each loss, because
+ * immediate replacements would only add load when overloaded nodes keep going down and returning.
  */
 function repeatedLossMs({ view }: ServiceContext, task: Task): number {
   if (task.Slot === undefined || task.Private.RunningSince !== undefined) return 0;
@@ -76,12 +74,12 @@ function repeatedLossMs({ view }: ServiceContext, task: Task): number {
   const sinceLastRun = tasks.slice(tasks.findLastIndex((one) => one.Private.RunningSince !== undefined) + 1);
   const lost = sinceLastRun.filter((one) => !isActive(one) && isAssigned(one) && !endedByItself(one)).length;
   const times = lost + Number(task.Private.Cause === 'node');
-  return times === 0 ? 0 : Math.min(maximumRepeatedLossMs, firstRepeatedLossMs * 2 ** (times - 1));
+  return times === 0 ? 0 : backoffMs(times - 1, firstRepeatedLossMs, maximumRepeatedLossMs);
 }
 
 /**
- * The time when a disconnected agent has certainly stopped the task itself; undefined when it does not do that;
- * infinite when the agent could not, because its engine did not respond when the node was last connected.
+ * Returns the time by which a disconnected agent has certainly stopped the task itself. Undefined when the agent doesn't stop
+ * tasks on isolation. Infinity when it can't, because its engine was unresponsive when the node was last connected.
  */
 function stoppedByAgentAt(context: ServiceContext, task: Task, node: ClusterNode): number | undefined {
   const sentSpec = specOf(context, task);
@@ -91,30 +89,26 @@ function stoppedByAgentAt(context: ServiceContext, task: Task, node: ClusterNode
   return latestDownSince(context, node) + holdMs;
 }
 
-/** The time since which a node has been down. */
 function downSince(context: ServiceContext, node: ClusterNode): number {
   return beganAt(node.Private.DownSince ?? context.now, context);
 }
 
 /**
- * The latest possible time since which the node has been down: a time from another clock, or from this one before it
- * was set, may be too early.
+ * Returns the latest time at which the node can have gone down. The stored time may be too early if it came from another clock,
+ * or from this clock before an adjustment.
  */
 function latestDownSince(context: ServiceContext, node: ClusterNode): number {
   return Math.max(downSince(context, node), context.steadySince ?? 0);
 }
 
-/**
- * The time until which the loss of a task's node is tolerated; undefined when the node is not down, or the time is
- * over.
- */
+/** Returns until when a task is kept on its down node; undefined when the node is not down, or that time has passed. */
 export function toleratedUntil(context: ServiceContext, task: Task, node: ClusterNode): number | undefined {
   if (node.Status.State !== 'down' || !isAssigned(task)) return undefined;
   const at = replacedAt(context, task, node);
   return at > context.now ? at : undefined;
 }
 
-/** Explains in the status of a tolerated task why it is not replaced. Empty when the status has that already. */
+/** Writes into a tolerated task's status why the task is not replaced. Returns no changes when the status already says so. */
 export function explainToleration(
   context: ServiceContext,
   task: Task,
@@ -134,19 +128,19 @@ function explainWait(context: ServiceContext, task: Task, node: ClusterNode, unt
   if (Number.isFinite(until)) {
     const waitMs = until - downSince(context, node);
     if (waitMs === repeatedLossMs(context, task)) {
-      return `: the task replaced a lost one and had not started; it is replaced in turn ${formatDurationMs(waitMs)} after the loss unless the node comes back`;
+      return `: the task replaced another lost task and had not started yet; it will be replaced once the node has been down for ${formatDurationMs(waitMs)}`;
     }
-    return `: replaced ${formatDurationMs(waitMs)} after its loss, as configured for the service`;
+    return `: the task will be replaced once the node has been down for ${formatDurationMs(waitMs)}, as configured for the service`;
   }
   const isAsked = !Number.isFinite(serviceOption(context.service.Spec.Labels, 'partition').afterMs);
   return isAsked
-    ? ': not replaced, as configured for the service (shoal.partition=never)'
+    ? ': the task will not be replaced, as configured for the service (shoal.partition=never)'
     : ', and its engine did not respond: the task may still run there, and is replaced only when the node is back or removed (node rm --force)';
 }
 
 /**
- * The time (ms since the epoch) until which a task that is to stop may still run; infinite when only its agent can
- * report its end; undefined when it does not run. `isGuarded`: nothing else may end the wait.
+ * Returns until when (ms since the epoch) a stopping task may still be running, or undefined when it is not running. The time is
+ * infinite when only the agent can report that the task has stopped. `isGuarded` means that nothing else may end the wait.
  */
 export function stopDeadline(
   context: ServiceContext,

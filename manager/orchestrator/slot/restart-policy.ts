@@ -13,9 +13,9 @@ const nanosecondsPerMs = 1e6;
 const defaultDelayMs = 5_000;
 
 /**
- * Whether the slot of the ended `task` gets another one. `slotTasks` are all tasks of the slot. A limit of attempts
- * counts restarts of the same revision (for jobs: of the same iteration), with a window only those within it before
- * the task's end. Replacing a lost task is not an attempt.
+ * Whether the ended `task` is restarted. `slotTasks` are all tasks of its slot. The limit of attempts counts restarts of the same
+ * revision (for jobs, of the same iteration). If the policy has a window, only restarts within that window before the task's end
+ * count. Replacing a lost task is not an attempt.
  */
 export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], task: Task): boolean {
   const policy = policyOf(context, task);
@@ -38,7 +38,7 @@ export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], 
   return recent.length < maxAttempts;
 }
 
-/** Each run of a job starts with all attempts. */
+/** Restart attempts are counted separately for each run of a job. */
 function isRestartOf(other: Task, task: Task): boolean {
   return (
     other.Private.Cause === 'failure' &&
@@ -54,8 +54,8 @@ export function restartDelayMs(context: ServiceContext, task: Task): number {
 }
 
 /**
- * The time (ms since the epoch) from which on a task may start. The delay is that of its policy or of the task that
- * it replaces.
+ * Returns the earliest time (ms since the epoch) at which a task may start. The delay comes from its own restart policy or from
+ * the task that it replaces.
  */
 export function startsAt(context: ServiceContext, task: Task): number {
   const { StartAt = 0, Replaces } = task.Private;

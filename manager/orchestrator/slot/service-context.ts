@@ -20,26 +20,23 @@ import { revisionChoice, type TaskRevision } from './task-revision.ts';
 export interface ServiceContext {
   readonly view: View;
   readonly service: Service;
-  /** ms since the epoch. */
+  /** The current time in ms since the epoch. */
   readonly now: number;
-  /**
-   * The time (ms since the epoch) since which one clock has been used without being set; undefined when it has always
-   * been.
-   */
+  /** The time (ms since the epoch) since which the leader's clock has run without a jump; undefined when it is not known. */
   readonly steadySince: number | undefined;
   readonly newId: NewId;
-  /** Tasks that were lost with their nodes are ignored: lost-tasks.ts replaces them. */
+  /** If set, tasks that were lost with their nodes are ignored, because lost-tasks.ts replaces them. */
   readonly leavesLost?: boolean;
   isDirty(task: Task): boolean;
   /** The revision of a slot's next task. */
   revisionFor(place: Slot['place']): TaskRevision;
   /**
-   * Whether a task must not start yet because its service's dependencies are not ready. That includes tasks without a
-   * node (undefined: one that is about to be created): a dependency could be lost before the task has a node, and the
-   * order to run can't be withdrawn.
+   * Whether a task must not start yet because its service's dependencies are not ready. Pass undefined for a task that is about
+   * to be created. A task without a node always waits, because a dependency could be lost before the task gets a node, and the
+   * desired state `running` can't be withdrawn.
    */
   awaitsDependencies(task: Task | undefined): boolean;
-  /** Whether a task that replaces one on a drained node has to wait for dependencies that are about to run. */
+  /** Whether the replacement of a task on a drained node must wait for dependencies that are about to run. */
   mustHoldMove(): boolean;
 }
 
@@ -84,7 +81,7 @@ export function specOf(context: ServiceContext, task: Task): ServiceSpec {
   return context.view.get('revision', task.RevisionID)?.Spec ?? context.service.Spec;
 }
 
-/** The reason for users why a node can't run any task; undefined when it can. */
+/** Returns the reason, for users, why a node can't run any task, or undefined when it can. */
 export function nodeProblem(node: ClusterNode | undefined, id: NodeId): string | undefined {
   if (!node) return `node ${id} was removed`;
   if (node.Status.State === 'down') return `node ${nodeName(node)} is down`;
@@ -92,7 +89,7 @@ export function nodeProblem(node: ClusterNode | undefined, id: NodeId): string |
   return undefined;
 }
 
-/** The reason for users why a node does not satisfy a spec's placement constraints; undefined when it does. */
+/** Returns the reason, for users, why a node violates a spec's placement constraints, or undefined when it satisfies them. */
 export function constraintProblem(node: ClusterNode, spec: ServiceSpec): string | undefined {
   const expressions = spec.TaskTemplate.Placement?.Constraints ?? [];
   if (expressions.length === 0) return undefined;
@@ -104,9 +101,9 @@ interface TaskOrigin {
   readonly replaces?: TaskId;
   readonly cause?: NonNullable<Task['Private']['Cause']>;
   readonly failures?: Task['Private']['Failures'];
-  /** The task that serves until this one is prepared, and has to stop before this one starts. */
+  /** The old task, which serves until the new task is prepared and must stop before the new task starts. */
   readonly takesOver?: TaskId | undefined;
-  /** ms since the epoch; at once when absent or in the past. */
+  /** The start time in ms since the epoch. The task starts at once if it is absent or in the past. */
   readonly startAt?: number | undefined;
   /** Whether an earlier task of the slot is still stopping and must be waited for. */
   readonly waits: boolean;
@@ -152,7 +149,10 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   return { op: 'create', kind: 'task', object: task };
 }
 
-/** The nodes with data of a slot that no record names. Each task keeps them, because the history is removed earlier. */
+/**
+ * Returns the nodes that hold a slot's data when no volume record says so. Each new task stores them, because the slot's older
+ * tasks get removed from the history.
+ */
 export function dataNodesOf(
   { view, service }: { readonly view: View; readonly service: Pick<Service, 'ID' | 'Spec'> },
   { Slot }: Slot['place'],
@@ -172,7 +172,7 @@ export function dataNodesOf(
   return { ...(Home && { Home }), ...(hasPreference && PreferredNode && { PreferredNode }) };
 }
 
-/** As stopTask, but has no effect when the replacement has stopped serving before this is committed. */
+/** Works like stopTask, but has no effect if `successor` stops serving before the change is committed. */
 export function stopForServing(context: ServiceContext, task: Task, successor: Task): Change {
   return {
     ...stopTask(context, task, `task ${successor.ID} has replaced it`),
@@ -181,8 +181,8 @@ export function stopForServing(context: ServiceContext, task: Task, successor: T
 }
 
 /**
- * Stops a task and keeps it in the history. Its agent writes its status, except when the task was never assigned or
- * the agent no longer exists. `because` is the reason for its history.
+ * Stops a task and keeps it in the history, with `because` as the reason. The agent reports the final status, unless the task was
+ * never assigned or the agent no longer exists.
  */
 export function stopTask(context: ServiceContext, task: Task, because: string): Change {
   const Status = finalStatus(context.view, task, context.now);
@@ -203,7 +203,7 @@ function finalStatus(view: View, task: Task, now: number): Task['Status'] | unde
   return { ...task.Status, Message: Err, Err };
 }
 
-/** The status of a task that no agent will report on any more. */
+/** Returns the status for a task whose agent will never report again. */
 export function orphaned(task: Task, now: number, reason: string): Task['Status'] {
   const Timestamp = new Date(now).toISOString();
   return { ...task.Status, Timestamp, State: 'orphaned', Message: 'orphaned', Err: reason };

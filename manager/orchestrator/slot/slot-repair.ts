@@ -1,30 +1,22 @@
 /**
- * Repairs one slot independently of the others: restarts ended tasks according to the restart policy, replaces lost
- * ones, starts those that have waited long enough, completes replacements, and stops duplicates.
+ * Repairs one slot independently of other slots: restarts ended tasks according to the restart policy, replaces lost tasks,
+ * starts tasks whose delay is over, completes replacements, and stops duplicates.
  */
 
 import type { Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isRollingOut } from '../../../proto/objects/service.ts';
+import { currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Change, ChangeOf } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
 import { endedByItself, failuresWith } from '../../model/services/failures.ts';
-import { isAttempt, isRollingOut } from '../../model/services/update-progress.ts';
+import { isAttempt } from '../../model/services/update-progress.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, graceMsOf, stopDeadline, toleratedUntil } from './partition-policy.ts';
 import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
-import {
-  createdAtMs,
-  goalState,
-  isActive,
-  isAssigned,
-  isPaused,
-  isServing,
-  lastActiveTask,
-  type Slot,
-} from './slot.ts';
+import { createdAtMs, goalState, isAssigned, isPaused, isServing, type Slot } from './slot.ts';
 
 export interface SlotRepair {
   readonly slot: Slot;
@@ -33,9 +25,9 @@ export interface SlotRepair {
   readonly changes: readonly Change[];
   readonly wakeAt: number | undefined;
   /**
-   * - live: one of its tasks runs or will run
-   * - finished: its last task ended and is not restarted
-   * - dead: it has no task, and nothing prevents a new one
+   * - live: a task of the slot runs or will run
+   * - finished: the slot's last task ended and is not restarted
+   * - dead: the slot has no task, and nothing prevents a new task
    */
   readonly state: 'live' | 'finished' | 'dead';
 }
@@ -45,14 +37,14 @@ type TaskMerge = Extract<ChangeOf<'task'>, { op: 'merge' }>;
 /** An active task that ended or can't stay on its node. */
 interface FailedTask {
   readonly task: Task;
-  /** The reason why it can't stay on its node; undefined when it ended by itself. */
+  /** Why the task can't stay on its node; undefined when the task ended by itself. */
   readonly loss: string | undefined;
 }
 
 const minimumStopWaitMs = 60_000;
 const stopWaitMarginMs = 10_000;
 
-/** Decides the changes for a slot. `mayReplace`: whether tasks may be created in it. */
+/** Decides the changes for a slot. `mayReplace` says whether new tasks may be created in the slot. */
 export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = true): SlotRepair {
   if (needsNothing(context, slot)) return { slot, mayReplace, changes: [], wakeAt: undefined, state: 'live' };
   const active = slot.tasks.filter(isActive);
@@ -67,7 +59,7 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   const candidates = chooseKept(context, healthy);
   const kept = candidates.filter((task) => !canBeReplaced(context, task, candidates));
   const dropped = healthy.filter((task) => !kept.includes(task));
-  // A failed replacement on a paused node stays active, so that it is tried again when the node takes tasks.
+  // A failed replacement on a paused node stays active, so that it is retried when the node accepts tasks again.
   const source = mayReplace || kept.length > 0 ? taskToReplace(context, failed, kept) : undefined;
   const delayedUntil = source && isStillDelayed(context, source) ? startsAt(context, source.task) : undefined;
   const isPostponed = source !== undefined && (!mayReplace || delayedUntil !== undefined);
@@ -100,7 +92,10 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   };
 }
 
-/** The usual case, checked first because large services have many such slots: one healthy task that is to run. */
+/**
+ * Whether the slot has exactly one task, which is healthy and meant to run. This common case is checked first, because large
+ * services have many such slots.
+ */
 function needsNothing(context: ServiceContext, slot: Slot): boolean {
   const [task, ...others] = slot.tasks;
   if (!task || others.length > 0 || task.DesiredState !== goalState(context.service)) return false;
@@ -125,10 +120,10 @@ function explainTolerations(
   return { changes, wakeAt };
 }
 
-/** The healthy tasks that stay: a current one, else another, or both while one replaces the other. */
+/** Chooses the healthy tasks to keep. It prefers an up-to-date task, and keeps two tasks while one replaces the other. */
 function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
   const replaceable = healthy.filter((task) => mustBeReplaced(context, task));
-  // While an update is paused, a task that leaves its node is replaced by a task that is dirty, too.
+  // While an update is paused, the replacement of a task that leaves its node is dirty too.
   const staying = isPaused(context.service) ? replaceable.filter((task) => !isLeaving(context, task)) : [];
   const lasting = preferred(healthy.filter((task) => !replaceable.includes(task))) ?? preferred(staying);
   const others = replaceable.filter((task) => task !== lasting);
@@ -141,7 +136,7 @@ function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
   return one ? [one] : [];
 }
 
-/** Whether a task that has not started is no longer to replace the serving one: a paused update stops nothing. */
+/** Whether a replacement that has not started must be cancelled, because a paused update must not stop the serving task. */
 function isCancelled(context: ServiceContext, next: Task, serving: Task): boolean {
   const belongsToUpdate = next.Private.TakesOver === serving.ID && !isLeaving(context, serving);
   return belongsToUpdate && next.DesiredState === 'ready' && isPaused(context.service);
@@ -159,8 +154,8 @@ function canBeReplaced(context: ServiceContext, task: Task, kept: readonly Task[
 }
 
 /**
- * Whether a task still has to wait for its service's dependencies. It does not when another task was stopped for it:
- * a lost dependency must not cause an outage. Nor, except for a moment, when its slot leaves a node.
+ * Whether a task must still wait for its service's dependencies. The task doesn't wait if its predecessor was already stopped,
+ * because a lost dependency must not cause an outage. If its slot is leaving a node, the task waits only briefly.
  */
 function isHeld(context: ServiceContext, tasks: readonly Task[], task: Task): boolean {
   if (!context.awaitsDependencies(task) && !context.mustHoldMove()) return false;
@@ -198,7 +193,7 @@ function preferred(tasks: readonly Task[]): Task | undefined {
   return tasks.find(isServing) ?? tasks[0];
 }
 
-/** The failed task that needs a replacement, if there is one. */
+/** Returns the failed task that needs a replacement, if any. */
 function taskToReplace(
   context: ServiceContext,
   failed: readonly FailedTask[],
@@ -207,7 +202,7 @@ function taskToReplace(
   if (kept.some((task) => !mustBeReplaced(context, task))) return undefined;
   const source = failed.findLast(({ task }) => !context.isDirty(task)) ?? failed.at(-1);
   if (!source || kept.length === 0) return source;
-  // Another task still serves. A paused update is not tried again, but a move is.
+  // Another task still serves. A failed replacement is retried for a move, but not for a paused update.
   if (isPaused(context.service)) return kept.every((task) => isLeaving(context, task)) ? source : undefined;
   return context.isDirty(source.task) ? undefined : source;
 }
@@ -246,9 +241,9 @@ function replaceTask(
   });
 }
 
-/** A dirty task is left to the rolling update. */
+/** Carries out a requested restart. Dirty tasks are left to the rolling update. */
 function requestedRestart(context: ServiceContext, slot: Slot): Change | undefined {
-  const last = lastActiveTask(slot.tasks);
+  const last = currentTask(slot.tasks);
   if (!last?.Private.IsRestartRequested || context.isDirty(last)) return undefined;
   return createTask(context, slot.place, {
     replaces: last.ID,
@@ -258,25 +253,19 @@ function requestedRestart(context: ServiceContext, slot: Slot): Change | undefin
 }
 
 /**
- * Whether the present update has yet to try to replace the slot's dirty task. It creates no task while one from before
- * it is retried, so the next retry counts as its attempt.
+ * Whether the current update has yet to try replacing the slot's dirty task. The update creates no task while an earlier
+ * replacement is being retried, so the next retry counts as the update's attempt.
  */
 function awaitsAttempt({ service, isDirty }: ServiceContext, slot: Slot, kept: readonly Task[]): boolean {
   return isRollingOut(service) && kept.some(isDirty) && !slot.tasks.some((task) => isAttempt(service, task));
 }
 
-/**
- * Whether an earlier task of a slot still has to stop. `stopped`: tasks that are being stopped by the present
- * changes.
- */
+/** Whether an earlier task of a slot still has to stop. `stopped` lists the tasks that the current changes stop. */
 export function awaitsStop(context: ServiceContext, slot: Slot, stopped: readonly Task[]): boolean {
   return waitsOf(context, slot, stopped).length > 0;
 }
 
-/**
- * For each earlier task of a slot that may still run, the time when it will have stopped, and since when it is
- * stopping.
- */
+/** Returns, for each earlier task of a slot that may still run, when it began to stop and when it will have stopped. */
 function waitsOf(context: ServiceContext, slot: Slot, stopped: readonly Task[]) {
   return [...slot.tasks, ...stopped.map((task) => ({ ...task, DesiredState: 'shutdown' as const }))].flatMap(
     (task) => {
@@ -323,14 +312,12 @@ function startWaiting(
   return { changes, wakeAt };
 }
 
-/**
- * The time for which a replacement waits for a task that does not stop: a minute, or the time that stopping may take.
- */
+/** Returns how long a replacement waits for the old task to stop: a minute, or as long as stopping may take. */
 function stopWaitMs(context: ServiceContext): number {
   return Math.max(minimumStopWaitMs, graceMsOf(context.service.Spec) + stopWaitMarginMs);
 }
 
 function restState(context: ServiceContext, slot: Slot): 'finished' | 'dead' {
-  const last = lastActiveTask(slot.tasks);
+  const last = currentTask(slot.tasks);
   return last && !mayRestart(context, slot.tasks, last) ? 'finished' : 'dead';
 }

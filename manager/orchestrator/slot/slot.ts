@@ -1,23 +1,18 @@
 /**
- * The tasks of a slot. A slot is a number for a replicated service and a node for a global one. It has at most one
- * active task, or two while one replaces the other, and a history of earlier ones.
+ * Helpers for the tasks of a slot. A slot is a number in a replicated service, and a node in a global service. It has a history
+ * of earlier tasks and at most one active task, or two during a replacement.
  */
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
+import { compareTaskStates, currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { slotKey } from '../../model/tables.ts';
 import { mayHaveStarted } from '../../model/volumes/last-use.ts';
 
 export interface Slot {
-  /** As slotKey of model/tables.ts. */
+  /** The slot's key, in the format of slotKey in model/tables.ts. */
   readonly key: string;
   readonly place: Pick<Task, 'Slot' | 'NodeID'>;
-  /** In order of creation. */
+  /** The slot's tasks, in order of creation. */
   readonly tasks: readonly Task[];
-}
-
-/** Whether the task is to run, now or later. For a job also: whether it counts as completed. */
-export function isActive(task: Task): boolean {
-  return task.DesiredState !== 'shutdown' && task.DesiredState !== 'remove';
 }
 
 /** The final desired state of a service's tasks. */
@@ -25,12 +20,11 @@ export function goalState(service: Service): 'running' | 'complete' {
   return service.JobStatus ? 'complete' : 'running';
 }
 
-/** Whether a task belongs to the present iteration of its service. Only jobs have several. */
+/** Whether a task belongs to its service's current iteration. Only jobs have several iterations. */
 export function isOfIteration(service: Service, task: Task): boolean {
   return !service.JobStatus || task.JobIteration?.Index === service.JobStatus.JobIteration.Index;
 }
 
-/** Whether this task serves. */
 export function isServing(task: Task): boolean {
   return isActive(task) && task.Status.State === 'running';
 }
@@ -40,28 +34,11 @@ export function isAssigned(task: Task): boolean {
   return compareTaskStates(task.Status.State, 'assigned') >= 0;
 }
 
-/**
- * The task that was active last, which decides the state of a slot without an active one. Tasks that are to be
- * removed don't count.
- */
-export function lastActiveTask(tasks: readonly Task[]): Task | undefined {
-  let last: Task | undefined;
-  for (const task of tasks) {
-    if (task.DesiredState === 'remove') continue;
-    if (last === undefined || retiredAtMs(task) >= retiredAtMs(last)) last = task;
-  }
-  return last;
-}
-
-/** Of the tasks whose program has been started, the task that was active last. */
+/** Returns the slot's current task, considering only tasks whose program has been started. */
 export function lastStartedTask(tasks: readonly Task[]): Task | undefined {
-  return lastActiveTask(
+  return currentTask(
     tasks.filter((task) => compareTaskStates(task.Status.State, 'starting') >= 0 && mayHaveStarted(task)),
   );
-}
-
-function retiredAtMs(task: Task): number {
-  return task.Private.RetiredAt ?? Number.POSITIVE_INFINITY;
 }
 
 /** When a task was created, in ms since the epoch. */
@@ -87,16 +64,18 @@ export function slotsOf(tasks: readonly Task[]): Slot[] {
   return [...slots.values()].sort((left, right) => left.place.Slot - right.place.Slot);
 }
 
-/** The slot's main task: the serving one, else the newest active one. */
+/** Returns the slot's serving task, or else its newest active task. */
 function mainTask(slot: Slot): Task | undefined {
   const active = slot.tasks.filter(isActive);
   return active.find(isServing) ?? active.at(-1);
 }
 
 /**
- * Sorts slots in the order in which scaling down keeps them, by SwarmKit's rule. Removed first are slots without a
- * task on a node, then those whose node has more of the service than others, so that the tasks stay spread, then
- * those that do not serve, then the newest, which have the highest numbers.
+ * Sorts slots so that scaling down removes them from the end, by SwarmKit's rule. The order of removal is:
+ * 1. slots without a task on a node
+ * 2. slots on nodes with the most tasks of the service, so that the tasks stay spread
+ * 3. slots that don't serve
+ * 4. the newest slots, which have the highest numbers
  */
 export function scaleDownOrder(slots: readonly Slot[]): Slot[] {
   const rows = slots.map((slot) => ({ slot, task: mainTask(slot) }));

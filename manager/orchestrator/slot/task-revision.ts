@@ -3,12 +3,13 @@
  * slot that the update has not reached then keeps its version, because the new version is known to fail.
  */
 import type { Service, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
+import { currentTask } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { differenceTest } from '../../model/services/dirty-task.ts';
 import { firstMissing, referencesOf } from '../../model/services/object-references.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
-import { isPaused, lastActiveTask, lastStartedTask, type Slot } from './slot.ts';
+import { isPaused, lastStartedTask, type Slot } from './slot.ts';
 
 export type TaskRevision = Pick<ServiceRevision, 'ID' | 'Spec'>;
 
@@ -16,17 +17,17 @@ interface Candidate extends TaskRevision {
   hasContainerOf(task: Task): boolean;
 }
 
-/** Returns the choice for slots of `service`. It compares each pair of revisions only once. */
+/** Returns a function that chooses the revision for a slot of `service`. The function compares each pair of revisions only once. */
 export function revisionChoice(view: View, service: Service): (place: Slot['place']) => TaskRevision {
   const current = { ID: service.Private.RevisionID, Spec: service.Spec };
   if (!isPaused(service)) return () => current;
   let candidates: Candidate[] | undefined;
   return (place) => {
     const tasks = view.find('task', 'slot', slotKey({ ServiceID: service.ID, ...place }));
-    const last = lastStartedTask(tasks) ?? lastActiveTask(tasks);
+    const last = lastStartedTask(tasks) ?? currentTask(tasks);
     if (!last) return current;
     candidates ??= [current, ...usableRevisions(view, service)].map((one) => candidateOf(view, one));
-    // The slot of a global service can't go to another node.
+    // A global service's slot can't move to another node, so the revision's constraints must match the slot's node.
     const node = view.get('node', place.NodeID);
     const fitsNode = ({ Spec }: TaskRevision) =>
       !node || matchesConstraints(parseConstraints(Spec.TaskTemplate.Placement?.Constraints), node);

@@ -1,6 +1,6 @@
 /**
- * Membership changes as the bytes of log entries: the protobuf encoding of etcd's raftpb.ConfChangeV2,
- * in which the change that only leaves a joint group is empty.
+ * Encodes membership changes for log entries, in the protobuf format of etcd's raftpb.ConfChangeV2. The change that only leaves a
+ * joint configuration is encoded as no bytes.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2 } from './types.ts';
@@ -10,7 +10,7 @@ const types: readonly ConfChangeType[] = ['add-voter', 'remove', 'update', 'add-
 
 const noBytes = new Uint8Array(0);
 
-/** The change that leaves a joint group. */
+/** The membership change that exits a joint configuration. */
 export const leaveJointChange: ConfChangeV2 = { transition: 'auto', changes: [], context: noBytes };
 
 function pushVarint(out: number[], value: number): void {
@@ -19,7 +19,7 @@ function pushVarint(out: number[], value: number): void {
   out.push(rest);
 }
 
-/** The data of a conf-change entry. */
+/** Encodes a membership change as the data of a log entry. */
 export function encodeConfChange(change: ConfChangeV2): Uint8Array {
   const out: number[] = [];
   if (change.transition !== 'auto') out.push(0x08, transitions.indexOf(change.transition));
@@ -47,14 +47,14 @@ function malformed(what: string): never {
   throw new ShoalError('corrupted', `malformed membership change: ${what}`);
 }
 
-/** Reads the fields of a message that has none but varints and length-delimited ones. */
+/** Reads the fields of a protobuf message. Only varint and length-delimited fields are supported. */
 function* fields(data: Uint8Array): Generator<Field> {
   let at = 0;
   const varint = (): number => {
     let value = 0;
     for (let scale = 1; ; scale *= 128) {
       const byte = data[at++];
-      if (byte === undefined) malformed('it ends within a number');
+      if (byte === undefined) malformed('it ends in the middle of a number');
       value += (byte & 127) * scale;
       if (value > Number.MAX_SAFE_INTEGER) malformed('a number is too large');
       if (byte < 128) return value;
@@ -69,7 +69,7 @@ function* fields(data: Uint8Array): Generator<Field> {
       yield { number: key >>> 3, value, bytes: data.subarray(at, at + value) };
       at += value;
     } else {
-      malformed(`field ${key >>> 3} has a kind or a length it cannot have`);
+      malformed(`field ${key >>> 3} has an invalid wire type or length`);
     }
   }
 }

@@ -1,11 +1,11 @@
 /**
- * The consensus core: Raft as a pure state machine, to the contract of etcd's raft.
+ * The consensus core: Raft as a pure state machine, with the same contract as etcd's raft.
  *
- * In: messages of other members, ticks, proposals, and the report that the last batch of work is done. Out: that
- * batch (Ready): what to make durable, send and apply, in this order. It never waits, sends, reads a clock or
- * writes; it reads the stable log through Storage, and a call costs no more than the entries it concerns. Proposals
- * that can't be accepted throw ProposalDropped; messages that must not be stepped in throw StepError; states that
- * only a broken memory, disk or peer can cause throw ShoalError 'corrupted', after which the member must stop.
+ * In: messages of other members, ticks, proposals, and the report that the last batch of work is done. Out: the next batch
+ * (Ready): what to make durable, send and apply, in this order. The core never waits, sends, writes or reads a clock. It reads
+ * the stable log through Storage, and a call's cost depends only on the entries involved. Refused proposals throw
+ * ProposalDropped, and invalid messages throw StepError. States that only broken memory, a broken disk or a broken peer can cause
+ * throw ShoalError 'corrupted', after which the member must stop.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { encodeConfChange } from './conf-change-codec.ts';
@@ -36,15 +36,12 @@ import type {
 export { decodeConfChange, encodeConfChange, leaveJointChange } from './conf-change-codec.ts';
 export { ConfChangeError, ProposalDropped, StepError } from './errors.ts';
 
-/**
- * With asyncStorageWrites: the addressee that makes entries, hard state and snapshots durable. No member has this
- * id.
- */
+/** The pseudo-member that makes entries, hard state and snapshots durable when asyncStorageWrites is on. No real member has this id. */
 export const appendThread: MemberId = -1;
-/** With asyncStorageWrites: the addressee that applies committed entries. No member has this id. */
+/** The pseudo-member that applies committed entries when asyncStorageWrites is on. No real member has this id. */
 export const applyThread: MemberId = -2;
 
-/** Only valid when a member sends them to itself; received from others they would be forged. */
+/** These message types are valid only when a member sends them to itself. From another member they would be forged. */
 const localTypes: ReadonlySet<MessageType> = new Set([
   'MsgHup',
   'MsgBeat',
@@ -65,9 +62,9 @@ const responseTypes: ReadonlySet<MessageType> = new Set([
   'MsgPreVoteResp',
 ]);
 
-/** A batch that was returned by ready(), and what to do once it is handled. */
+/** A batch that ready() has returned, with the steps to take once the caller has handled it. */
 interface Outstanding {
-  /** Messages to itself, e.g. its own vote, that require the batch to be durable. */
+  /** The member's messages to itself, such as its own vote. They are handled once the batch is durable. */
   readonly own: readonly Message[];
   readonly written: Written;
   readonly committed: readonly Entry[];
@@ -120,12 +117,15 @@ export class Core implements RawNode {
       return;
     }
     if (localTypes.has(message.type)) {
-      throw new StepError('local-message', `raft: ${message.type} of member ${message.from} is local to it`);
+      throw new StepError(
+        'local-message',
+        `raft: ${message.type} from member ${message.from} is a local message and must not be sent`,
+      );
     }
     if (responseTypes.has(message.type) && !this.#state.membership.progress.has(message.from)) {
       throw new StepError(
         'unknown-member',
-        `raft: ${message.type} of ${message.from}, who is not in the group`,
+        `raft: received ${message.type} from ${message.from}, which is not in the group`,
       );
     }
     step(this.#state, message);
@@ -195,7 +195,7 @@ export class Core implements RawNode {
     return state.messages;
   }
 
-  /** The same work as messages to the append and apply threads. */
+  /** Returns the batch's work as messages to the append and apply threads. */
   #takeMessagesAndWork(
     entries: readonly Entry[],
     hardState: HardState | undefined,
@@ -332,13 +332,13 @@ export class Core implements RawNode {
     stepRole(this.#state, { type: 'MsgReadIndex', to: this.#state.id, from: 0, term: 0, context });
   }
 
-  /** For tests: the ticks until the next election, until the role or the term changes. */
+  /** Lets tests set the election timeout in ticks. The value lasts until the role or the term changes. */
   setRandomizedElectionTicks(ticks: number): void {
     this.#state.randomizedElectionTicks = ticks;
   }
 }
 
-/** A member as its storage left it. Throws ShoalError 'invalid-argument' for a bad configuration. */
+/** Creates a member from the state in its storage. Throws ShoalError 'invalid-argument' for a bad configuration. */
 export function createRawNode(config: CoreConfig): Core {
   return new Core(config);
 }

@@ -9,10 +9,7 @@ import type { MemberId, Message } from './types.ts';
 
 export type CampaignKind = 'pre-election' | 'election' | 'transfer';
 
-/**
- * Marks the vote request of a member to which leadership is transferred: voters grant it although they hear from
- * their leader.
- */
+/** Marks a vote request as part of a leadership transfer. Voters grant such a request even while they hear from their leader. */
 const transferMark = Uint8Array.from('CampaignTransfer', (letter) => letter.charCodeAt(0));
 
 export function isTransfer(message: Message): boolean {
@@ -27,7 +24,7 @@ export function tickElection(core: CoreState): void {
   startElection(core, core.config.preVote ? 'pre-election' : 'election');
 }
 
-/** Campaigns, unless this member is the leader, is no voter, or its membership may be out of date. */
+/** Starts a campaign, unless this member is the leader, is not a voter, or may have an outdated membership. */
 export function startElection(core: CoreState, kind: CampaignKind): void {
   if (core.role === 'leader' || !core.promotable) return;
   const { log } = core;
@@ -44,7 +41,7 @@ function campaign(core: CoreState, kind: CampaignKind): void {
   const logTerm = core.log.lastTerm;
   for (const to of votersOf(core)) {
     if (to === core.id) {
-      // Its own vote counts once it is durable.
+      // The candidate's own vote counts only once it is durable.
       const type = isPreVote ? 'MsgPreVoteResp' : 'MsgVoteResp';
       core.messagesAfterAppend.push({ type, to, from: to, term });
       continue;
@@ -68,7 +65,7 @@ function becomeCandidate(core: CoreState): void {
   core.role = 'candidate';
 }
 
-/** Neither term nor vote change, so a lost pre-vote has no effect on the group. */
+/** Starts a pre-vote. The term and the vote stay unchanged, so losing a pre-vote has no effect on the group. */
 function becomePreCandidate(core: CoreState): void {
   if (core.role === 'leader') broken(core.id, 'a leader cannot stand for election');
   core.votes.clear();
@@ -88,12 +85,12 @@ export function handleVoteRequest(core: CoreState, message: Message): void {
     type: isPreVote ? 'MsgPreVoteResp' : 'MsgVoteResp',
     to: message.from,
     from: core.id,
-    // A pre-candidate counts the vote for the term that it requested.
+    // A granted vote carries the requested term, because a pre-candidate counts votes only for that term.
     term: granted ? message.term : core.term,
   };
   core.messagesAfterAppend.push(granted ? answer : { ...answer, reject: true });
-  // A candidate with less of the log can't win, and this member, which has no leader either, might: it campaigns at
-  // the next tick.
+  // A candidate with a less up-to-date log can't win. This member has no leader either and might win, so it campaigns at the next
+  // tick.
   const canReplace = isPreVote && free && !granted && core.role === 'follower';
   if (canReplace && core.config.replacesOutdatedCandidates === true) {
     core.electionElapsed = core.randomizedElectionTicks;

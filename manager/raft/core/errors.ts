@@ -16,7 +16,7 @@ export class ProposalDropped extends ShoalError {
   }
 }
 
-/** The message must not be stepped into this member. It changed nothing. */
+/** The message is not valid for this member, and has changed nothing. */
 export class StepError extends ShoalError {
   readonly reason: 'local-message' | 'unknown-member';
 
@@ -35,7 +35,7 @@ export class CompactedError extends ShoalError {
   }
 }
 
-/** The log has no such entry; thrown by Storage.snapshot(): no snapshot is available now. */
+/** The log has no such entry. From Storage.snapshot(), it means that no snapshot is available yet. */
 export class UnavailableError extends ShoalError {
   constructor(what: string) {
     super('internal', `raft log: ${what} is not available`);
@@ -63,7 +63,7 @@ export class ConfChangeError extends ShoalError {
   }
 }
 
-/** A state that only a broken memory, disk or peer can cause: the member must stop. */
+/** Throws for a state that only broken memory, a broken disk or a broken peer can cause. The member must then stop. */
 export function broken(id: MemberId, what: string): never {
   throw new ShoalError('corrupted', `raft member ${id}: ${what}`);
 }

@@ -1,4 +1,4 @@
-/** The follower: handles its leader's messages, and forwards requests to it. */
+/** The follower role, which handles the leader's messages and forwards requests to the leader. */
 import { startElection } from './election.ts';
 import { ProposalDropped } from './errors.ts';
 import { handleAppend, handleHeartbeat, handleSnapshot } from './receive.ts';
@@ -26,11 +26,11 @@ export function stepFollower(core: CoreState, message: Message): void {
       if (core.lead !== 0) core.messages.push({ ...message, to: core.lead, term: core.term });
       return;
     case 'MsgForgetLeader':
-      // With lease-based reads the leader counts on this member not to elect another.
+      // With lease-based reads, the leader relies on this member not to elect another leader.
       if (core.config.readOnly !== 'lease-based') core.lead = 0;
       return;
     case 'MsgTimeoutNow':
-      // No pre-vote: the leader itself asked for it.
+      // Skips the pre-vote, because the leader itself requested the election.
       startElection(core, 'transfer');
       return;
     case 'MsgReadIndex':
@@ -47,7 +47,7 @@ function follow(core: CoreState, leader: number): void {
   core.lead = leader;
 }
 
-/** Keeps the sender, to which the leader responds. Sent without a term, as the leader's may have changed. */
+/** A forwarded message keeps its original sender, who gets the response. It has no term, because the leader's may have changed. */
 function forwarded(core: CoreState, message: Message): Message {
   return { ...message, to: core.lead, from: message.from === 0 ? core.id : message.from, term: 0 };
 }

@@ -6,12 +6,12 @@ import type { Message } from './types.ts';
 const noBytes = new Uint8Array(0);
 
 export function handleReadIndex(core: CoreState, request: Message): void {
-  // Until then its commit index may be lower than that of entries acknowledged before its term.
+  // Until the leader commits an entry of its own term, its commit index may lag behind entries acknowledged in earlier terms.
   if (hasCommittedInTerm(core)) startRead(core, request);
   else core.earlyReads.push(request);
 }
 
-/** To be called when the leader committed something. */
+/** Call this when the leader has committed an entry. */
 export function releaseEarlyReads(core: CoreState): void {
   if (core.earlyReads.length === 0 || !hasCommittedInTerm(core)) return;
   const requests = core.earlyReads;
@@ -19,7 +19,7 @@ export function releaseEarlyReads(core: CoreState): void {
   for (const request of requests) startRead(core, request);
 }
 
-/** A response to a heartbeat that carried a read count. */
+/** Handles the response to a heartbeat that carried a read count. */
 export function confirmReads(core: CoreState, answer: Message): void {
   if (core.config.readOnly !== 'safe' || answer.context === undefined || answer.context.length === 0) return;
   core.reads.acknowledge(answer.from, answer.context);

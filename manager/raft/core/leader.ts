@@ -27,7 +27,7 @@ export function becomeLeader(core: CoreState): void {
   if (own === undefined) broken(core.id, 'a member outside of the group cannot lead it');
   own.becomeReplicate();
   own.recentActive = true;
-  // Any unapplied entry may be a membership change, so none is accepted until all are applied.
+  // Any unapplied entry may be a membership change, so no new change is accepted until all entries are applied.
   core.pendingConfIndex = core.log.lastIndex;
   append(core, [{ type: 'normal', data: noBytes }]);
 }
@@ -47,7 +47,7 @@ export function tickLeader(core: CoreState): void {
   }
 }
 
-/** Entries were applied: leaves a joint configuration that ends by itself. */
+/** Leaves a joint configuration that is set to end automatically. Call this after entries were applied. */
 export function leaveJointWhenApplied(core: CoreState): void {
   if (core.role !== 'leader' || !core.membership.configuration.autoLeave) return;
   if (core.log.applied < core.pendingConfIndex) return;
@@ -55,12 +55,12 @@ export function leaveJointWhenApplied(core: CoreState): void {
   try {
     propose(core, [{ type: 'conf-change-v2', data }]);
   } catch (error) {
-    // Tried again with the next entry that is applied.
+    // A dropped proposal is retried when the next entry is applied.
     if (!(error instanceof ProposalDropped)) throw error;
   }
 }
 
-/** Entries were applied: reduces the uncommitted size, so that new proposals are accepted. */
+/** Reduces the uncommitted size after entries were applied, so that new proposals are accepted. */
 export function reduceUncommitted(core: CoreState, payloadBytes: number): void {
   core.uncommittedBytes = Math.max(0, core.uncommittedBytes - payloadBytes);
 }
@@ -98,11 +98,11 @@ function stepFromMember(core: CoreState, message: Message, progress: Progress): 
       if (progress.state !== 'snapshot') return;
       if (message.reject === true) progress.pendingSnapshot = 0;
       progress.becomeProbe();
-      // The member is still restoring the snapshot, or has just failed to: wait for a response or a heartbeat.
+      // The member is still restoring the snapshot, or the transfer has just failed. Wait for a response or a heartbeat.
       progress.flowPaused = true;
       return;
     case 'MsgUnreachable':
-      // Entries sent ahead were probably lost.
+      // The entries in flight were probably lost.
       if (progress.state === 'replicate') progress.becomeProbe();
       return;
     case 'MsgTransferLeader':
@@ -119,7 +119,7 @@ function append(core: CoreState, proposals: readonly Proposal[]): void {
     entries.push({ term: core.term, index: index + i, type, data });
   }
   const size = payloadSizeBytes(entries);
-  // With nothing pending a proposal of any size is accepted; empty ones always are.
+  // Empty proposals are always accepted, and so is a proposal of any size when nothing is uncommitted.
   if (core.uncommittedBytes > 0 && size > 0 && core.uncommittedBytes + size > core.maxUncommittedBytes) {
     throw new ProposalDropped(
       'too-much-uncommitted',
@@ -128,7 +128,7 @@ function append(core: CoreState, proposals: readonly Proposal[]): void {
   }
   core.uncommittedBytes += size;
   core.log.append(entries);
-  // Its own vote for the entries counts once they are durable.
+  // The leader's own acknowledgement of the entries counts only once they are durable.
   core.messagesAfterAppend.push({
     type: 'MsgAppResp',
     to: core.id,
@@ -190,7 +190,7 @@ function checkQuorum(core: CoreState): void {
 function handleRejection(core: CoreState, message: Message, progress: Progress): void {
   const hint = message.rejectHint ?? 0;
   const term = message.logTerm ?? 0;
-  // Skip the entries that can't match the follower's log, as the follower did for this one.
+  // Skips the entries that can't match the follower's log. The follower computed its hint in the same way.
   const probe = term > 0 ? core.log.findConflictByTerm(hint, term).index : hint;
   if (!progress.backOff(message.index ?? 0, probe)) return;
   if (progress.state === 'replicate') progress.becomeProbe();
@@ -198,14 +198,14 @@ function handleRejection(core: CoreState, message: Message, progress: Progress):
 }
 
 function handleAcknowledgement(core: CoreState, from: MemberId, index: number, progress: Progress): void {
-  // An outdated response has no news, except that it may end a probe.
+  // An outdated response is ignored, unless it ends a probe.
   if (!progress.acknowledge(index) && !(progress.match === index && progress.state === 'probe')) return;
   if (progress.state === 'probe') {
     progress.becomeReplicate();
   } else if (progress.state === 'replicate') {
     progress.inflights.freeUpTo(index);
   } else if (progress.match + 1 >= core.log.firstIndex) {
-    // Whichever snapshot the member restored, replication continues from there.
+    // Continue replication from the index that the member reported, whichever snapshot it restored.
     progress.becomeProbe();
     progress.becomeReplicate();
   }
@@ -217,7 +217,7 @@ function handleAcknowledgement(core: CoreState, from: MemberId, index: number, p
   }
   if (from === core.id) return;
   while (sendAppend(core, from, progress, false)) {
-    // The window has space again: fill it.
+    // The in-flight window has space again, so send more entries.
   }
   if (from === core.leadTransferee && progress.match === core.log.lastIndex) sendTimeoutNow(core, from);
 }

@@ -1,6 +1,6 @@
 /**
- * The member's log: the storage's entries, followed by those that are not durable yet, with the committed and
- * applied indexes. No call costs more than the entries it returns.
+ * The member's log: the stored entries, followed by entries that are not durable yet, with the committed and applied indexes. A
+ * call's cost depends only on the entries that it returns.
  */
 import { broken, CompactedError, UnavailableError } from './errors.ts';
 import type { Entry, MemberId, Snapshot, Storage } from './types.ts';
@@ -14,7 +14,7 @@ function varintBytes(value: number): number {
   return bytes;
 }
 
-/** The size of an entry for every limit in bytes: that of its protobuf encoding, as in etcd. */
+/** Returns an entry's size for all byte limits. As in etcd, this is the size of its protobuf encoding. */
 export function entrySizeBytes(entry: Entry): number {
   const data = entry.data.length;
   const payload = data === 0 ? 0 : 1 + varintBytes(data) + data;
@@ -35,7 +35,7 @@ export function payloadSizeBytes(entries: readonly Entry[]): number {
   return size;
 }
 
-/** How many of `entries`, of those from `from` to before `end`, fit into `maxBytes`: at least one, if there is one. */
+/** Returns how many entries in [from, end) fit into `maxBytes`. The result is at least 1 unless the range is empty. */
 export function countWithin(
   entries: readonly Entry[],
   maxBytes: number,
@@ -59,7 +59,7 @@ function limited(entries: readonly Entry[], maxBytes: number): readonly Entry[] 
 export class RaftLog {
   readonly unstable: Unstable;
   committed: number;
-  /** Returned by nextCommitted() to be applied; applied <= applying <= committed. */
+  /** The highest index that nextCommitted() has handed out; applied <= applying <= committed. */
   applying: number;
   applied: number;
   readonly #id: MemberId;
@@ -93,7 +93,7 @@ export class RaftLog {
     return this.term(index) ?? broken(this.#id, `the term of the last entry, ${index}, is not known`);
   }
 
-  /** The term of the entry at `index`; undefined when it is compacted or not there. */
+  /** Returns the term of the entry at `index`, or undefined when that entry is compacted or doesn't exist. */
   term(index: number): number | undefined {
     const term = this.unstable.term(index);
     if (term !== undefined) return term;
@@ -112,8 +112,8 @@ export class RaftLog {
   }
 
   /**
-   * Follower: appends `entries`, which follow the entry (previousTerm, previousIndex), and commits them up to
-   * `committed`. Returns the index of the last of them, or undefined if the logs differ before them.
+   * On a follower, appends `entries` after the entry (previousTerm, previousIndex), and commits up to `committed`. Returns the
+   * index of the last appended entry, or undefined if this log lacks that previous entry.
    */
   tryAppend(
     previousTerm: number,
@@ -129,7 +129,7 @@ export class RaftLog {
     return last;
   }
 
-  /** Appends `entries[from..]`, cutting off what differs. */
+  /** Appends `entries[from..]`, and truncates any conflicting entries. */
   append(entries: readonly Entry[], from = 0): void {
     const first = entries[from]?.index;
     if (first === undefined) return;
@@ -139,7 +139,7 @@ export class RaftLog {
     this.unstable.truncateAndAppend(entries, from);
   }
 
-  /** Position of the first entry that the log lacks or has with another term. */
+  /** Returns the position in `entries` of the first entry that is missing from the log or has a different term there. */
   #firstDifference(entries: readonly Entry[]): number {
     let at = 0;
     while (at < entries.length && this.matches(entries[at]!.term, entries[at]!.index)) at++;
@@ -147,8 +147,8 @@ export class RaftLog {
   }
 
   /**
-   * Where this log may still agree with one of which only the entry (term, index) is known: the highest
-   * index at or before `index` whose term is not above `term`, with its term (0 when not known).
+   * Finds where this log may still match another log that has the entry (term, index). Returns the highest index at or before
+   * `index` whose term is at most `term`, and that entry's term (0 if unknown).
    */
   findConflictByTerm(index: number, term: number): { readonly index: number; readonly term: number } {
     // Terms never decrease along a log, so this is a binary search.
@@ -168,25 +168,28 @@ export class RaftLog {
     if (index <= this.committed) return;
     const last = this.lastIndex;
     if (index > last) {
-      broken(this.#id, `entry ${index} is committed but the log ends at ${last}: was the log lost or cut?`);
+      broken(
+        this.#id,
+        `entry ${index} is committed but the log ends at ${last}: was the log lost or truncated?`,
+      );
     }
     this.committed = index;
   }
 
-  /** Leader: commits up to `index` if that is new and an entry of its own `term` (Raft paper, 5.4.2). */
+  /** On the leader, commits up to `index` if it is above the commit index and its entry is from `term` (Raft paper, 5.4.2). */
   tryCommit(term: number, index: number): boolean {
     if (term === 0 || index <= this.committed || !this.matches(term, index)) return false;
     this.commitTo(index);
     return true;
   }
 
-  /** Whether nextCommitted() has any; entries that are not durable yet count with `allowUnstable`. */
+  /** Whether nextCommitted() would return any entries. `allowUnstable` includes entries that are not durable yet. */
   hasNextCommitted(allowUnstable: boolean): boolean {
     if (this.#applyingPaused || this.unstable.snapshot !== undefined) return false;
     return this.applying < this.#appliable(allowUnstable);
   }
 
-  /** Committed entries to apply next: at least one, up to the limit on what is being applied. */
+  /** Returns the committed entries to apply next, up to the size limit for entries being applied, but at least one entry. */
   nextCommitted(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommitted(allowUnstable)) return [];
     const room = this.#maxApplyingBytes - this.#applyingBytes;
@@ -200,14 +203,14 @@ export class RaftLog {
   acceptApplying(index: number, sizeBytes: number, allowUnstable: boolean): void {
     this.applying = index;
     this.#applyingBytes += sizeBytes;
-    // If entries remain, the next one would exceed the limit.
+    // Pause if committed entries remain, because that means the next entry would exceed the size limit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#maxApplyingBytes || index < this.#appliable(allowUnstable);
   }
 
   appliedTo(index: number, sizeBytes: number): void {
     if (index > this.committed || index < this.applied) {
-      broken(this.#id, `applied ${index} lies outside of ${this.applied}..${this.committed}`);
+      broken(this.#id, `applied index ${index} is outside the range ${this.applied}..${this.committed}`);
     }
     this.applied = index;
     if (this.applying < index) this.applying = index;
@@ -215,13 +218,13 @@ export class RaftLog {
     this.#applyingPaused = this.#applyingBytes >= this.#maxApplyingBytes;
   }
 
-  /** Entries from `low` on, at least one if there is one; throws CompactedError. */
+  /** Returns the entries from `low` on, up to `maxBytes` but at least one if any exist. Throws CompactedError. */
   entriesFrom(low: number, maxBytes: number): readonly Entry[] {
     const end = this.lastIndex + 1;
     return low >= end ? [] : this.slice(low, end, maxBytes);
   }
 
-  /** Entries in [low, high), at least one unless that is empty; throws CompactedError. */
+  /** Returns the entries in [low, high), up to `maxBytes` but at least one unless the range is empty. Throws CompactedError. */
   slice(low: number, high: number, maxBytes: number): readonly Entry[] {
     if (low >= high) return [];
     if (low < this.firstIndex) throw new CompactedError(low);
@@ -240,7 +243,7 @@ export class RaftLog {
     return [...stable, ...rest];
   }
 
-  /** Whether an entry in [low, high) is a membership change. Reads all of them. */
+  /** Whether any entry in [low, high) is a membership change. Reads the whole range. */
   hasConfChange(low: number, high: number): boolean {
     for (let at = low; at < high; ) {
       const page = this.slice(at, high, this.#maxApplyingBytes);

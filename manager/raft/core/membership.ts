@@ -8,7 +8,7 @@ import { ConfChangeError } from './errors.ts';
 import { type InflightLimits, Inflights, Progress } from './progress.ts';
 import type { ConfChangeSingle, ConfChangeV2, ConfState, MemberId } from './types.ts';
 
-/** `progress` is in ascending order of members, and has all of them. Lists in `configuration` ascend. */
+/** `progress` has all members, in ascending order of id. The lists in `configuration` are sorted too. */
 export interface Membership {
   readonly configuration: ConfState;
   readonly progress: ReadonlyMap<MemberId, Progress>;
@@ -16,7 +16,7 @@ export interface Membership {
 
 export interface MembershipContext {
   readonly current: Membership;
-  /** The leader's last index: a new member is probed from there. */
+  /** The leader's last log index, from which a new member is probed. */
   readonly lastIndex: number;
   readonly limits: InflightLimits;
 }
@@ -53,7 +53,7 @@ export function changeMembership(context: MembershipContext, change: ConfChangeV
   return enterJoint(context, change.changes, change.transition !== 'explicit');
 }
 
-/** Enters a joint configuration of the present voters and those after `changes`. */
+/** Enters a joint configuration of the current voters and the voters that result from `changes`. */
 export function enterJoint(
   context: MembershipContext,
   changes: readonly ConfChangeSingle[],
@@ -61,10 +61,10 @@ export function enterJoint(
 ): Membership {
   const { configuration } = context.current;
   if (isJoint(configuration)) {
-    throw new ConfChangeError('already-joint', 'a membership change is under way; wait until it is done');
+    throw new ConfChangeError('already-joint', 'a membership change is in progress; wait until it is done');
   }
   if (configuration.voters.length === 0) {
-    throw new ConfChangeError('no-voters-yet', 'a group without voters cannot change jointly');
+    throw new ConfChangeError('no-voters-yet', 'a group without voters cannot enter a joint configuration');
   }
   const draft = draftOf(context.current);
   for (const voter of configuration.voters) draft.outgoing.add(voter);
@@ -73,10 +73,10 @@ export function enterJoint(
   return sealed(draft);
 }
 
-/** Leaves the joint configuration; voters that were to become learners become learners. */
+/** Exits the joint configuration, and turns the voters that were waiting for demotion into learners. */
 export function leaveJoint(context: MembershipContext): Membership {
   if (!isJoint(context.current.configuration)) {
-    throw new ConfChangeError('not-joint', 'no joint membership change is under way');
+    throw new ConfChangeError('not-joint', 'no joint membership change is in progress');
   }
   const draft = draftOf(context.current);
   for (const member of draft.learnersNext) {
@@ -92,11 +92,11 @@ export function leaveJoint(context: MembershipContext): Membership {
   return sealed(draft);
 }
 
-/** Changes at most one voter, and any learners, at once. */
+/** Applies changes without a joint configuration. They may affect any number of learners, but at most one voter. */
 export function simpleChange(context: MembershipContext, changes: readonly ConfChangeSingle[]): Membership {
   const { configuration } = context.current;
   if (isJoint(configuration)) {
-    throw new ConfChangeError('simple-while-joint', 'a joint membership change is under way');
+    throw new ConfChangeError('simple-while-joint', 'a joint membership change is in progress');
   }
   const draft = draftOf(context.current);
   applyChanges(context, draft, changes);
@@ -108,7 +108,7 @@ export function simpleChange(context: MembershipContext, changes: readonly ConfC
   return sealed(draft);
 }
 
-/** The membership of a snapshot or of a restart; throws ConfChangeError when it is not valid. */
+/** Rebuilds the membership from a snapshot or after a restart. Throws ConfChangeError when `state` is not valid. */
 export function restoreMembership(state: ConfState, lastIndex: number, limits: InflightLimits): Membership {
   const draft: Draft = {
     voters: new Set(state.voters),
@@ -186,7 +186,7 @@ function makeLearner(context: MembershipContext, draft: Draft, member: MemberId)
   if (progress.isLearner) return;
   remove(draft, member);
   draft.progress.set(member, progress);
-  // A voter of the outgoing configuration votes until that ends, and is a learner only from then on.
+  // A voter of the outgoing configuration keeps its vote, and becomes a learner only when the joint configuration ends.
   if (draft.outgoing.has(member)) {
     draft.learnersNext.add(member);
   } else {
@@ -235,18 +235,24 @@ function checkInvariants(draft: Draft): void {
     for (const member of set) insist(draft.progress.has(member), `member ${member} is not tracked`);
   }
   for (const member of draft.learnersNext) {
-    insist(draft.outgoing.has(member), `member ${member} is to become a learner but was no voter`);
-    insist(!draft.progress.get(member)!.isLearner, `member ${member} is to become a learner but is one`);
+    insist(draft.outgoing.has(member), `member ${member} is in learnersNext but is not an outgoing voter`);
+    insist(
+      !draft.progress.get(member)!.isLearner,
+      `member ${member} is in learnersNext but is already a learner`,
+    );
   }
   for (const member of draft.learners) {
     insist(
       !draft.outgoing.has(member) && !draft.voters.has(member),
       `member ${member} is both a learner and a voter`,
     );
-    insist(draft.progress.get(member)!.isLearner, `learner ${member} is not tracked as one`);
+    insist(
+      draft.progress.get(member)!.isLearner,
+      `learner ${member} is not marked as a learner in its progress`,
+    );
   }
   if (draft.outgoing.size === 0) {
-    insist(draft.learnersNext.size === 0, 'members are to become learners outside of a joint change');
-    insist(!draft.autoLeave, 'a group that is not joint is to be left');
+    insist(draft.learnersNext.size === 0, 'learnersNext must be empty outside of a joint configuration');
+    insist(!draft.autoLeave, 'autoLeave must be false outside of a joint configuration');
   }
 }

@@ -1,6 +1,6 @@
 /**
- * A Storage in memory: the member's stable log in front of its files, and the whole storage in tests. `firstIndex`
- * changes only by compact() and applySnapshot(); a snapshot created from the state machine leaves the entries.
+ * A Storage in memory. In production it mirrors the log's files; in tests it is the only storage. Only compact() and
+ * applySnapshot() change `firstIndex`. Creating a snapshot from the state machine removes no entries.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { CompactedError, UnavailableError } from './errors.ts';
@@ -16,7 +16,7 @@ const noSnapshot: Snapshot = {
 export class MemoryStorage implements Storage {
   #hardState: HardState = { term: 0, vote: 0, commit: 0 };
   #snapshot: Snapshot = noSnapshot;
-  /** The entry before the first one: only its index and term are known. */
+  /** The entry just before the first kept entry. Only its index and term are known. */
   #baseIndex = 0;
   #baseTerm = 0;
   #entries: Entry[] = [];
@@ -37,7 +37,7 @@ export class MemoryStorage implements Storage {
     return this.#baseIndex + this.#entries.length;
   }
 
-  /** Throws CompactedError before the base, UnavailableError after the end. */
+  /** Throws CompactedError for an index before the base entry, and UnavailableError for an index after the last entry. */
   term(index: number): number {
     if (index < this.#baseIndex) throw new CompactedError(index);
     if (index === this.#baseIndex) return this.#baseTerm;
@@ -49,12 +49,12 @@ export class MemoryStorage implements Storage {
     if (low <= this.#baseIndex) throw new CompactedError(low);
     if (high > this.lastIndex() + 1) throw new UnavailableError(`entry ${high - 1}`);
     const from = low - this.#baseIndex - 1;
-    // A member that lags far behind reads the rest of a long log again and again, and gets a small part each time.
+    // Count first and copy only that part, because a lagging member causes many small reads from a long log.
     const count = countWithin(this.#entries, maxBytes, from, high - this.#baseIndex - 1);
     return this.#entries.slice(from, from + count);
   }
 
-  /** The last snapshot applied or created; one with index 0 when there is none. */
+  /** Returns the last snapshot that was applied or created, or a snapshot with index 0 when there is none. */
   snapshot(): Snapshot {
     return this.#snapshot;
   }
@@ -74,7 +74,7 @@ export class MemoryStorage implements Storage {
     for (let i = from; i < entries.length; i++) this.#entries.push(entries[i]!);
   }
 
-  /** Removes the entries up to and including `index`; throws CompactedError if that was done before. */
+  /** Removes the entries up to and including `index`. Throws CompactedError if they are already removed. */
   compact(index: number): void {
     if (index <= this.#baseIndex) throw new CompactedError(index);
     const { term } = this.#at(index);
@@ -83,7 +83,7 @@ export class MemoryStorage implements Storage {
     this.#baseTerm = term;
   }
 
-  /** Replaces the log by a snapshot; throws ShoalError 'out-of-sequence' for one that is not newer. */
+  /** Replaces the log by a snapshot. Throws ShoalError 'out-of-sequence' unless it is newer than the stored snapshot. */
   applySnapshot(snapshot: Snapshot): void {
     const { index, term } = snapshot.metadata;
     this.#checkNewer(index);

@@ -1,11 +1,11 @@
 /**
- * The leader's view of one member's log, and how it sends to it: `probe` sends one message and waits, `replicate`
- * sends ahead of the responses within a window, `snapshot` sends nothing until the member has restored one. Nothing
- * is sent here; callers report what was.
+ * The leader's view of one member's log, and the mode of sending to that member. `probe` sends one message and waits. `replicate`
+ * sends within a window without waiting for responses. `snapshot` sends nothing until the member has restored a snapshot. This
+ * module sends nothing itself; callers report what they sent.
  */
 import type { ProgressStateName, ProgressStatus } from './types.ts';
 
-/** The limits of what may be in flight to one member. */
+/** Limits on the messages in flight to one member. */
 export interface InflightLimits {
   readonly messages: number;
   readonly bytes: number;
@@ -32,7 +32,7 @@ export class Inflights {
     return this.#count >= this.#limits.messages || this.#bytes >= this.#limits.bytes;
   }
 
-  /** `index` must not be below the last one added, and the window not be full. */
+  /** `index` must not be lower than the last added index, and the window must not be full. */
   add(index: number, sizeBytes: number): void {
     if (this.#count === this.#indexes.length) this.#grow();
     const at = (this.#start + this.#count) % this.#indexes.length;
@@ -73,22 +73,22 @@ export class Inflights {
   }
 }
 
-/** Invariant: 0 <= match < next. In `snapshot`, next is one past the snapshot's index. */
+/** The leader's view of one member's log. Invariant: 0 <= match < next. In state `snapshot`, next is the snapshot's index + 1. */
 export class Progress {
   /** The highest index known to be in the member's log. */
   match = 0;
-  /** The next entry to send; those between are in flight. */
+  /** The index of the next entry to send. Entries between `match` and `next` are in flight. */
   next: number;
   state: ProgressStateName = 'probe';
   /** Index of the snapshot in flight, 0 if none. */
   pendingSnapshot = 0;
   /** Whether a message came from the member since the last quorum check. */
   recentActive: boolean;
-  /** Nothing is sent until the member responds, if only to a heartbeat. */
+  /** While this is set, no entries are sent. Any response from the member clears it, even a response to a heartbeat. */
   flowPaused = false;
   isLearner: boolean;
   readonly inflights: Inflights;
-  /** The highest commit index that was sent; one below `next` is not sent twice. */
+  /** The highest commit index sent to the member, kept to avoid sending the same index twice. */
   #sentCommit = 0;
 
   constructor(next: number, isLearner: boolean, inflights: Inflights, recentActive: boolean) {
@@ -98,7 +98,7 @@ export class Progress {
     this.recentActive = recentActive;
   }
 
-  /** A copy for a membership draft; the window is shared, as only one of the two goes on. */
+  /** Returns a copy for a draft of the membership. The window is shared, because only one of the two objects stays in use. */
   copy(): Progress {
     const copy = new Progress(this.next, this.isLearner, this.inflights, this.recentActive);
     copy.match = this.match;
@@ -109,7 +109,7 @@ export class Progress {
     return copy;
   }
 
-  /** Resets the state of an earlier term. */
+  /** Discards the state from an earlier term. */
   restart(match: number, next: number): void {
     this.#enter('probe');
     this.match = match;
@@ -119,7 +119,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // A snapshot that was sent probably arrives: continue after it.
+    // A snapshot that was sent will probably arrive, so probing continues after its index.
     const sent = this.state === 'snapshot' ? this.pendingSnapshot : 0;
     this.#enter('probe');
     this.next = Math.max(this.match, sent) + 1;
@@ -138,7 +138,7 @@ export class Progress {
     this.#sentCommit = index;
   }
 
-  /** A MsgApp with `count` entries of `sizeBytes` bytes was sent, from `next` on. */
+  /** Records that a MsgApp was sent with `count` entries of `sizeBytes` bytes, starting at `next`. */
   sentEntries(count: number, sizeBytes: number): void {
     if (this.state === 'replicate') {
       if (count > 0) {
@@ -155,12 +155,12 @@ export class Progress {
     this.#sentCommit = index;
   }
 
-  /** Whether sending commit index `index` could increase the member's own. */
+  /** Whether sending the commit index `index` could raise the member's commit index. */
   canBumpCommit(index: number): boolean {
     return index > this.#sentCommit && this.#sentCommit < this.next - 1;
   }
 
-  /** The member acknowledged `index`; returns false if that is outdated. */
+  /** Records that the member acknowledged `index`. Returns false if the acknowledgement is outdated. */
   acknowledge(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -169,7 +169,10 @@ export class Progress {
     return true;
   }
 
-  /** The member rejected the MsgApp after `rejected`, proposing `hint`; returns false if that is outdated. */
+  /**
+   * Records that the member rejected the MsgApp that follows index `rejected`, and suggested `hint`. Returns false if the
+   * rejection is outdated.
+   */
   backOff(rejected: number, hint: number): boolean {
     if (this.state === 'replicate') {
       if (rejected <= this.match) return false;
@@ -177,7 +180,7 @@ export class Progress {
       this.#regressCommit();
       return true;
     }
-    // A probe is one message at a time: any other rejection is a late one.
+    // Only one probe is in flight at a time, so a rejection of any other index is outdated.
     if (this.next - 1 !== rejected) return false;
     this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
     this.#regressCommit();

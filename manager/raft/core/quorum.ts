@@ -1,20 +1,20 @@
 /**
- * Majorities, single and joint. In a joint group (Raft dissertation, 4.3) a decision needs a majority
- * of both halves; an empty half agrees with everything.
+ * Computes majorities for simple and joint configurations. In a joint configuration (Raft dissertation, 4.3) a decision needs a
+ * majority of both halves; an empty half agrees with everything.
  */
 import type { MemberId } from './types.ts';
 
 export type VoteResult = 'pending' | 'lost' | 'won';
 
-/** The index that a member is known to have; undefined when nothing came from it. */
+/** Returns the highest index that a member has acknowledged, or undefined when it has not responded. */
 export type AckedIndex = (member: MemberId) => number | undefined;
 
-/** The highest index that a majority of `voters` holds; Infinity without voters. */
+/** Returns the highest index that a majority of `voters` has acknowledged, or Infinity when there are no voters. */
 export function majorityCommitted(voters: readonly MemberId[], acked: AckedIndex): number {
   const count = voters.length;
   if (count === 0) return Number.POSITIVE_INFINITY;
   if (count === 1) return acked(voters[0]!) ?? 0;
-  // Sorted by insertion, highest first: the fastest way for so few members.
+  // Uses insertion sort, highest first, which is fastest for so few members.
   const sorted = new Array<number>(count);
   for (let i = 0; i < count; i++) {
     const index = acked(voters[i]!) ?? 0;
@@ -28,7 +28,7 @@ export function majorityCommitted(voters: readonly MemberId[], acked: AckedIndex
   return sorted[count >> 1]!;
 }
 
-/** The highest index that is committed in both halves; Infinity when both are empty. */
+/** Returns the highest index committed in both halves of a joint configuration, or Infinity when both are empty. */
 export function jointCommitted(
   incoming: readonly MemberId[],
   outgoing: readonly MemberId[],
@@ -38,7 +38,7 @@ export function jointCommitted(
   return outgoing.length === 0 ? index : Math.min(index, majorityCommitted(outgoing, acked));
 }
 
-/** The result of an election among `voters`; learners may vote too. Won without voters. */
+/** Returns the result of an election among `voters`. `votes` may include learners' votes. An election without voters is won. */
 export function majorityVote(voters: readonly MemberId[], votes: ReadonlyMap<MemberId, boolean>): VoteResult {
   const needed = (voters.length >> 1) + 1;
   let granted = 0;
@@ -52,7 +52,7 @@ export function majorityVote(voters: readonly MemberId[], votes: ReadonlyMap<Mem
   return granted + missing >= needed ? 'pending' : 'lost';
 }
 
-/** The result of an election that must be won in both halves. */
+/** Returns the result of an election in a joint configuration, which needs a majority in both halves. */
 export function jointVote(
   incoming: readonly MemberId[],
   outgoing: readonly MemberId[],

@@ -1,7 +1,7 @@
 /**
- * Linearizable reads without a log entry (Raft dissertation, 6.4): the leader notes its commit index, which is the
- * read index once a majority responds to a heartbeat sent after that. Requests are counted; a heartbeat carries the
- * count so far, and its response confirms every read up to it.
+ * Linearizable reads without a log entry (Raft dissertation, 6.4). The leader notes its commit index, which becomes the read
+ * index once a majority responds to a later heartbeat. Requests are numbered. A heartbeat carries the latest number, and its
+ * response confirms every read up to that number.
  */
 import { jointCommitted } from './quorum.ts';
 import type { ConfState, MemberId, Message } from './types.ts';
@@ -9,7 +9,7 @@ import type { ConfState, MemberId, Message } from './types.ts';
 export interface PendingRead {
   /** The original MsgReadIndex. */
   readonly request: Message;
-  /** The leader's commit index at that time. */
+  /** The leader's commit index when the request arrived. */
   readonly index: number;
 }
 
@@ -40,12 +40,12 @@ export class ReadIndexQueue {
     this.#pending.push({ request, index: commitIndex });
   }
 
-  /** The context of heartbeats whose responses confirm every pending read; undefined without pending reads. */
+  /** Returns the heartbeat context whose acknowledgement confirms all pending reads, or undefined when no reads are pending. */
   heartbeatContext(): Uint8Array | undefined {
     return this.#pending.length === 0 ? undefined : encodeCount(this.#confirmed + this.#pending.length);
   }
 
-  /** `member` responded to a heartbeat that carried `context`. */
+  /** Records that `member` responded to a heartbeat that carried `context`. */
   acknowledge(member: MemberId, context: Uint8Array): void {
     const count = decodeCount(context);
     if (count > (this.#acks.get(member) ?? 0)) this.#acks.set(member, count);

@@ -1,9 +1,9 @@
-/** How every member handles the messages of its term's leader. */
+/** Handles the messages that a member receives from the leader of its term. */
 import { restoreMembership } from './membership.ts';
 import type { CoreState } from './state.ts';
 import type { Message, Snapshot } from './types.ts';
 
-/** Responds to the leader, once the entries before are durable. */
+/** Responds to the leader once all earlier entries are durable. */
 function respond(core: CoreState, to: number, index: number): void {
   core.messagesAfterAppend.push({ type: 'MsgAppResp', to, from: core.id, term: core.term, index });
 }
@@ -21,7 +21,7 @@ export function handleAppend(core: CoreState, message: Message): void {
     respond(core, message.from, last);
     return;
   }
-  // Suggest the last index where the logs may agree, so that the leader skips whole terms, not entries.
+  // Suggest the last index at which the logs may agree, so that the leader can skip whole terms instead of single entries.
   const hint = log.findConflictByTerm(Math.min(index, log.lastIndex), logTerm);
   core.messagesAfterAppend.push({
     type: 'MsgAppResp',
@@ -47,10 +47,7 @@ export function handleHeartbeat(core: CoreState, message: Message): void {
   });
 }
 
-/**
- * A snapshot that arrives while committed entries are being applied waits until they are: it replaces the
- * membership, which one of them may change as well (see step.ts).
- */
+/** Defers a snapshot while committed entries are being applied, because both may change the membership (see step.ts). */
 export function handleSnapshot(core: CoreState, message: Message): void {
   if (core.log.applied < core.log.applying) {
     core.waitingSnapshot = message;
@@ -61,8 +58,8 @@ export function handleSnapshot(core: CoreState, message: Message): void {
 }
 
 /**
- * Replaces log and membership by the snapshot's; returns false for an old snapshot. Unlike etcd's raft it accepts
- * one without this member: that may be older than the entry that adds it, which then follows.
+ * Replaces the log and the membership from a snapshot; returns false for an old snapshot. Unlike etcd's raft, it accepts a
+ * snapshot that lacks this member, because the entry that adds the member may follow the snapshot.
  */
 function restore(core: CoreState, snapshot: Snapshot): boolean {
   const { index, term, confState } = snapshot.metadata;

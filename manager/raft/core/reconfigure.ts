@@ -18,7 +18,7 @@ export function reconfigure(core: CoreState, change: ConfChangeV2): ConfState {
     if (core.config.stepDownOnRemoval === true) core.becomeFollower(core.term, 0);
     return configuration;
   }
-  // A smaller quorum may commit more entries; and new members need not wait for the next heartbeat.
+  // A smaller quorum may commit more entries. New members also get entries now, without waiting for the next heartbeat.
   if (advanceCommit(core)) {
     releaseEarlyReads(core);
     broadcastAppend(core);

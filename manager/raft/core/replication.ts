@@ -1,4 +1,4 @@
-/** The leader's messages to one member or all of them. */
+/** Sends the leader's appends, snapshots and heartbeats to the members. */
 import { CompactedError } from './errors.ts';
 import { payloadSizeBytes } from './log.ts';
 import type { Progress } from './progress.ts';
@@ -6,7 +6,7 @@ import { jointCommitted } from './quorum.ts';
 import type { CoreState } from './state.ts';
 import type { Entry, MemberId, Message } from './types.ts';
 
-/** Entries read once, for all members that are sent the same. */
+/** Entries that are read once and shared by all members that need the same range. */
 export interface SharedEntries {
   low: number;
   entries: readonly Entry[];
@@ -65,7 +65,7 @@ function readEntries(core: CoreState, low: number, shared?: SharedEntries): read
   }
 }
 
-/** A member that was inactive recently gets none: it could not receive it, and snapshots are large. */
+/** Sends no snapshot to a member that was recently inactive, because it probably couldn't receive it and snapshots are large. */
 function sendSnapshot(core: CoreState, to: MemberId, progress: Progress): boolean {
   if (!progress.recentActive) return false;
   const snapshot = core.log.snapshot();
@@ -82,7 +82,7 @@ export function broadcastAppend(core: CoreState): void {
   }
 }
 
-/** Heartbeats never carry a commit index above the member's known last index. */
+/** Sends heartbeats. Each carries a commit index no higher than the receiver's last acknowledged index. */
 export function broadcastHeartbeat(core: CoreState): void {
   const context = core.reads.heartbeatContext();
   for (const [to, progress] of core.membership.progress) {

@@ -1,6 +1,6 @@
 /**
- * A member's state, its outgoing messages, and its return to the follower role. The roles (leader.ts, election.ts,
- * follower.ts) decide; this file only stores.
+ * Holds a member's state and outgoing messages, and resets it to the follower role. The decisions are in leader.ts, election.ts
+ * and follower.ts.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { broken } from './errors.ts';
@@ -47,22 +47,22 @@ export class CoreState {
   heartbeatElapsed = 0;
   randomizedElectionTicks = 0;
 
-  /** Leader: the member that leadership is being transferred to, 0 if none. Proposals are refused meanwhile. */
+  /** The member to which this leader is transferring leadership, or 0. Proposals are refused during a transfer. */
   leadTransferee: MemberId = 0;
-  /** Leader: index of the last membership change that may not be applied yet; no other is accepted before it is. */
+  /** On the leader: the index of the last membership change that may be unapplied. No other change is accepted until it is applied. */
   pendingConfIndex = 0;
-  /** Leader: payload bytes of entries appended and not applied yet; an underestimate. */
+  /** The leader's estimate of the payload bytes that are appended but not applied yet. It may be too low. */
   uncommittedBytes = 0;
   reads: ReadIndexQueue;
-  /** Leader: reads requested before its first commit in this term. */
+  /** Reads that the leader received before its first commit in this term. */
   earlyReads: Message[] = [];
 
-  /** Follower: a MsgSnap that came while entries were being applied. */
+  /** A MsgSnap that this follower deferred, because it arrived while entries were being applied. */
   waitingSnapshot: Message | undefined;
 
-  /** May leave at once. */
+  /** Messages that can be sent at once. */
   messages: Message[] = [];
-  /** Sent once everything before them is durable; some are for this member itself. */
+  /** Messages that are sent only once all earlier writes are durable. Some are addressed to this member itself. */
   messagesAfterAppend: Message[] = [];
   readStates: ReadState[] = [];
 
@@ -85,7 +85,7 @@ export class CoreState {
     this.becomeFollower(this.term, 0);
   }
 
-  /** Entries in a snapshot, or applied by the state machine, were committed, whatever the hard state says. */
+  /** Loads the hard state. Entries in a snapshot or already applied count as committed, even if its commit index is lower. */
   #load({ term, vote, commit }: HardState, applied: number): void {
     const committed = Math.max(commit, applied, this.log.committed);
     const last = this.log.lastIndex;

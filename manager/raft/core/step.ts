@@ -1,4 +1,4 @@
-/** Handles every incoming message: the rules about terms (Raft paper, 5.1), then the role's own. */
+/** Handles every incoming message: first by the rules about terms (Raft paper, 5.1), then by the rules of the member's role. */
 import { assertNever } from '../../../proto/runtime/errors.ts';
 import { handleVoteRequest, isTransfer, stepCandidate } from './election.ts';
 import { stepFollower } from './follower.ts';
@@ -7,25 +7,25 @@ import { entriesSizeBytes, payloadSizeBytes } from './log.ts';
 import type { CoreState } from './state.ts';
 import type { Entry, Message, Snapshot } from './types.ts';
 
-/** What was being written when the member was in `term`. */
+/** Describes a write to storage that the member began in `term`. */
 export interface Written {
   readonly term: number;
-  /** The log's end at that time, if any of it was not durable. */
+  /** The log's last entry when the write began; undefined if all entries were already durable. */
   readonly stable: { readonly term: number; readonly index: number } | undefined;
   readonly snapshot: Snapshot | undefined;
 }
 
-/** A write is durable. */
+/** Records that a write has become durable. */
 export function written(state: CoreState, { term, stable, snapshot }: Written): void {
-  // In a later term, entries may have been replaced, and replaced again by ones that look the same, with
-  // writes under way that do not: they are reported again with what was written in that term.
+  // Ignore a write from an earlier term. Its entries may have been replaced twice, so that they look identical again while a
+  // write in progress still holds the other version. A write in the current term will report the entries again.
   if (stable !== undefined && term === state.term) state.log.unstable.stableTo(stable.term, stable.index);
   if (snapshot === undefined) return;
   state.log.unstable.stableSnapshot(snapshot.metadata.index);
   appliedTo(state, snapshot.metadata.index, 0);
 }
 
-/** Committed entries that were returned to the caller are applied. */
+/** Records that the caller has applied the committed entries that it received. */
 export function applied(state: CoreState, entries: readonly Entry[]): void {
   const last = entries.at(-1);
   if (last === undefined) return;
@@ -42,7 +42,7 @@ function appliedTo(state: CoreState, index: number, sizeBytes: number): void {
   leaveJointWhenApplied(state);
 }
 
-/** Handles a message from another member or this one. Throws ProposalDropped. */
+/** Handles a message from another member or from this member. Throws ProposalDropped. */
 export function step(state: CoreState, message: Message): void {
   if (message.term > state.term) {
     if (!meetLaterTerm(state, message)) return;
@@ -84,32 +84,28 @@ export function stepRole(state: CoreState, message: Message): void {
   }
 }
 
-/** Adopts the message's later term if it proves that there is one; returns whether to continue with the message. */
+/** Adopts a message's later term if the message proves that this term has begun. Returns whether to go on handling the message. */
 function meetLaterTerm(state: CoreState, message: Message): boolean {
   const { type } = message;
   if (type === 'MsgVote' || type === 'MsgPreVote') {
-    // With a lease, votes are refused within an election timeout of the leader's last message (dissertation,
-    // 4.2.3).
+    // During the leader's lease, an election timeout after its last message, votes are refused (Raft dissertation, 4.2.3).
     const inLease =
       state.config.checkQuorum && state.lead !== 0 && state.electionElapsed < state.config.electionTicks;
     if (inLease && !isTransfer(message)) return false;
   }
-  // Pre-votes are about a term that may never come; a refusal of one carries a term that has.
+  // Pre-votes carry a future term that may never begin. Only a rejected pre-vote carries a term that has begun.
   if (type === 'MsgPreVote' || (type === 'MsgPreVoteResp' && message.reject !== true)) return true;
   const isLeaders = type === 'MsgApp' || type === 'MsgHeartbeat' || type === 'MsgSnap';
   state.becomeFollower(message.term, isLeaders ? message.from : 0);
   return true;
 }
 
-/**
- * Notifies a leader or a pre-candidate of an earlier term about this one, as it would be blocked without a
- * response.
- */
+/** Sends the current term to a leader or pre-candidate of an earlier term, which would be stuck without a response. */
 function answerEarlierTerm(state: CoreState, message: Message): void {
   const { type, from: to } = message;
   const { checkQuorum, preVote } = state.config;
   if ((checkQuorum || preVote) && (type === 'MsgHeartbeat' || type === 'MsgApp')) {
-    // A member that lost an election is ahead of the leader's term, and would ignore its messages forever.
+    // A member that lost an election has a higher term than the leader. Without this response it would ignore the leader forever.
     state.messagesAfterAppend.push({ type: 'MsgAppResp', to, from: state.id, term: state.term });
   } else if (type === 'MsgPreVote') {
     state.messagesAfterAppend.push({

@@ -13,18 +13,18 @@ export interface Entry {
   readonly term: number;
   readonly index: number;
   readonly type: EntryType;
-  /** Opaque for `normal`; the encoding of a ConfChangeV2 otherwise (see encodeConfChange). */
+  /** Opaque data in a `normal` entry, and otherwise an encoded ConfChangeV2 (see encodeConfChange). */
   readonly data: Uint8Array;
 }
 
-/** What must survive a restart besides the entries. */
+/** The state that must survive a restart, besides the log entries. */
 export interface HardState {
   readonly term: number;
   readonly vote: MemberId;
   readonly commit: number;
 }
 
-/** Who is in the group; `outgoing` is not empty only during a joint change. */
+/** The group's members. `outgoing` is empty except during a joint change. */
 export interface ConfState {
   readonly voters: readonly MemberId[];
   readonly votersOutgoing: readonly MemberId[];
@@ -70,7 +70,7 @@ export type MessageType =
   | 'MsgStorageApply'
   | 'MsgStorageApplyResp';
 
-/** One message between members. Absent numbers are 0, absent lists empty, absent flags false. */
+/** A message between members. Absent numbers count as 0, absent lists as empty, and absent flags as false. */
 export interface Message {
   readonly type: MessageType;
   readonly to: MemberId;
@@ -85,9 +85,9 @@ export interface Message {
   readonly snapshot?: Snapshot;
   readonly reject?: boolean;
   readonly rejectHint?: number;
-  /** Request context of read-index, or 'CampaignTransfer' marks; opaque. */
+  /** Opaque data: the context of a read-index request, or the mark 'CampaignTransfer'. */
   readonly context?: Uint8Array;
-  /** Of MsgStorageAppend and MsgStorageApply: to be delivered, to others or back, once that is done. */
+  /** Used in MsgStorageAppend and MsgStorageApply: the messages to deliver, to other members or to this member, once the work is done. */
   readonly responses?: readonly Message[];
 }
 
@@ -98,13 +98,16 @@ export interface ConfChangeSingle {
   readonly member: MemberId;
 }
 
-/** auto: simple when one change suffices, else joint and left by itself; implicit/explicit: joint. */
+/**
+ * `auto` uses a simple change if possible, and otherwise a joint configuration that is left automatically. `implicit` and
+ * `explicit` always use a joint configuration.
+ */
 export type ConfChangeTransition = 'auto' | 'implicit' | 'explicit';
 
 export interface ConfChangeV2 {
   readonly transition: ConfChangeTransition;
   readonly changes: readonly ConfChangeSingle[];
-  /** Opaque to the core: the members' addresses, for the layer above. */
+  /** Data that the core doesn't interpret. The layer above stores the members' addresses here. */
   readonly context: Uint8Array;
 }
 
@@ -122,15 +125,15 @@ export interface ReadState {
   readonly context: Uint8Array;
 }
 
-/** A batch of work for the caller, in the order of its fields; see the head of this file. */
+/** A batch of work that the caller handles in the order of the fields; see the comment at the top of this file. */
 export interface Ready {
   readonly softState: SoftState | undefined;
-  /** Only when it changed. */
+  /** The new hard state; undefined when it has not changed. */
   readonly hardState: HardState | undefined;
   readonly readStates: readonly ReadState[];
-  /** To be made durable before `messages` are sent (the leader's own MsgApp may go out at once). */
+  /** Entries to make durable before `messages` are sent. Only the leader's MsgApp may be sent earlier. */
   readonly entries: readonly Entry[];
-  /** To be made durable and restored by the state machine, in place of everything before it. */
+  /** A snapshot to make durable and restore into the state machine. It replaces all earlier entries. */
   readonly snapshot: Snapshot | undefined;
   readonly committedEntries: readonly Entry[];
   readonly messages: readonly Message[];
@@ -149,7 +152,7 @@ export interface ProgressStatus {
   readonly recentActive: boolean;
   readonly paused: boolean;
   readonly inflight: number;
-  /** No more may be sent ahead until something is acknowledged. */
+  /** Whether the window is full, so that no more entries may be sent until the member acknowledges some. */
   readonly inflightFull: boolean;
   readonly isLearner: boolean;
 }
@@ -164,21 +167,21 @@ export interface CoreStatus {
   readonly role: RoleName;
   readonly leadTransferee: MemberId;
   readonly configuration: ConfState;
-  /** Empty unless leader. In ascending order of member. */
+  /** Each member's progress, in ascending order of id. Empty unless this member is the leader. */
   readonly progress: ReadonlyMap<MemberId, ProgressStatus>;
 }
 
 /**
- * The stable log as the core reads it, synchronously from memory. Errors are thrown as CompactedError and
- * UnavailableError (core/log.ts); snapshot() throws the latter when none is available yet.
+ * The durable log, which the core reads synchronously from memory. Methods throw CompactedError and UnavailableError
+ * (core/log.ts). snapshot() throws UnavailableError when no snapshot is available yet.
  */
 export interface Storage {
   initialState(): { hardState: HardState; confState: ConfState };
-  /** Entries in [low, high), at least one, then up to maxBytes in all. */
+  /** Returns the entries in [low, high), up to `maxBytes` in total but at least one. */
   entries(low: number, high: number, maxBytes: number): readonly Entry[];
   term(index: number): number;
   lastIndex(): number;
-  /** Index of the first entry still in the log: one past the snapshot it starts from. */
+  /** Returns the index of the log's first entry, which directly follows the snapshot that the log starts from. */
   firstIndex(): number;
   snapshot(): Snapshot;
 }
@@ -189,7 +192,7 @@ export interface CoreConfig {
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
   readonly storage: Storage;
-  /** Index up to which the state machine has applied; 0 for a fresh one. */
+  /** The last index that the state machine has applied; 0 for an empty state machine. */
   readonly applied: number;
   readonly maxSizePerMessageBytes: number;
   readonly maxCommittedSizePerReadyBytes: number;
@@ -199,24 +202,21 @@ export interface CoreConfig {
   readonly checkQuorum: boolean;
   readonly preVote: boolean;
   readonly readOnly: 'safe' | 'lease-based';
-  /** A number in [0, 1) for the randomized election timeout. */
+  /** Returns a random number in [0, 1) for the election timeout. */
   readonly random: () => number;
   readonly disableConfChangeValidation?: boolean;
   readonly stepDownOnRemoval?: boolean;
-  /**
-   * A member that rejects a pre-vote because its own log has more entries campaigns itself, without waiting for its
-   * timeout.
-   */
+  /** If set, a member that rejects a pre-vote because its own log has more entries campaigns at once, without waiting for a timeout. */
   readonly replacesOutdatedCandidates?: boolean;
   /**
-   * A Ready's work comes as messages to `appendThread` and `applyThread` (core/core.ts) that are handled in order,
-   * each thread at its own speed, and whose responses are then delivered; advance() is not used.
+   * If set, a Ready's work comes as messages to `appendThread` and `applyThread` (core/core.ts). Each thread handles its messages
+   * in order and at its own speed, and then delivers their responses. advance() is not used.
    */
   readonly asyncStorageWrites?: boolean;
   readonly disableProposalForwarding?: boolean;
 }
 
-/** The core's interface, as etcd's RawNode. Methods throw ProposalDropped or StepError (core/core.ts). */
+/** The core's interface, modelled on etcd's RawNode. Methods throw ProposalDropped or StepError (core/core.ts). */
 export interface RawNode {
   tick(): void;
   campaign(): void;
@@ -227,7 +227,7 @@ export interface RawNode {
   step(message: Message): void;
   hasReady(): boolean;
   ready(): Ready;
-  /** The last Ready was handled completely. Not used with asyncStorageWrites. */
+  /** Reports that the last Ready was handled completely. Not used with asyncStorageWrites. */
   advance(): void;
   status(): CoreStatus;
   reportUnreachable(member: MemberId): void;

@@ -11,9 +11,9 @@ export class Unstable {
   #snapshot: Snapshot | undefined;
   #snapshotInProgress = false;
   #entries: Entry[] = [];
-  /** Index of the first entry in `#entries`, or of the one that will be. */
+  /** Index of the first entry in `#entries`, or of the next entry if the list is empty. */
   #offset: number;
-  /** Entries before this index are in progress. */
+  /** Entries before this index have been handed out in a Ready and are being written. */
   #inProgress: number;
 
   constructor(id: MemberId, offset: number) {
@@ -38,13 +38,13 @@ export class Unstable {
     return this.#offset + this.#entries.length > this.#inProgress;
   }
 
-  /** The last index, if this part of the log has one. */
+  /** The last index in the unstable part of the log; undefined when that part is empty. */
   get lastIndex(): number | undefined {
     if (this.#entries.length > 0) return this.#offset + this.#entries.length - 1;
     return this.#snapshot?.metadata.index;
   }
 
-  /** The term of the entry at `index`, if it is here. */
+  /** Returns the term of the entry at `index`, or undefined when it is not in the unstable part. */
   term(index: number): number | undefined {
     if (index >= this.#offset) return this.#entries[index - this.#offset]?.term;
     const metadata = this.#snapshot?.metadata;
@@ -55,7 +55,7 @@ export class Unstable {
     return this.#entries[index - this.#offset];
   }
 
-  /** Entries to be made durable that were not returned yet. */
+  /** Returns the unstable entries that no Ready has included yet. */
   nextEntries(): readonly Entry[] {
     return this.hasNextEntries ? this.#entries.slice(this.#inProgress - this.#offset) : [];
   }
@@ -64,13 +64,13 @@ export class Unstable {
     return this.#snapshotInProgress ? undefined : this.#snapshot;
   }
 
-  /** All present entries were returned. */
+  /** Marks all current entries as handed out in a Ready. */
   acceptInProgress(): void {
     this.#inProgress = this.#offset + this.#entries.length;
     if (this.#snapshot !== undefined) this.#snapshotInProgress = true;
   }
 
-  /** The log up to the entry (term, index) is durable; does nothing if that entry was replaced since. */
+  /** Records that the log is durable up to the entry (term, index). Does nothing if that entry has since been replaced. */
   stableTo(term: number, index: number): void {
     if (index < this.#offset || this.#entries[index - this.#offset]?.term !== term) return;
     const stable = index + 1 - this.#offset;
@@ -85,7 +85,7 @@ export class Unstable {
     this.#snapshotInProgress = false;
   }
 
-  /** Continues after a snapshot. */
+  /** Discards all entries and restarts the log after `snapshot`. */
   restore(snapshot: Snapshot): void {
     this.#offset = snapshot.metadata.index + 1;
     this.#inProgress = this.#offset;
@@ -112,7 +112,7 @@ export class Unstable {
     for (let i = from; i < entries.length; i++) this.#entries.push(entries[i]!);
   }
 
-  /** A copy of the entries in [low, high), which must be here. */
+  /** Returns a copy of the entries in [low, high), which must all be in the unstable part. */
   slice(low: number, high: number): readonly Entry[] {
     return this.#entries.slice(low - this.#offset, high - this.#offset);
   }

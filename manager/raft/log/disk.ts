@@ -13,18 +13,13 @@ export interface Disk {
   create(name: string): Promise<AppendFile>;
   /** Opens an existing file for appending, truncated to its first `keepBytes`. */
   reopen(name: string, keepBytes: number): Promise<AppendFile>;
-  /**
-   * Replaces a whole file, given at once or in pieces, atomically: after a crash it has the old content or the new
-   * one.
-   */
+  /** Atomically replaces a whole file, so that after a crash it has either the old or the new content. */
   replace(name: string, data: Uint8Array | readonly Uint8Array[]): Promise<void>;
-  /**
-   * Like replace, for a large file that a worker thread seals and writes. Absent on disks without worker threads.
-   */
+  /** Like replace, but a worker thread encrypts and writes the large file. Absent on disks without worker threads. */
   replaceSealed?(name: string, file: SealedFile): Promise<void>;
   /**
-   * Reads and opens a file of replaceSealed in a worker thread; undefined for a small file, which is read as
-   * quickly in this one.
+   * Reads and decrypts a file written by replaceSealed in a worker thread. Returns undefined for a small file, which the calling
+   * thread reads just as quickly.
    */
   readSealed?(name: string, job: OpeningJob): Promise<PartialBuffer | undefined>;
   remove(name: string): Promise<void>;
@@ -32,8 +27,8 @@ export interface Disk {
 
 export interface AppendFile {
   /**
-   * Returns undefined when the bytes are durable already; otherwise they are when the promise resolves. Never
-   * throws. One call at a time.
+   * Returns undefined when the bytes are already durable, and otherwise a promise that resolves once they are. Never throws
+   * synchronously. Calls must not overlap.
    */
   append(data: Uint8Array): Promise<void> | undefined;
   close(): Promise<void>;

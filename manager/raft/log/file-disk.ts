@@ -1,12 +1,11 @@
 /**
  * The Disk on a real file system: one flat directory of files that only their owner can read.
  *
- * Bytes survive a power cut once the promise of their write has resolved. Appends use a handle opened with O_DSYNC,
- * so write and flush are one call: inline while the disk is quick (flush-policy.ts), otherwise in the thread pool.
+ * Bytes survive a power cut once the promise of their write has resolved. Appends use a handle opened with O_DSYNC, so write and
+ * flush are one call. That call runs inline while the disk is fast (flush-policy.ts), and otherwise in the thread pool.
  *
- * The log's flushes don't use O_DIRECT, although they take a fifth less CPU time with it: other flushes of
- * the same file go through the page cache, and an old cached page could be written over acknowledged entries. It
- * would need every flush done that way.
+ * O_DIRECT would save a fifth of a flush's CPU time, but is safe only if every flush uses it. Other flushes of the same file go
+ * through the page cache, and an old cached page could overwrite acknowledged entries.
  */
 import { constants, writeSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, readFile, rm, stat } from 'node:fs/promises';
@@ -21,12 +20,11 @@ import { writeSealedInWorker } from './sealed-file-writer.ts';
 
 const ownerOnly = 0o600;
 const paddingBytes = 2 ** 20;
-/** Larger writes are slow on any disk. */
+/** Larger writes are slow on any disk, so they always use the thread pool. */
 const largestInlineBytes = 256 * 1024;
 /**
- * After a large file was written or removed, the file system writes to the disk again with its next journal commit
- * (ext4: every 5 s), as does the discard of its freed space where that is enabled. Flushes were seen to wait 60 ms
- * for it.
+ * Writing or removing a file of this size causes more disk writes at the file system's next journal commit (every 5 s on ext4),
+ * and when the freed space is discarded. Log flushes were measured to wait 60 ms for those writes.
  */
 const largeFileBytes = 2 ** 25;
 const journalMs = 7_000;
@@ -73,19 +71,19 @@ export async function openDisk(folder: string, clock: Clock): Promise<Disk> {
   };
 }
 
-/** What the files of one disk share. */
+/** State shared by all files of one disk. */
 interface DiskState {
   readonly clock: Clock;
   readonly flushPolicy: FlushPolicy;
   /** How many files other than the log are being written or removed. */
   filesInProgress: number;
-  /** When the last large file no longer affects flushes, on the monotonic clock. */
+  /** The monotonic time after which the last large write or removal no longer slows down flushes. */
   settledAtMs: number;
 }
 
 /**
- * Runs `work`, which writes or removes a file of `bytes` bytes. The log's flushes may have to wait 50 ms and longer
- * for it, so they go to the thread pool meanwhile.
+ * Runs `work`, which writes or removes a file of `bytes` bytes. That can delay the log's flushes by 50 ms or more, so they use
+ * the thread pool meanwhile.
  */
 async function withFlushesInPool(state: DiskState, bytes: number, work: () => Promise<void>): Promise<void> {
   state.filesInProgress += 1;
@@ -101,7 +99,7 @@ function lengthOf(data: Uint8Array | readonly Uint8Array[]): number {
   return data instanceof Uint8Array ? data.length : data.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** Keeps the first `keepBytes` of an existing file; without them it creates an empty one. */
+/** Keeps the first `keepBytes` of an existing file. Without `keepBytes`, creates an empty file. */
 function openForAppending(
   path: string,
   keepBytes: number | undefined,
@@ -122,9 +120,8 @@ function openForAppending(
 }
 
 /**
- * A file with zeros written ahead of its end in the background. A flush into space that is allocated already need
- * not make a change of the file's size durable as well, which costs as much again. The zeros are cut off on close;
- * after a crash they are still there.
+ * A file that is preallocated with zeros in the background. A flush into allocated space need not persist a new file size, which
+ * would double the flush's cost. The zeros are truncated on close, but remain after a crash.
  */
 class PaddedFile implements AppendFile {
   readonly #handle: FileHandle;
@@ -173,7 +170,7 @@ class PaddedFile implements AppendFile {
   }
 
   async #appendInPool(data: Uint8Array): Promise<void> {
-    // Zeros that are being written must not overwrite this data.
+    // Wait for padding in progress, so that its zeros don't overwrite this data.
     if (this.#padding !== undefined && this.#endBytes + data.length > this.#paddedBytes) await this.#padding;
     const { clock, flushPolicy } = this.#state;
     const beganMs = clock.monotonicMs();
@@ -202,7 +199,7 @@ class PaddedFile implements AppendFile {
 
   async close(): Promise<void> {
     await this.#padding;
-    // Not needed for correctness: readers ignore the zeros.
+    // Truncating is not needed for correctness, because readers ignore the zeros.
     await this.#handle.truncate(this.#endBytes).catch(() => {});
     await this.#handle.close();
   }
@@ -213,7 +210,7 @@ class PaddedFile implements AppendFile {
       await this.#handle.write(zeros, 0, paddingBytes, from);
       this.#paddedBytes = from + paddingBytes;
     } catch {
-      // Without space for zeros the file grows with each write instead.
+      // If the disk has no space for padding, the file grows with each write instead.
       this.#canPad = false;
     } finally {
       this.#padding = undefined;
@@ -229,7 +226,7 @@ async function withDiskFullError<T>(path: string, action: () => Promise<T>): Pro
   }
 }
 
-/** A ShoalError 'disk-full' that says what is full; any other error unchanged. */
+/** Converts an out-of-space error to a ShoalError 'disk-full' that says what is full. Returns other errors unchanged. */
 function describeDiskFull(path: string, error: unknown): unknown {
   const code = (error as NodeJS.ErrnoException).code;
   if (code !== 'ENOSPC' && code !== 'EDQUOT') return error;

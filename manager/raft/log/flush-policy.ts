@@ -1,40 +1,36 @@
 /**
- * Decides whether a flush is done inline, blocking the event loop, or in the thread pool. The way through the pool
- * costs more than a quick flush, and several times as much on busy processors; but a slow disk must not block
- * everything else that this thread does.
+ * Decides whether a flush runs inline, blocking the event loop, or in the thread pool. The pool's overhead exceeds a fast flush,
+ * by several times on busy processors. But a slow disk must not block all other work of this thread.
  *
- * In: the duration of each flush. Out: how to do the next one. Pure.
+ * In: the duration of each flush. Out: how to run the next flush. Pure.
  *
- * Followers that always flush in the pool are 15 % quicker where leader and follower share processors, and 10 %
- * slower where each has its own, as in production.
+ * Followers that always flush in the pool are 15 % faster when leader and follower share processors, and 10 % slower when each
+ * has its own, as in production.
  */
 
 /**
- * A longer flush counts as slow. A single one means little: the operating system may have suspended the process.
+ * A flush that takes longer than this counts as slow. One slow flush means little, because the operating system may have
+ * suspended the process.
  */
 const quickMs = 1;
 /**
- * The pool takes over when there were this many more slow flushes than quick ones. It must not do so after single
- * flushes of 5 or 10 ms: one client's median write gets 10 to 20 % slower.
+ * Flushes move to the pool once slow flushes outnumber fast flushes by this many. Switching after single flushes of 5 or 10 ms
+ * would make a single client's median write 10 to 20 % slower.
  */
 const maxExcess = 32;
-/** A single flush this slow is enough for the pool to take over. */
+/** A single flush that takes this long moves flushing to the thread pool. */
 const verySlowMs = 250;
-/**
- * How many flushes go through the pool before one is tried inline again; doubled each time the inline flushes turn
- * out slow again.
- */
+/** How many flushes use the pool before an inline flush is tried again. The number doubles each time inline flushes are still slow. */
 const minPoolFlushes = 16;
 const maxPoolFlushes = 8_192;
-/** After this many quick flushes the number of pooled ones is reset. */
+/** After this many fast flushes, the delay before retrying inline flushes is reset to its minimum. */
 const resetAfter = 1_000;
 
-/** The policy for one disk. */
 export class FlushPolicy {
-  /** How many more slow flushes than quick ones there were recently. */
+  /** The number of recent slow flushes minus the number of fast flushes. */
   #excess = 0;
   #poolFlushes = minPoolFlushes;
-  /** Flushes left for the pool before one is tried inline. */
+  /** How many more flushes use the pool before an inline flush is tried. */
   #poolFlushesLeft = minPoolFlushes;
   #quickFlushes = 0;
 
@@ -43,7 +39,7 @@ export class FlushPolicy {
     return this.#poolFlushesLeft === 0;
   }
 
-  /** An inline flush took `durationMs`. */
+  /** Records the duration of an inline flush. */
   flushedInline(durationMs: number): void {
     if (durationMs <= quickMs) {
       this.#excess = Math.max(0, this.#excess - 1);
@@ -59,7 +55,7 @@ export class FlushPolicy {
     this.#poolFlushes = Math.min(2 * this.#poolFlushes, maxPoolFlushes);
   }
 
-  /** A flush in the pool took `durationMs`, including the time until this thread handled its end. */
+  /** Records the duration of a flush in the pool, including the delay until this thread handled its completion. */
   flushedInPool(durationMs: number): void {
     if (durationMs >= verySlowMs) this.#poolFlushesLeft = Math.max(this.#poolFlushesLeft, this.#poolFlushes);
     else if (this.#poolFlushesLeft > 0) this.#poolFlushesLeft -= 1;

@@ -1,6 +1,6 @@
 /**
- * The file with the log's data keys: in plain text or, with autolock, sealed under an unlock key that is on no disk
- * of the cluster. Changing the unlock key rewrites this small file and not the log.
+ * Reads and writes the file with the log's data keys. The keys are in plain text or, with autolock, sealed under an unlock key
+ * that is not stored on any of the cluster's disks. Changing the unlock key rewrites only this small file, not the log.
  */
 import { pack, unpack } from 'msgpackr';
 import { lockedMessage, parseUnlockKey } from '../../../proto/pki/credentials.ts';
@@ -40,8 +40,8 @@ export async function createKeyFile(disk: Disk, random: Random, unlockKey?: stri
 }
 
 /**
- * Turns autolock on or off (no `unlockKey`), or changes the unlock key. Only the key file is written, atomically.
- * Throws 'invalid-argument' when `unlockKey` is no unlock key.
+ * Turns autolock on, turns it off (no `unlockKey`), or changes the unlock key. Only the key file is written, atomically. Throws
+ * 'invalid-argument' when `unlockKey` is malformed.
  */
 export async function sealKeyFile(
   disk: Disk,
@@ -66,8 +66,8 @@ export async function sealKeyFile(
 }
 
 /**
- * A key ring with a new current key; records sealed under the old keys can still be opened. For use after autolock
- * was turned on, as the old key was on the disk in plain text. Write it with sealKeyFile before use.
+ * Returns a key ring with a new current key; records sealed under the old keys stay readable. Use it after turning autolock on,
+ * because the old key was on the disk in plain text. Write the ring with sealKeyFile before use.
  */
 export function withNewDataKey(dataKeys: DataKeys, random: Random): DataKeys {
   let number = (dataKeys.current + 1) % 256;
@@ -81,9 +81,7 @@ export function withNewDataKey(dataKeys: DataKeys, random: Random): DataKeys {
   };
 }
 
-/**
- * Changes `dataKeys` in place, so that its users seal with `next` from now on, which must be on the disk already.
- */
+/** Changes `dataKeys` in place, so that every sealer that shares it encrypts with `next`. `next` must already be on the disk. */
 export function switchDataKey(dataKeys: DataKeys, next: DataKeys): void {
   Object.assign(dataKeys, next);
 }

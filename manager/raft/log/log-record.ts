@@ -1,6 +1,6 @@
 /**
- * Encoding of the log's records, before sealing and after opening. One record holds one Ready's batch, so a batch
- * is complete or absent. Numbers are doubles (exact below 2^53), little-endian.
+ * Encodes and decodes the plaintext of the log's records. One record holds one Ready's batch, so a batch is either complete or
+ * absent. Numbers are little-endian doubles, which are exact below 2^53.
  */
 import { pack, unpack } from 'msgpackr';
 import type { Entry, EntryType, HardState } from '../core/types.ts';
@@ -19,15 +19,15 @@ export interface LogBatch {
   readonly entries: readonly Entry[];
 }
 
-/** A segment's head: all information of the segments before it, which may be removed, except their entries. */
+/** A segment's header. It repeats all state from earlier segments except their entries, so that they can be removed. */
 export interface SegmentHead {
-  /** This member. */
+  /** The member that owns the log. */
   readonly self: Member;
   readonly hardState: HardState;
   readonly marks: readonly SnapshotMark[];
   /** Index of the last entry before this segment. */
   readonly lastIndex: number;
-  /** Length of the segment before this one; 0 for the first. */
+  /** Length of the previous segment; 0 in the first segment. */
   readonly previousBytes: number;
 }
 
@@ -42,12 +42,10 @@ const hasMark = 2;
 const entryTypes: readonly EntryType[] = ['normal', 'conf-change', 'conf-change-v2'];
 const entryOverheadBytes = 8 + 8 + 1 + 4;
 
-/** A segment's head as bytes. */
 export function encodeHead(head: SegmentHead): Uint8Array {
   return Buffer.concat([Buffer.of(headTag), pack(head)]);
 }
 
-/** A batch as bytes. */
 export function encodeBatch(batch: LogBatch): Uint8Array {
   const { hardState, mark, entries } = batch;
   let sizeBytes = 2 + 4 + (hardState === undefined ? 0 : 24) + (mark === undefined ? 0 : 16);

@@ -1,4 +1,4 @@
-/** A disk in memory, for a temporary member: nothing outlives the process. */
+/** An in-memory Disk for a temporary Raft member. Nothing is persisted. */
 import type { AppendFile, Disk } from './disk.ts';
 export class MemoryDisk implements Disk {
   readonly #files = new Map<string, Buffer[]>();

@@ -1,10 +1,10 @@
 /**
- * Reads and opens a large sealed file in a worker thread, while the event loop already handles the part that has
- * arrived: a starting manager restores its objects meanwhile. The file is read block by block, as a whole copy
- * would need as much memory again.
+ * Reads and decrypts a large sealed file in a worker thread. The event loop can use the first part meanwhile, so a starting
+ * manager restores objects while the file is still being read. The file is read block by block, because a whole copy would double
+ * the memory.
  *
- * The last block is only reported once the whole file is authenticated, so a caller that needs all bytes never uses
- * a damaged file.
+ * The last block is reported only once the whole file is authenticated, so a caller that needs all bytes never uses a damaged
+ * file.
  */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
@@ -16,7 +16,7 @@ import { runInSlices, stepsUntil } from '../../event-loop/time-slicing.ts';
 import { runInWorker } from '../../event-loop/worker-thread.ts';
 import { beginOpening, type OpeningParameters, sealOverheadBytes, sealTagBytes } from './sealer.ts';
 
-/** A block fits into a processor's cache, and its memory is reused. */
+/** The block size is chosen to fit into a processor's cache. One block's memory is reused for the whole file. */
 const blockBytes = 2 ** 16;
 const checksumBytes = 4;
 const jobName = 'shoal-opened-file';
@@ -25,7 +25,7 @@ const heapMegabytes = 32;
 /** A buffer that another thread may still be filling. */
 export interface PartialBuffer {
   readonly bytes: Buffer;
-  /** How many bytes have arrived, from the start. Throws when the rest will never arrive. */
+  /** Returns how many leading bytes have arrived. Throws when the rest will never arrive. */
   readonly arrivedBytes: () => number;
   /**
    * Resolves when all bytes have arrived and are authenticated; rejects with an Error that says what is damaged.
@@ -33,7 +33,7 @@ export interface PartialBuffer {
   readonly whole: Promise<void>;
 }
 
-/** How to open a file of writeSealedInWorker, which has a magic number, a checksum and one sealed text. */
+/** Parameters for opening a file written by writeSealedInWorker. The file has a magic number, a checksum and one sealed text. */
 export interface OpeningJob {
   readonly magic: Uint8Array;
   readonly parameters: OpeningParameters;
@@ -72,7 +72,7 @@ export async function readSealedInWorker(
   return { bytes, arrivedBytes, whole };
 }
 
-/** Resolves when the head of `data` has arrived: a length in 4 bytes, and as many bytes. */
+/** Resolves when the head of `data` has arrived. The head is a 4-byte length followed by that many bytes. */
 export function headArrival(clock: Clock, data: Buffer, arrivedBytes: () => number): Promise<void> {
   const hasArrived = (): boolean => arrivedBytes() >= 4 && arrivedBytes() >= 4 + data.readUInt32LE(0);
   return runInSlices(clock, stepsUntil(hasArrived));

@@ -1,9 +1,9 @@
 /**
- * Seals and writes a large file in a worker thread. Sealing hundreds of megabytes in time slices of the event loop
- * would leave as much garbage for V8 to collect, which stops everything else.
+ * Seals and writes a large file in a worker thread. Sealing hundreds of megabytes on the event loop, even in time slices, would
+ * create as much garbage, and collecting it stops everything else.
  *
- * In: the content, in shared memory, and the parameters for sealing one text. Out: the new file, complete and
- * durable, or an error and the old file. The data key stays in this process's memory.
+ * In: the content, in shared memory, and the parameters for sealing one text. Out: the new file, complete and durable, or an
+ * error and the old file. The data key stays in this process's memory.
  */
 import { fdatasyncSync, writeSync } from 'node:fs';
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';
@@ -13,17 +13,17 @@ import { lowerThreadPriority, runInWorker } from '../../event-loop/worker-thread
 import { beginSealing, type SealingParameters } from './sealer.ts';
 
 const sealedBytes = 2 ** 20;
-/** How much is flushed at a time: the log's own flushes wait while the disk is busy. */
+/** The number of bytes per flush. It is limited because the log's own flushes wait while the disk is busy. */
 const flushedBytes = 2 ** 23;
 const checksumBytes = 4;
 const jobName = 'shoal-sealed-file';
-/** The thread needs little besides the content it is given. */
+/** A small heap is enough, because the content is in shared memory. */
 const heapMegabytes = 32;
 
-/** A file of a magic number, a checksum of all that follows, and `plain` as one sealed text. */
+/** A file that consists of a magic number, a checksum of the rest, and `plain` as one sealed text. */
 export interface SealedFile {
   readonly magic: Uint8Array;
-  /** In shared memory if large; otherwise copied to the thread. */
+  /** The content. Large pieces are in shared memory; small pieces are copied to the thread. */
   readonly plain: readonly Uint8Array[];
   readonly parameters: SealingParameters;
 }

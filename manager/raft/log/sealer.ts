@@ -1,8 +1,8 @@
 /**
- * Seals what the log writes (AES-256-GCM under a data key).
+ * Seals (encrypts and authenticates) the log's data with AES-256-GCM under a data key.
  *
- * Sealed bytes can only be opened for the place (file and offset) that they were sealed for. Keys never appear in
- * errors or log lines.
+ * Sealed bytes can be decrypted only at the place (file and offset) that they were sealed for. Keys never appear in errors or log
+ * lines.
  */
 import { createCipheriv, createDecipheriv, createSecretKey, type KeyObject } from 'node:crypto';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -14,40 +14,37 @@ export const nonceBytes = 12;
 /** The length of the authentication tag at the end of a sealed text. */
 export const sealTagBytes = 16;
 const counterLimit = 2 ** 32;
-/** The key number of the unlock key; there is only one. */
+/** The key number of the unlock key. There is only one unlock key at a time. */
 export const unlockKeyNumber = 0;
 
 /** The name of the key file in the log's directory. */
 export const keyFileName = 'data-keys';
 
-/** How much longer a sealed text is than the plain one: key number, nonce and tag. */
+/** The bytes that sealing adds to a plaintext: key number, nonce and tag. */
 export const sealOverheadBytes = 1 + nonceBytes + sealTagBytes;
 
 /**
- * The data keys of this manager, by number (0..255). New records are sealed under `current`. switchDataKey changes
- * the object in place, and a running sealer follows.
+ * This manager's data keys, by number (0..255). New records are encrypted with `current`. switchDataKey changes this object in
+ * place, so a running sealer picks up the new key.
  */
 export interface DataKeys {
   /**
-   * The format number of their file; absent: 1. It follows the cluster's feature version, so that an older release
-   * refuses the directory instead of skipping the entries that it doesn't know.
+   * The key file's format number; 1 when absent. It follows the cluster's feature version, so that an older release refuses the
+   * directory instead of skipping entries that it doesn't know.
    */
   readonly format?: number;
   readonly current: number;
   readonly keys: ReadonlyMap<number, Uint8Array>;
 }
 
-/** A long text being sealed. */
+/** Incremental encryption of a long text. */
 export interface Sealing {
   readonly head: Uint8Array;
   update(plaintext: Uint8Array): Uint8Array;
   final(): Uint8Array;
 }
 
-/**
- * What another thread of this process needs to seal one text: the key, and a nonce that is used only there. Never
- * written to disk.
- */
+/** The key and single-use nonce with which another thread encrypts one text. They are never written to disk. */
 export interface SealingParameters {
   readonly keyNumber: number;
   readonly key: Uint8Array;
@@ -55,53 +52,48 @@ export interface SealingParameters {
   readonly place: string;
 }
 
-/**
- * What another thread of this process needs to open the text that was sealed for `place`. Never written to disk.
- */
+/** The keys with which another thread decrypts the text that was sealed for `place`. They are never written to disk. */
 export interface OpeningParameters {
   readonly keys: ReadonlyMap<number, Uint8Array>;
   readonly place: string;
 }
 
-/** A long text being opened: no byte may be trusted before final() has returned. */
+/** Incremental decryption of a long text. No byte may be trusted until final() has returned. */
 export interface Opening {
   update(sealed: Uint8Array): Uint8Array;
   /** Throws an Error when the bytes were changed or sealed for another place. */
   final(): void;
 }
 
-/** Seals and opens records. One per process and log: its nonces never repeat under one key. */
+/** Encrypts and decrypts records. Use one sealer per process and log, so that nonces never repeat under one key. */
 export interface Sealer {
   /**
    * Seals `plaintext` for `place` (file and offset), which is authenticated: a record moved elsewhere can't be
    * opened.
    */
   seal(plaintext: Uint8Array, place: string): Uint8Array;
-  /**
-   * Seals a long text piece by piece: `head`, the results of update() and final() together are what seal() would
-   * return.
-   */
+  /** Seals a long text piece by piece. Concatenating `head` and the results of update() and final() gives the result of seal(). */
   begin(place: string): Sealing;
-  /** Parameters for beginSealing() in another thread. To be used once. */
+  /** Returns single-use parameters for calling beginSealing() in another thread. */
   sealingParameters(place: string): SealingParameters;
   /** Parameters for beginOpening() in another thread. */
   openingParameters(place: string): OpeningParameters;
   /** Throws an Error when the key is unknown, or the bytes were changed or sealed for another place. */
   open(sealed: Uint8Array, place: string): Uint8Array;
-  /** The same in pieces of at most `pieceBytes`: none may be trusted before the last one is returned. */
+  /** Works like open(), but yields pieces of at most `pieceBytes`. No piece may be trusted until the last piece is returned. */
   openInPieces(sealed: Uint8Array, place: string, pieceBytes: number): Iterable<Uint8Array>;
 }
 
 /**
- * A sealer under `dataKeys`. A nonce is 8 random bytes and a counter, written with each record: when a record is
- * cut off and written again, the nonce must not repeat.
+ * Creates a sealer for `dataKeys`. Each record stores its nonce, which is 8 random bytes and a counter. The nonce therefore
+ * doesn't repeat when a record is truncated and written again.
  */
 export function createSealer(dataKeys: DataKeys, random: Random): Sealer {
   const nonce = Buffer.alloc(nonceBytes);
   let counter = counterLimit;
   let { current } = dataKeys;
   let key = keyOf(dataKeys, current);
-  /** Kept, as creating a key object costs as much as sealing a small record. */
+  /** The key object is cached, because creating it costs as much as sealing a small record. */
   let secret = createSecretKey(key);
   const nextNonce = (): Uint8Array => {
     if (dataKeys.current !== current) {
@@ -151,8 +143,8 @@ export function beginSealing({ keyNumber, key, nonce, place }: SealingParameters
 }
 
 /**
- * Begins to open a sealed text that starts with `head` (as long as a Sealing's) and ends with `tag`. Throws an
- * Error when its key is unknown.
+ * Begins to open a sealed text that starts with `head` (of the same length as Sealing.head) and ends with `tag`. Throws an Error
+ * when its key is unknown.
  */
 export function beginOpening({ keys, place }: OpeningParameters, head: Uint8Array, tag: Uint8Array): Opening {
   const number = head[0] ?? 0;
@@ -171,7 +163,8 @@ export function beginOpening({ keys, place }: OpeningParameters, head: Uint8Arra
 
 function keyOf(dataKeys: DataKeys, number: number): Uint8Array {
   const key = dataKeys.keys.get(number);
-  if (key === undefined) throw new ShoalError('internal', 'the current data key is missing from its ring');
+  if (key === undefined)
+    throw new ShoalError('internal', 'the current data key is missing from the key ring');
   return key;
 }
 
@@ -203,7 +196,7 @@ function* openPieces(
   sealed: Uint8Array,
   pieceBytes: number,
 ): Generator<Uint8Array, void> {
-  if (sealed.length < sealOverheadBytes) throw new Error('too short to be sealed');
+  if (sealed.length < sealOverheadBytes) throw new Error('the encrypted data is too short');
   const end = sealed.length - sealTagBytes;
   const opening = beginOpening(parameters, sealed, sealed.subarray(end));
   for (let at = 1 + nonceBytes; at < end; at += pieceBytes) {

@@ -1,8 +1,8 @@
 /**
- * One segment of the log: the framing of its records, and which part of a file can be trusted.
+ * Frames the records of one log segment, and decides which part of a segment file can be trusted.
  *
- * A record that a power cut left incomplete can only be the last one, and is dropped. Any other damage is an error,
- * as acknowledged entries would be missing.
+ * A power cut can leave only the last record incomplete, and that record is dropped. Any other damage is an error, because
+ * acknowledged entries would be missing.
  */
 import { crc32 } from 'node:zlib';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -12,11 +12,10 @@ import type { Sealer } from './sealer.ts';
 
 /** A segment's first bytes; the digit is its format. */
 export const segmentMagic = Buffer.from('SHOALOG1', 'latin1');
-/** A record's head: payload length, checksum of the payload, and a checksum of these two and the record's place. */
+/** A record's head has the payload's length, the payload's checksum, and a checksum of both values and the record's position. */
 const recordHeadBytes = 12;
 const namePattern = /^log-(\d{10})$/;
 
-/** The file name of segment `number`. */
 export function segmentName(number: number): string {
   return `log-${String(number).padStart(10, '0')}`;
 }
@@ -55,7 +54,7 @@ export function frameRecords(
   return Buffer.concat(parts);
 }
 
-/** A segment's content. After `goodBytes` there are `tornBytes` of an incomplete write, and zeros. */
+/** A segment's content. The first `goodBytes` are valid. They are followed by `tornBytes` of an incomplete write, and then zeros. */
 export interface SegmentContents {
   readonly records: readonly LogRecord[];
   readonly goodBytes: number;
@@ -63,8 +62,8 @@ export interface SegmentContents {
 }
 
 /**
- * Reads segment `number`. Throws 'corrupted' on damage that a power cut can't explain, which is any except at the
- * end of the last segment; 'not-supported' when a newer version wrote it.
+ * Reads segment `number`. Throws 'corrupted' for damage anywhere but at the end of the last segment, because a power cut can't
+ * explain it. Throws 'not-supported' when a newer version wrote the segment.
  */
 export function readSegment(
   sealer: Sealer,
@@ -83,7 +82,7 @@ export function readSegment(
       at = end;
     }
   }
-  // file-disk.ts writes zeros ahead of the end.
+  // Ignore trailing zeros, which file-disk.ts writes to preallocate the file.
   const end = Math.max(at, lastNonZero(bytes, at) + 1);
   if (at === end && at > 0) return { records, goodBytes: at, tornBytes: 0 };
   if (!isLast || hasRecordAfter(bytes, number, at, end))
@@ -111,7 +110,7 @@ function recordEnd(bytes: Buffer, number: number, at: number): number | undefine
   return end;
 }
 
-/** Whether a valid record follows the damage at `from`, so that it is no incomplete last write. */
+/** Whether a valid record follows the damage at `from`. If so, the damage is not just an incomplete last write. */
 function hasRecordAfter(bytes: Buffer, number: number, from: number, to: number): boolean {
   for (let at = from + 1; at < to && at + recordHeadBytes <= bytes.length; at += 1) {
     if (recordEnd(bytes, number, at) !== undefined) return true;
@@ -131,7 +130,7 @@ function placeOf(number: number, at: number): string {
   return `${segmentName(number)}@${at}`;
 }
 
-/** Binds a record's head to its place, so that a copy of a record elsewhere in the file is not accepted. */
+/** Returns the checksum seed that ties a record's header to its position, so that a copy elsewhere in the file is rejected. */
 function headSeed(number: number, at: number): number {
   return (Math.imul(number, 0x9e3779b1) ^ at) >>> 0;
 }
@@ -140,7 +139,7 @@ function headSeed(number: number, at: number): number {
 export const damageRecoverySteps =
   "Restore this manager's data directory from a copy. If it is the only manager, you can also move the data directory away and run `shoal backup restore`. Otherwise run `shoal node ls` on another manager: if it answers, the cluster has its quorum, so move the data directory away, join this manager again, and remove the old node with `shoal node demote` and `shoal node rm`. If it does not answer, start the stopped managers. Only if a majority is permanently lost, recover the cluster on a working manager with --force-new-cluster";
 
-/** The error for a damaged log: the file, the position in it, and what the operator can do. */
+/** Returns the error for a damaged log. It names the file, the position, and the recovery steps. */
 export function damaged(number: number, byteOffset: number, what: string, cause?: unknown): ShoalError {
   const file = segmentName(number);
   return new ShoalError(

@@ -1,9 +1,9 @@
 /**
- * The stable log in memory. Its snapshots contain all present members: a member ignores a snapshot whose members
- * don't include it, so one from before it joined would never initialize it.
+ * The stable log in memory. Its snapshots list all current members, because a member ignores a snapshot that doesn't list it. A
+ * snapshot from before a member joined could never initialize that member.
  *
- * When the members changed after the last snapshot, a new one is created: at once if that is quick, in the
- * background otherwise.
+ * When the members changed after the last snapshot, a new snapshot is created: at once if that is fast, and otherwise in the
+ * background.
  */
 import { EntryArena } from '../../event-loop/entry-arena.ts';
 import { UnavailableError } from '../core/log.ts';
@@ -27,7 +27,7 @@ export class StableLog extends MemoryStorage {
     this.#createNew = createNew;
   }
 
-  /** The entry at `index` changed the members. */
+  /** Records that the entry at `index` changed the members. */
   membersChanged(index: number): void {
     this.#membersIndex = index;
   }
@@ -50,7 +50,7 @@ export class StableLog extends MemoryStorage {
     return now;
   }
 
-  /** Stores `now` as the last snapshot, unless the stored one is as new. */
+  /** Stores the state `now` as the last snapshot, unless the stored snapshot is at least as new. */
   snapshotOf(now: StateAtIndex): Snapshot {
     const last = super.snapshot();
     if (now.index <= last.metadata.index) return last;

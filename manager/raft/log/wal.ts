@@ -1,9 +1,8 @@
 /**
  * The write-ahead log, in append-only segments.
  *
- * In: one batch per Ready (hard state, entries, the mark of a snapshot). Out: whether or when the batch is durable;
- * on the next start all of it again. Records are never rewritten; an incomplete batch is cut off before the next
- * one is appended.
+ * In: one batch per Ready (hard state, entries, the mark of a snapshot). Out: the signal that a batch is durable, and all stored
+ * batches at the next start. Records are never rewritten; an incomplete batch is truncated before the next batch is appended.
  */
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Entry, HardState } from '../core/types.ts';
@@ -14,13 +13,13 @@ import type { Sealer } from './sealer.ts';
 import { damaged, frameRecords, readSegment, segmentName, segmentNumber } from './segment.ts';
 
 const defaultSegmentBytes = 16 * 2 ** 20;
-/** The number of snapshots kept: the older one is used when the newer one is damaged. */
+/** How many snapshots are kept. The older snapshot is a fallback for when the newer is damaged. */
 const keptMarks = 2;
 
 export interface WalOptions {
   readonly disk: Disk;
   readonly sealer: Sealer;
-  /** The size from which on a segment is followed by a new one. */
+  /** A new segment is started once the current segment reaches this size. */
   readonly segmentBytes?: number;
 }
 
@@ -28,20 +27,20 @@ export interface WalOptions {
 export interface WalContents {
   readonly self: Member;
   readonly hardState: HardState;
-  /** In order of index without a gap; the first need not be 1. */
+  /** The entries, with consecutive indexes. The first index need not be 1. */
   readonly entries: readonly Entry[];
-  /** Marks of durable snapshots, the newest last. */
+  /** The marks that identify the durable snapshots, oldest first. */
   readonly marks: readonly SnapshotMark[];
   /** The size of an incomplete last write that was removed; 0 after an orderly stop. */
   readonly tornBytes: number;
 }
 
-/** The open log. One append at a time. */
+/** The open log. Appends must not overlap. */
 export interface Wal {
   /**
-   * Makes the batch durable: it already is when undefined is returned, otherwise when the promise resolves. After
-   * 'disk-full' nothing of the batch counts, and the same or another batch may be appended; after any other error
-   * the log accepts no more. `self` replaces this member's identity (force-new-cluster).
+   * Makes the batch durable. Returns undefined if it already is durable, and otherwise a promise. After 'disk-full', none of the
+   * batch is stored and appending may continue. After any other error the log accepts no more batches. `self` replaces this
+   * member's identity (force-new-cluster).
    */
   append(batch: LogBatch, self?: Member): Promise<void> | undefined;
   /** Removes the segments whose entries all have an index of at most `index`. */
@@ -51,11 +50,11 @@ export interface Wal {
 
 interface Segment {
   readonly number: number;
-  /** The highest index of an entry in it. */
+  /** The highest entry index in the segment. */
   lastIndex: number;
 }
 
-/** Creates a log with `first` as its first batch; remains of an earlier one are removed. */
+/** Creates a log with `first` as its first batch, and removes any leftover files of an earlier log. */
 export async function createWal(options: WalOptions, self: Member, first: LogBatch): Promise<Wal> {
   for (const number of await segmentsOn(options.disk)) await options.disk.remove(segmentName(number));
   const wal = new SegmentedWal(options, self);
@@ -80,7 +79,7 @@ export async function openWal(
     const segment = readSegment(options.sealer, number, file, isLast);
     tornBytes = segment.tornBytes;
     if (segment.records.length === 0) {
-      // The first write to a new segment is incomplete: the segment before it is the last one.
+      // The first write to a new segment is incomplete, so the log ends with the previous segment.
       await options.disk.remove(segmentName(number));
       break;
     }
@@ -109,7 +108,7 @@ class Replay {
   hardState: HardState = { term: 0, vote: 0, commit: 0 };
   marks: SnapshotMark[] = [];
   #entries: Entry[] = [];
-  /** The index that follows the last entry's. */
+  /** The index after the last entry. */
   #nextIndex = 1;
 
   get lastIndex(): number {
@@ -163,7 +162,7 @@ class Replay {
     }
   }
 
-  /** A snapshot of entries in the log leaves them; any other snapshot replaces the log. */
+  /** Keeps the entries if the snapshot matches the log or precedes it. Any other snapshot replaces the log. */
   #mark(mark: SnapshotMark): void {
     this.marks = withMark(this.marks, mark);
     const known = this.#entries[this.#entries.length - (this.#nextIndex - mark.index)];
@@ -197,8 +196,8 @@ class SegmentedWal implements Wal {
   }
 
   /**
-   * Takes over what Replay has read. The file is opened and truncated with the first append, so a start that fails
-   * before leaves it unchanged.
+   * Continues from the state that Replay has read. The file is opened and truncated only at the first append, so a start that
+   * fails earlier leaves the file unchanged.
    */
   resume(replay: Replay, endBytes: number): void {
     this.#segments = replay.segments;
@@ -285,7 +284,7 @@ class SegmentedWal implements Wal {
     this.#endBytes += sizeBytes;
   }
 
-  /** Writes the batch after truncating a partial write, or to a new segment. */
+  /** Truncates a partial write or starts a new segment, and then writes the batch. */
   async #writeAfterPreparing(batch: LogBatch, self: Member | undefined): Promise<void> {
     const { disk, segmentBytes = defaultSegmentBytes } = this.#options;
     if (self !== undefined) this.#self = self;
@@ -303,10 +302,7 @@ class SegmentedWal implements Wal {
     await this.#writeRecord(segment.number, this.#file, batch);
   }
 
-  /**
-   * Writes a new segment's head and first batch in one write, as a segment with an incomplete first write is
-   * ignored.
-   */
+  /** Writes a new segment's header and first batch together, because a segment with an incomplete first write is ignored. */
   async #startSegment(batch: LogBatch): Promise<void> {
     const { disk, sealer } = this.#options;
     const number = (this.#segments.at(-1)?.number ?? 0) + 1;

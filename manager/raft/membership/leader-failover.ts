@@ -1,9 +1,8 @@
 /**
- * Elections without the election timeout: when the leader's process has ended, and to transfer leadership.
+ * Starts elections without waiting for the election timeout: when the leader's process has exited, and to transfer leadership.
  *
- * In: reports of the transport that a member's port no longer accepts connections; the leader's progress of its
- * followers. Out: early campaigns; the voter to transfer leadership to. A leader that is alive is not replaced:
- * with pre-vote, voters that still hear from it refuse their vote.
+ * In: the transport's reports that a member's port refuses connections; the followers' progress. Out: early campaigns; the voter
+ * to transfer leadership to. A live leader is not replaced, because voters that still hear from it refuse the pre-vote.
  */
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { ConfState, MemberId, RawNode, RoleName } from '../core/types.ts';
@@ -21,7 +20,7 @@ export interface LoopView {
   report(tell: (core: RawNode) => void): void;
 }
 
-/** The voter that campaigns first when the leader's process ends, and so is most likely the next leader. */
+/** Returns the voter that campaigns first when the leader's process exits, which makes it the most likely next leader. */
 export function likelySuccessor({
   members,
   leader,
@@ -37,7 +36,7 @@ export class LeaderFailover {
   readonly #self: MemberId;
   readonly #clock: Clock;
   readonly #tickMs: number;
-  /** The leader that was reported gone; 0 for none. */
+  /** The leader whose process was reported to have exited; 0 for none. */
   #gone: MemberId = 0;
 
   constructor(loop: LoopView, self: MemberId, clock: Clock, tickMs: number) {
@@ -48,10 +47,9 @@ export class LeaderFailover {
   }
 
   /**
-   * The process of member `raftId` has ended. If it was the leader, the core forgets it, and the voters campaign
-   * one after the other, half a tick apart, so that their votes are not split. A repeated report while there is no
-   * leader starts another round, also for members that have campaigned already: the others may not have noticed the
-   * leader's end when they were asked for their vote.
+   * Handles the exit of member `raftId`'s process. If it was the leader, the core forgets it, and the voters campaign half a tick
+   * apart to avoid a split vote. A repeated report while there is no leader starts another round, even for members that have
+   * already campaigned. The other voters may not have noticed the leader's exit during the first round.
    */
   memberGone(raftId: MemberId): void {
     const { lead } = this.#loop;
@@ -68,7 +66,7 @@ export class LeaderFailover {
     });
   }
 
-  /** On the leader: the reachable voter with the longest log. */
+  /** Returns the reachable voter with the longest log. Works only on the leader. */
   transferTarget(isReachable: (member: Member) => boolean): MemberId | undefined {
     let best: { readonly raftId: MemberId; readonly match: number } | undefined;
     for (const [raftId, { match, isLearner }] of this.#loop.core.status().progress) {

@@ -1,8 +1,8 @@
 /**
- * Which other members are reachable, and which learners have caught up.
+ * Tracks which other members are reachable, and which learners have caught up.
  *
- * In: the loop's state, each received message's sender, ticks. Out: this information, and messages for others to
- * send.
+ * In: the loop's state, the sender of each received message, ticks. Out: reachability, promotable learners, and messages for the
+ * caller to send.
  */
 import type { MemberId, Message } from '../core/types.ts';
 import type { Member, MemberStatus } from '../raft-node.ts';
@@ -10,7 +10,7 @@ import type { ReadyLoop } from '../ready-loop.ts';
 import type { RaftSettings } from '../settings.ts';
 import type { QuorumView } from './quorum-health.ts';
 
-/** A learner this close to the leader is promoted: it gets the missing entries before its first vote. */
+/** A learner is promoted when it lags by at most this many entries. It gets the missing entries before its first vote. */
 const promotionLagEntries = 64;
 
 export class MemberActivity {
@@ -40,14 +40,14 @@ export class MemberActivity {
     return this.others().every(({ raftId }) => (this.#lastHeardMs.get(raftId) ?? -Infinity) >= sinceMs);
   }
 
-  /** Whether there is no leader, or nothing came from it for twice the election timeout. */
+  /** Whether there is no leader, or no message has come from the leader for twice the election timeout. */
   get isLeaderSilent(): boolean {
     return this.#loop.lead === 0 || this.#silentTicks >= 2 * this.#settings.electionTicks;
   }
 
   /**
-   * To be called on every tick. Messages that a learner sends to all others while its leader is silent. A learner
-   * never campaigns, so without them it would not be notified that it was removed while it was disconnected.
+   * Returns the messages that a learner sends to all members while its leader is silent. Call this on every tick. A learner never
+   * campaigns, so it would not otherwise find out that it was removed while disconnected.
    */
   removalProbes(): readonly Message[] {
     const { role, term, confState, lead } = this.#loop;
@@ -64,8 +64,8 @@ export class MemberActivity {
   }
 
   /**
-   * The leader hears from every active member within a heartbeat; followers hear little from each other, so for
-   * them a connection is enough.
+   * The leader hears from every active member once per heartbeat. Followers rarely exchange messages, so for them an open
+   * connection counts as reachable.
    */
   isReachable(member: Member): boolean {
     if (member.raftId === this.#self) return true;
@@ -76,7 +76,7 @@ export class MemberActivity {
     return this.#loop.role !== 'leader' && transport.isConnected?.(member) === true;
   }
 
-  /** A member's reachability for RaftStatus. */
+  /** Returns a member's reachability as RaftStatus reports it. */
   reachabilityOf(member: Member): Pick<MemberStatus, 'isActive' | 'incompatibility' | 'linkVersion'> {
     const { transport } = this.#settings;
     return {
@@ -104,7 +104,7 @@ export class MemberActivity {
     return [...members.values()].filter(({ raftId }) => raftId !== this.#self);
   }
 
-  /** On the leader: the learners that may be promoted. */
+  /** Returns the learners that may be promoted. Works only on the leader. */
   learnersCaughtUp(): readonly MemberId[] {
     const { confState, applied, directory, core } = this.#loop;
     if (confState.learners.length === 0) return [];

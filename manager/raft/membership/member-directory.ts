@@ -9,22 +9,20 @@ import { pack, unpack } from 'msgpackr';
 import type { ConfChangeV2, ConfState, MemberId } from '../core/types.ts';
 import type { Member, Standing } from '../raft-node.ts';
 
-/** Members by number, and those that were removed. */
+/** The current and the removed members, by Raft id. */
 export interface Directory {
   readonly members: ReadonlyMap<MemberId, Member>;
   readonly removed: ReadonlyMap<MemberId, Member>;
 }
 
-/**
- * The context of a membership change: the request's id, by which the waiting caller is found, and the added member.
- */
+/** The context of a membership change: the added member, and a request id that identifies the waiting caller. */
 export interface ChangeContext {
   readonly request: string;
   readonly member?: Member;
 }
 
-/** A directory of `members`, without removed ones. */
-export function directoryOf(members: readonly Member[]): Directory {
+/** Builds a directory of `members` that lists no removed members. */
+export function buildDirectory(members: readonly Member[]): Directory {
   return { members: new Map(members.map((member) => [member.raftId, member])), removed: new Map() };
 }
 
@@ -32,15 +30,15 @@ export function encodeContext(context: ChangeContext): Uint8Array {
   return pack(context);
 }
 
-/** Returns undefined for the core's own, empty context. */
+/** Decodes a membership change's context. Returns undefined for the empty context of changes that the core proposes itself. */
 export function decodeContext(data: Uint8Array): ChangeContext | undefined {
   return data.length === 0 ? undefined : (unpack(data) as ChangeContext);
 }
 
 /**
- * The directory after `change` was applied. In a joint change a leaving voter keeps its vote and its address until
- * the group has left the joint state, so `before` and `after` give the voters around the change; without them
- * leaving members are removed at once.
+ * Returns the directory after `change`. In a joint change, a leaving voter keeps its vote and address until the joint
+ * configuration ends, so `before` and `after` give the voters before and after the change. If they are omitted, leaving members
+ * are removed at once.
  */
 export function changeDirectory(
   directory: Directory,
@@ -68,7 +66,7 @@ export function changeDirectory(
   return { members, removed };
 }
 
-/** See Standing. A node that joins again gets a new Raft id, so one node may have several removed ones. */
+/** Returns a node's Standing. A node gets a new Raft id each time it rejoins, so it may have several removed ids. */
 export function standingOf(directory: Directory, nodeId: string, raftId: MemberId | undefined): Standing {
   const { members, removed } = directory;
   const isNode = (member: Member | undefined) => member?.nodeId === nodeId;
@@ -81,19 +79,19 @@ export function standingOf(directory: Directory, nodeId: string, raftId: MemberI
   return [...removed.values()].some(isNode) ? 'former' : 'unknown';
 }
 
-/** A directory with `self` as the only member; all others count as removed. */
+/** Returns a directory with `self` as the only member. All other members are marked as removed. */
 export function onlyMember(directory: Directory, self: Member): Directory {
   const removed = new Map([...directory.removed, ...directory.members]);
   removed.delete(self.raftId);
   return { members: new Map([[self.raftId, self]]), removed };
 }
 
-/** The data of a snapshot: the directory, then the state machine's state. */
+/** Encodes a snapshot's data, which is the member directory followed by the state machine's state. */
 export function encodeSnapshotData(directory: Directory, state: Uint8Array): Uint8Array {
   return Buffer.concat([...snapshotDataPieces(directory, [state])]);
 }
 
-/** The same in pieces, for a state in pieces. */
+/** Works like encodeSnapshotData, but takes and yields pieces. */
 export function* snapshotDataPieces(
   directory: Directory,
   state: Iterable<Uint8Array>,
@@ -114,5 +112,5 @@ export function decodeSnapshotData(data: Uint8Array): {
   const end = 4 + bytes.readUInt32LE(0);
   const head = unpack(bytes.subarray(4, end)) as { members: Member[]; removed: Member[] };
   const removed = new Map(head.removed.map((member) => [member.raftId, member]));
-  return { directory: { ...directoryOf(head.members), removed }, state: bytes.subarray(end) };
+  return { directory: { ...buildDirectory(head.members), removed }, state: bytes.subarray(end) };
 }

@@ -20,15 +20,13 @@ export interface MembershipHost {
   propose(change: ConfChangeV2): void;
   /** Learners that may be promoted. */
   learnersCaughtUp(): readonly MemberId[];
-  /** How such a learner is promoted. */
+  /** Decides how a learner that has caught up is promoted. */
   promotion(learner: MemberId): Promotion;
   transferLeadership(): Promise<void>;
   overdue(): ShoalError;
 }
 
-/**
- * Creates the change when its turn comes; throws to refuse it, returns undefined when there is nothing to change.
- */
+/** Creates the change when it reaches the head of the queue. Throws to refuse it, and returns undefined when there is nothing to change. */
 export type MakeChange = (request: string) => ConfChangeV2 | undefined;
 
 interface Job {
@@ -62,8 +60,8 @@ export class MembershipChanges {
   }
 
   /**
-   * `entries` were added to the log. The core replaces a change by an empty entry while an older change is not
-   * applied yet; the replaced change is proposed again.
+   * Call this when `entries` were added to the log. The core replaces a change by an empty entry while an older change is
+   * unapplied, so such a change is proposed again.
    */
   appended(entries: readonly Entry[]): void {
     const current = this.#current;
@@ -76,7 +74,7 @@ export class MembershipChanges {
     this.#queue.unshift(current.job);
   }
 
-  /** A change was applied, or refused by the core (`error`), as on every member. */
+  /** Call this when a change was applied, or refused by the core with `error`. The outcome is the same on every member. */
   applied(context: ChangeContext | undefined, error?: unknown): void {
     const job = this.#current?.job;
     if (job === undefined || context?.request !== job.request) return;
@@ -173,25 +171,19 @@ function requestOf(entry: Entry): string | undefined {
   return decodeContext(decodeConfChange(entry.data).context)?.request;
 }
 
-/**
- * The change that adds `member` as a learner, or sets the address of an existing member. Throws for a removed
- * raftId.
- */
-export function additionOf(directory: Directory, member: Member, request: string): ConfChangeV2 {
+/** Returns the change that adds `member` as a learner or updates an existing member's address. Throws for a removed raftId. */
+export function planAddition(directory: Directory, member: Member, request: string): ConfChangeV2 {
   const { members, removed } = directory;
   if (removed.has(member.raftId)) {
-    throw new ShoalError(
-      'failed-precondition',
-      `Raft id ${member.raftId} was removed and is never used again`,
-    );
+    throw new ShoalError('failed-precondition', `Raft id ${member.raftId} was removed and can't be reused`);
   }
   const type = members.has(member.raftId) ? 'update' : 'add-learner';
   const changes = [{ type, member: member.raftId }] as const;
   return { transition: 'auto', changes, context: encodeContext({ request, member }) };
 }
 
-/** The change that removes the manager on node `nodeId`. Throws 'not-found'. */
-export function removalOf(
+/** Returns the change that removes the manager on node `nodeId`. Throws 'not-found'. */
+export function planRemoval(
   directory: Directory,
   nodeId: string,
   request: string,

@@ -1,25 +1,29 @@
 /**
- * How a learner that has caught up becomes a voter: alone, or in one change with the removal of the manager that it
- * replaces. Pure; membership-changes.ts carries it out.
+ * Decides whether a learner that has caught up is promoted alone, or together with the removal of the manager that it replaces.
+ * Pure; membership-changes.ts carries out the decision.
  */
 import type { MemberId } from '../core/types.ts';
-import { type QuorumView, quorumOf, reachableOf } from './quorum-health.ts';
+import { type QuorumView, quorumSize, reachableOf } from './quorum-health.ts';
 
 export type Promotion =
   | { readonly kind: 'alone' }
   /** One joint change promotes the learner and removes `leaving`. */
   | { readonly kind: 'swap'; readonly leaving: MemberId }
-  /** The leader itself is to be removed: it transfers its leadership first. */
+  /** The leader itself is being replaced, so it transfers its leadership first. */
   | { readonly kind: 'transfer' }
   /** The change would leave the managers without a reachable quorum. */
   | { readonly kind: 'wait' };
 
 /**
- * The next step for `learner`, which replaces the manager on node `replaced` if that one is a voter. When that is
- * the only voter, there is no one to transfer leadership to: the learner is promoted beside it, and the replaced
- * manager is removed later, like any that is demoted.
+ * Returns the next step for `learner`, which replaces the manager on node `replaced` if that manager is a voter. A sole voter has
+ * nobody to transfer leadership to. In that case the learner is promoted alone, and the replaced manager is removed later by a
+ * normal demotion.
  */
-export function promotionOf(view: QuorumView, learner: MemberId, replaced: string | undefined): Promotion {
+export function decidePromotion(
+  view: QuorumView,
+  learner: MemberId,
+  replaced: string | undefined,
+): Promotion {
   const { voters } = view.confState;
   const leaving = voters.find((raftId) => view.directory.members.get(raftId)?.nodeId === replaced);
   if (replaced === undefined || leaving === undefined) return { kind: 'alone' };
@@ -28,7 +32,7 @@ export function promotionOf(view: QuorumView, learner: MemberId, replaced: strin
     return reachableOf(view, staying).length > 0 ? { kind: 'transfer' } : { kind: 'alone' };
   }
   const next = [...staying, learner];
-  return reachableOf(view, next).length >= quorumOf(next.length)
+  return reachableOf(view, next).length >= quorumSize(next.length)
     ? { kind: 'swap', leaving }
     : { kind: 'wait' };
 }

@@ -1,11 +1,11 @@
-/** Whether the group has a reachable quorum, and the errors for users that explain a missing one. Pure. */
+/** Decides whether the group has a reachable quorum, and creates the errors that explain a lost quorum to users. Pure. */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ConfState, MemberId } from '../core/types.ts';
 import type { Member } from '../raft-node.ts';
 import type { Directory } from './member-directory.ts';
 
 /** How many of `count` voters make a majority. */
-export function quorumOf(count: number): number {
+export function quorumSize(count: number): number {
   return Math.floor(count / 2) + 1;
 }
 
@@ -14,26 +14,26 @@ export interface QuorumView {
   readonly confState: ConfState;
   readonly directory: Directory;
   readonly isReachable: (member: Member) => boolean;
-  /** See RaftTransport. */
+  /** Explains why a member's release is incompatible; see RaftTransport. */
   readonly incompatibility?: (member: Member) => string | undefined;
   /** The hostname of a node; undefined when it is not known. */
   readonly hostnameOf: (nodeId: string) => string | undefined;
-  /** Whether the cluster has autolock: a manager that starts must be unlocked. */
+  /** Whether autolock is on, so that a manager must be unlocked after it starts. */
   readonly isAutolocked: boolean;
 }
 
-/** The error for a request that took too long, with the reason as far as this member can tell. */
+/** Returns the error for a request that timed out, with the most likely reason. */
 export function overdueError(view: QuorumView, leader: Member | undefined, timeoutMs: number): ShoalError {
   const voters = votersOf(view);
   const reachable = voters.filter((raftId) => isReachable(view, raftId)).length;
-  if (leader === undefined || reachable < quorumOf(voters.length)) return noQuorumError(view);
+  if (leader === undefined || reachable < quorumSize(voters.length)) return noQuorumError(view);
   return new ShoalError(
     'timeout',
     `the managers did not answer within ${timeoutMs / 1000} s, though a majority is reachable (leader ${leader.address}): they are overloaded, or are electing a leader; try again`,
   );
 }
 
-/** The error for a group without a leader, or whose leader has no reachable majority. */
+/** Returns the error for a group that has no leader, or whose leader can't reach a majority. */
 function noQuorumError(view: QuorumView): ShoalError {
   const voters = votersOf(view);
   if (voters.length === 0) {
@@ -46,7 +46,7 @@ function noQuorumError(view: QuorumView): ShoalError {
   const reachable = voters.length - missing.length;
   const unreachable = missing.map((raftId) => nameOf(view, raftId)).join(', ');
   const which = missing.length === 0 ? '' : ` (no answer from ${unreachable})`;
-  const needed = quorumOf(voters.length);
+  const needed = quorumSize(voters.length);
   const toDo = incompatibilities(view, missing) || recoverySteps(view, missing.length, needed - reachable);
   return new ShoalError(
     'no-quorum',
@@ -54,10 +54,7 @@ function noQuorumError(view: QuorumView): ShoalError {
   );
 }
 
-/**
- * The managers of `missing` that are running but incompatible with this one, with the reason; an empty string when
- * there are none.
- */
+/** Describes the managers in `missing` that are running but incompatible with this manager. Returns an empty string when there are none. */
 function incompatibilities(view: QuorumView, missing: readonly MemberId[]): string {
   const lines = missing.flatMap((raftId) => {
     const member = view.directory.members.get(raftId);
@@ -67,16 +64,16 @@ function incompatibilities(view: QuorumView, missing: readonly MemberId[]): stri
   return lines.map((line) => `; ${line}`).join('');
 }
 
-/** What to do when `lacking` more managers are needed, and `missing` managers do not respond. */
+/** Returns the recovery instructions for when `missing` managers don't respond and the quorum needs `lacking` more. */
 function recoverySteps({ isAutolocked }: QuorumView, missing: number, lacking: number): string {
   if (lacking <= 0) return ', and is electing a leader: try again';
   const what = missing === 1 ? 'it' : `${lacking === 1 ? 'one' : lacking} of them`;
-  // A manager that waits to be unlocked looks as if it were stopped.
+  // Mention unlocking, because a manager that waits to be unlocked looks like a stopped manager.
   const start = isAutolocked
     ? `start ${what} again and unlock it there ("shoal swarm unlock")`
     : `start ${what} again`;
   const lost = missing === 1 ? 'it is' : 'they are';
-  // An unreachable manager that is running would continue as a second cluster.
+  // Warns the user, because an unreachable manager that is still running would continue as a second cluster.
   return `: ${start}. First run "shoal info" on ${missing === 1 ? 'its host' : 'their hosts'}: a manager that answers there is alive, so repair its connection to this manager (network, firewall, version of shoald). Only if ${lost} permanently lost, continue with this manager alone by running "shoal swarm init --force-new-cluster"`;
 }
 
@@ -89,18 +86,17 @@ export function refuseQuorumLoss(view: QuorumView, removed: MemberId): void {
   if (remaining.length === 0) {
     throw new ShoalError(
       'failed-precondition',
-      `manager ${name} is the last one: without it the cluster's state would be lost; to remove the cluster, run "shoal swarm leave --force" on that node`,
+      `manager ${name} is the last manager: without it the cluster's state would be lost; to remove the cluster, run "shoal swarm leave --force" on that node`,
     );
   }
   const reachable = remaining.filter((raftId) => isReachable(view, raftId)).length;
-  if (reachable >= quorumOf(remaining.length)) return;
+  if (reachable >= quorumSize(remaining.length)) return;
   throw new ShoalError(
     'failed-precondition',
     `removing manager ${name} would leave ${reachable} of ${remaining.length} managers reachable: the cluster could not elect a leader and would accept no more changes; add or repair managers first, or use --force`,
   );
 }
 
-/** The reachable ones of `members`. */
 export function reachableOf(view: QuorumView, members: readonly MemberId[]): readonly MemberId[] {
   return members.filter((raftId) => isReachable(view, raftId));
 }

@@ -1,7 +1,7 @@
 /**
- * Notices for removed members. The group no longer sends its log to a removed member, so any member that gets a
- * message from it responds with a notice. A notice is a MsgForgetLeader with a special context; the core never
- * sends this message type to other members.
+ * Creates and recognizes the notices that tell a member of its removal. The group no longer sends its log to a removed member, so
+ * any member that gets a message from it responds with a notice. A notice is a MsgForgetLeader with a special context; the core
+ * never sends this message type to other members.
  */
 import type { MemberId, Message } from '../core/types.ts';
 import type { Directory } from './member-directory.ts';
@@ -14,9 +14,8 @@ export function removalNotice(from: MemberId, to: MemberId, term: number): Messa
 }
 
 /**
- * Notices for every Raft id that node `nodeId` once had, to be sent on a new connection from it: a removed learner
- * that lags behind sends no messages, and would never be notified otherwise. Members on that node with another Raft
- * id ignore them.
+ * Returns a notice for each former Raft id of node `nodeId`, to be sent when that node connects. A removed learner that lags
+ * behind sends no messages, and would otherwise never be notified. A member with a different Raft id ignores the notices.
  */
 export function removalNotices(
   { removed }: Directory,

@@ -5,6 +5,7 @@
  * for the log, then the removal of old segments and snapshots. A snapshot that fails (a full disk) is retried
  * later; the log continues meanwhile.
  */
+import pLimit from 'p-limit';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
 import { BufferAssembler } from '../../event-loop/time-slicing.ts';
@@ -16,33 +17,33 @@ import type { StableLog } from '../log/stable-log.ts';
 import type { Wal } from '../log/wal.ts';
 import { removeOlderSnapshots, saveSnapshot } from './snapshot.ts';
 
-/** The newest, and one to use when that is damaged. */
+/** The newest snapshot is kept, plus a fallback in case it is damaged. */
 const leastKeptSnapshots = 2;
-/** After a failure the next attempt follows after this share of the usual number of entries. */
+/** A failed snapshot is retried after this fraction of the usual number of entries. */
 const retryShare = 0.1;
-/** Snapshots of a state up to this size are made as often as configured; larger ones less often. */
+/** A state up to this size gets snapshots as often as configured. A larger state gets them less often. */
 const smallStateBytes = 32 * 2 ** 20;
 const longestSpacing = 10;
 /**
- * The log is in memory too, and an entry may be a thousand times as large as another. Once the log is larger than
- * this and than the state, a snapshot is made regardless of the number of entries.
+ * Once the log exceeds both this size and the state's size, a snapshot is created regardless of the number of entries. The log is
+ * kept in memory too, and entries can differ in size by a factor of a thousand.
  */
 const leastLogBytes = 32 * 2 ** 20;
 
-/** The state at `index`, even if the pieces are taken later, with the members at that index. */
+/** The state and the members at `index`. The pieces show that state even when they are read later. */
 export interface StateInPieces {
   readonly index: number;
   readonly confState: ConfState;
   readonly pieces: Iterable<Uint8Array>;
-  /** See StatePieces; `data` consists of all pieces. */
+  /** Reports that `data` holds all pieces and stays in memory; see StatePieces. */
   readonly keptIn: (data: Uint8Array) => void;
 }
 
-/** The cluster's settings, which may change while the member runs; undefined ones have defaults. */
+/** The cluster's compaction settings, which may change while the member runs. Undefined settings use their defaults. */
 export interface CompactionPolicy {
   readonly snapshotEntries?: number | undefined;
   readonly keepEntries?: number | undefined;
-  /** Snapshots kept besides the newest. */
+  /** How many snapshots are kept in addition to the newest. */
   readonly keepSnapshots?: number | undefined;
 }
 
@@ -53,9 +54,9 @@ export interface CompactionOptions {
   readonly wal: Wal;
   readonly clock: Clock;
   readonly log: Log;
-  /** A snapshot is made after this many applied entries. */
+  /** A snapshot is created after this many applied entries. */
   readonly snapshotEntries: number;
-  /** Entries from before the snapshot that stay in memory for followers slightly behind. */
+  /** How many entries from before a snapshot stay in memory for followers that lag slightly. */
   readonly keepEntries: number;
   readonly compactionPolicy?: (() => CompactionPolicy) | undefined;
   readonly marks: readonly SnapshotMark[];
@@ -66,16 +67,16 @@ export interface CompactionOptions {
 export class Compaction {
   readonly #options: CompactionOptions;
   #marks: readonly SnapshotMark[];
-  /** The next snapshot is made `#spacing` times the configured number of entries after this index. */
+  /** The index from which entries are counted for the next snapshot. That snapshot is due after `#spacing` times the configured number. */
   #lastIndex: number;
   #spacing = 1;
   /** The size of the entries applied since the last snapshot was begun. */
   #logBytes = 0;
   #isSaving = false;
-  /** The snapshot being saved takes longer than a time slice to create, and so would another one. */
+  /** Whether the snapshot being saved took longer than a time slice to create. A second snapshot would be just as slow. */
   #isSlow = false;
   #saving: Promise<void> = Promise.resolve();
-  #cleaning: Promise<void> = Promise.resolve();
+  readonly #cleaning = pLimit(1);
   #pendingMark: SnapshotMark | undefined;
 
   constructor(options: CompactionOptions) {
@@ -103,7 +104,7 @@ export class Compaction {
     return this.#pendingMark;
   }
 
-  /** An entry with `bytes` bytes of data was applied. */
+  /** Records that an entry with `bytes` bytes of data was applied. */
   applied(bytes: number): void {
     this.#logBytes += bytes;
   }
@@ -118,8 +119,8 @@ export class Compaction {
   }
 
   /**
-   * A snapshot of the present state if it can be created within a time slice. Otherwise it is created in the
-   * background, and undefined is returned: the core asks again with each entry that a new member needs.
+   * Returns a snapshot of the current state if it can be created within a time slice. Otherwise creates the snapshot in the
+   * background and returns undefined. The core asks again whenever a new member needs an entry.
    */
   snapshotSoon(stateNow: () => StateInPieces): Snapshot | undefined {
     if (this.#isSlow) return undefined;
@@ -136,9 +137,7 @@ export class Compaction {
     return new BufferAssembler(clock, pieces, storage.snapshotBytes);
   }
 
-  /**
-   * Stores the snapshot as the last one, unless a newer one came from the leader meanwhile; returns the last one.
-   */
+  /** Stores the snapshot, unless a newer snapshot came from the leader meanwhile. Returns the newest snapshot. */
   #keep(now: StateInPieces, data: Uint8Array): Snapshot {
     const snapshot = this.#options.storage.snapshotOf({ ...now, data });
     if (snapshot.data === data) now.keptIn(data);
@@ -153,7 +152,7 @@ export class Compaction {
     this.#saving = this.#save(now, assembler);
   }
 
-  /** `mark` is in the log now: removes what only older snapshots needed. */
+  /** Removes the data that only older snapshots needed. Call this once `mark` is in the log. */
   marked(mark: SnapshotMark): void {
     if (this.#pendingMark !== undefined && this.#pendingMark.index <= mark.index)
       this.#pendingMark = undefined;
@@ -166,18 +165,18 @@ export class Compaction {
     const { storage } = this.#options;
     const compactTo = mark.index - keepEntries;
     if (compactTo >= storage.firstIndex()) storage.compact(compactTo);
-    this.#cleaning = this.#cleaning.then(() => this.#clean());
+    void this.#cleaning(() => this.#clean());
   }
 
   /** Resolves when nothing is being written or removed. */
   async idle(): Promise<void> {
     await this.#saving;
-    await this.#cleaning;
+    await this.#cleaning(() => {});
   }
 
   async #clean(): Promise<void> {
     const { wal, disk, log } = this.#options;
-    // The log is kept from the older snapshot on, which is used when the newer one is damaged.
+    // Keeps the log from the older snapshot on, because that snapshot is the fallback when the newer snapshot is damaged.
     const [oldest, newest] = this.#marks;
     if (oldest === undefined || newest === undefined) return;
     try {
@@ -202,7 +201,7 @@ export class Compaction {
       this.#lastIndex = index;
       this.#spacing = spacingFor(data.length);
       await saveSnapshot(disk, sealer, snapshot, clock);
-      // A newer one may have come from the leader meanwhile.
+      // A newer snapshot may have come from the leader meanwhile.
       if (index > (this.#marks.at(-1)?.index ?? 0)) this.#pendingMark = { index, term };
       log.info({ index, bytes: snapshot.data.length }, 'snapshot of the cluster state written');
     } catch (error) {
@@ -217,7 +216,7 @@ export class Compaction {
   }
 }
 
-/** The factor for the number of entries between two snapshots: a large state is written less often. */
+/** Returns the factor that stretches the interval between snapshots, so that a large state is written less often. */
 function spacingFor(sizeBytes: number): number {
   return Math.min(longestSpacing, Math.max(1, Math.ceil(sizeBytes / smallStateBytes)));
 }

@@ -1,8 +1,8 @@
 /**
- * Sends a snapshot to another member in chunks over gRPC, a large one from a worker thread.
+ * Sends a snapshot to another member in chunks over gRPC. A large snapshot is sent from a worker thread.
  *
- * gRPC copies each chunk several times, in memory that V8 counts: with a million objects in the heap, V8 marks them
- * all again for each 64 MB of it, and the leader stops meanwhile. The thread's heap has only the chunks.
+ * gRPC copies each chunk several times, and V8 marks its whole heap for each 64 MB of those copies. With a million objects in the
+ * heap, that would stall the leader. The worker thread's heap has only the chunks.
  */
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';
 import { createChannel, type NodeIdentity } from '../../../proto/rpc/grpc.ts';
@@ -10,21 +10,21 @@ import type { Keepalive } from '../../../proto/rpc/keepalive.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import { isShared } from '../../event-loop/shared-memory.ts';
 import { lowerThreadPriority, runInWorker } from '../../event-loop/worker-thread.ts';
-import { chunksOf } from './snapshot.ts';
+import { splitIntoChunks } from './snapshot.ts';
 
 /** The size of a chunk. Several are in memory at a time, and each is copied several times. */
 const chunkBytes = 2 ** 17;
 const jobName = 'shoal-snapshot-sender';
-/** Enough for gRPC's modules and the chunks in memory. */
+/** The worker's heap limit, which is enough for gRPC's modules and the chunks in memory. */
 const heapMegabytes = 128;
 
 /** A snapshot for another member. */
 export interface SnapshotOffer {
   readonly clusterId: string;
-  /** The snapshot's message without its data (encodeMessages). */
+  /** The Raft message that announces the snapshot, encoded by encodeMessages without the snapshot's data. */
   readonly announcement: Uint8Array;
   readonly data: Uint8Array;
-  /** When the transfer is given up, in ms since the epoch. */
+  /** The transfer's deadline, in ms since the epoch. */
   readonly deadline: number;
 }
 
@@ -73,7 +73,7 @@ function sendOverGrpc(target: SnapshotTarget, offer: SnapshotOffer): Promise<voi
       if (error === null) resolve();
       else reject(new Error(error.details));
     });
-    const chunks = chunksOf(data, chunkBytes);
+    const chunks = splitIntoChunks(data, chunkBytes);
     let isFirst = true;
     const push = () => {
       for (let next = chunks.next(); !next.done; next = chunks.next()) {
@@ -81,7 +81,7 @@ function sendOverGrpc(target: SnapshotTarget, offer: SnapshotOffer): Promise<voi
           ? { message: Buffer.from(announcement), total_bytes: data.length, cluster_id: clusterId }
           : {};
         isFirst = false;
-        // The field's encoder copies anything but a Buffer.
+        // Chunks must be Buffers, because the protobuf encoder copies any other type.
         const { offset, data: chunk } = next.value;
         const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
         if (!call.write({ ...head, data: bytes, offset })) return;

@@ -21,7 +21,7 @@ import type { StateMachine } from '../raft-node.ts';
 /** A snapshot file's first bytes; the digit is its format. */
 export const snapshotMagic = Buffer.from('SHOALSN1', 'latin1');
 const headBytes = snapshotMagic.length + 4;
-/** How much is sealed or opened at a time: less than a millisecond's work. */
+/** The number of bytes that are encrypted or decrypted at a time, which takes less than a millisecond. */
 const sealedBytes = 2 ** 20;
 const namePattern = /^snapshot-(\d{16})-\d+$/;
 
@@ -31,8 +31,8 @@ export function snapshotName(mark: SnapshotMark): string {
 }
 
 /**
- * Writes the snapshot's file. A large one is sealed in a worker thread, others in time slices of the event loop.
- * The snapshot is used on a restart only once its mark is in the log.
+ * Writes the snapshot's file. A large snapshot is sealed in a worker thread, and a small snapshot in time slices of the event
+ * loop. A restart uses the snapshot only once its mark is in the log.
  */
 export async function saveSnapshot(
   disk: Disk,
@@ -63,7 +63,7 @@ export async function saveSnapshot(
     };
     add(sealing.head);
     add(sealing.update(first));
-    for (const { data } of chunksOf(snapshot.data, sealedBytes)) {
+    for (const { data } of splitIntoChunks(snapshot.data, sealedBytes)) {
       add(sealing.update(data));
       yield;
     }
@@ -80,10 +80,10 @@ export async function saveSnapshot(
 export type RestoreSnapshot = (snapshot: Snapshot, arrivedBytes: () => number) => Promise<void>;
 
 /**
- * Returns the newest intact snapshot among `marks` (newest last), after `restore` has finished with it; undefined
- * when `marks` is empty. A damaged one is skipped with a warning, as the log is kept from the one before it on:
- * `restore` may have begun with it, but never had all of its data. Throws 'corrupted' when none is intact, and what
- * `restore` throws for an intact one.
+ * Restores and returns the newest intact snapshot among `marks` (newest last), or undefined when `marks` is empty. A damaged
+ * snapshot is skipped with a warning, which is safe because the log is kept from the previous snapshot on. `restore` may start on
+ * a damaged snapshot, but never gets all its data. Throws 'corrupted' when no snapshot is intact, and rethrows errors of
+ * `restore` for an intact snapshot.
  */
 export async function loadSnapshot(
   disk: Disk,
@@ -103,7 +103,7 @@ export async function loadSnapshot(
     }
     const problem = messageOf(loaded.error);
     failures.push(`${file}: ${problem}`);
-    log.warn({ file, problem }, 'a snapshot is damaged; trying the one before it');
+    log.warn({ file, problem }, 'a snapshot is damaged; trying the previous snapshot');
   }
   if (failures.length === 0) return undefined;
   throw new ShoalError(
@@ -112,7 +112,7 @@ export async function loadSnapshot(
   );
 }
 
-/** Throws when the file is damaged; `restored` is the promise of `restore`. */
+/** Throws when the file is damaged. The result's `restored` is the promise that `restore` returned. */
 async function loadOne(
   disk: Disk,
   sealer: Sealer,
@@ -123,7 +123,7 @@ async function loadOne(
   const job = { magic: snapshotMagic, parameters: sealer.openingParameters(file) };
   const { bytes, arrivedBytes, whole } =
     (await disk.readSealed?.(file, job)) ?? (await readSnapshot(sealer, file, await disk.read(file), clock));
-  // Awaited below; until then a rejection must not count as unhandled.
+  // The promise is awaited below. Until then, its rejection must not count as unhandled.
   whole.catch(() => {});
   await headArrival(clock, bytes, arrivedBytes);
   const end = 4 + bytes.readUInt32LE(0);
@@ -157,7 +157,7 @@ async function readSnapshot(
   const plain = allocateShared(Math.max(0, sealed.length - sealOverheadBytes));
   const open = function* (): Generator<void, void> {
     let checksum = 0;
-    for (const { data } of chunksOf(sealed, sealedBytes)) {
+    for (const { data } of splitIntoChunks(sealed, sealedBytes)) {
       checksum = crc32(data, checksum);
       yield;
     }
@@ -175,8 +175,8 @@ async function readSnapshot(
   return { bytes: plain, arrivedBytes: () => plain.length, whole: Promise.resolve() };
 }
 
-/** `data` in pieces of at most `chunkBytes`, in order; at least one, which may be empty. */
-export function* chunksOf(
+/** Splits `data` into chunks of at most `chunkBytes`. Yields at least one chunk, which may be empty. */
+export function* splitIntoChunks(
   data: Uint8Array,
   chunkBytes: number,
 ): Generator<{ readonly offset: number; readonly data: Uint8Array }> {
@@ -201,7 +201,7 @@ export class ChunkAssembly {
     this.#totalBytes = totalBytes;
   }
 
-  /** Throws 'invalid-argument' when the chunk does not follow the one before it. */
+  /** Throws 'invalid-argument' when the chunk does not directly follow the previous chunk. */
   add(offset: number, data: Uint8Array): void {
     if (offset !== this.#receivedBytes || offset + data.length > this.#totalBytes) {
       throw new ShoalError(
@@ -221,8 +221,8 @@ export class ChunkAssembly {
 }
 
 /**
- * Restores the state machine from a snapshot, in time slices if it supports that. `arrivedBytes`: how much of
- * `state` has arrived, if the rest is still being read.
+ * Restores the state machine from a snapshot, in time slices if the state machine supports that. If `state` is still being read,
+ * `arrivedBytes` returns how much of it has arrived.
  */
 export async function restoreInSlices(
   clock: Clock,

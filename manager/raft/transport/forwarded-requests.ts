@@ -66,7 +66,7 @@ export class ForwardedRequests {
     }
   }
 
-  /** The connection is lost, and with it all responses. */
+  /** Fails all pending requests, because their responses were lost with the connection. */
   connectionLost(): void {
     for (const id of [...this.#pending.keys()]) this.#fail(id, 'before the connection broke');
   }

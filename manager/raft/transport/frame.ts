@@ -1,12 +1,12 @@
 /**
- * Encoding of frames between two managers. A frame has messages, requests to the leader or its responses, as many
- * as there are at once: a unary gRPC call for each request would cost more than the change itself. Pure.
+ * Encodes the frames that two managers exchange. A frame carries all pending messages, requests to the leader, or responses,
+ * because a unary gRPC call per request would cost more than the change itself. Pure.
  */
 import { pack, unpack } from 'msgpackr';
 import { asShoalError, type ErrorCode, errorTable, ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBySize } from '../../../proto/runtime/grouping.ts';
 import type { Message } from '../core/types.ts';
-import { malformed, messagesOf } from './message-codec.ts';
+import { decodeMessages, malformed } from './message-codec.ts';
 
 export type ForwardedKind = 'propose' | 'read-index';
 
@@ -24,22 +24,19 @@ export type ForwardedResponse =
 export type Frame =
   | { readonly kind: 'messages'; readonly messages: readonly Message[] }
   | { readonly kind: 'requests'; readonly requests: readonly ForwardedRequest[] }
-  /** The last frame before the accepting side closes the connection: the reason. */
+  /** The last frame before the accepting side closes the connection. It carries the reason. */
   | { readonly kind: 'refusal'; readonly error: ShoalError }
   | { readonly kind: 'responses'; readonly responses: readonly ForwardedResponse[] };
 
-/** The first element of a frame that has no messages; these texts are part of the protocol. */
+/** Tags in the first element of a frame without Raft messages. These strings are part of the protocol. */
 const requestsMark = 'questions';
 const responsesMark = 'answers';
 const refusalMark = 'refusal';
 
-/**
- * The size up to which items share a frame, well below the port's limit; only a single large proposal makes a
- * larger frame.
- */
+/** Items are batched into frames up to this size, well below the port's limit. Only a single large proposal can exceed it. */
 const frameBytes = 4 * 2 ** 20;
 
-/** Splits `items` into groups, in order, each of at most a frame's size or of a single item. */
+/** Splits `items` into groups that each fit into a frame, keeping their order. An oversized item gets its own group. */
 export function groupsThatFit<T>(
   items: readonly T[],
   sizeOf: (item: T) => number,
@@ -91,7 +88,7 @@ export function decodeFrame(bytes: Uint8Array): Frame {
     if (!('error' in refusal)) throw malformed();
     return { kind: 'refusal', error: refusal.error };
   }
-  return { kind: 'messages', messages: messagesOf(list) };
+  return { kind: 'messages', messages: decodeMessages(list) };
 }
 
 function requestFromWire(wire: unknown): ForwardedRequest {

@@ -6,7 +6,7 @@ import { pack } from 'msgpackr';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Entry, EntryType, Message, MessageType, SnapshotMetadata } from '../core/types.ts';
 
-/** A type's position is its number on the wire: add new ones only at the end. */
+/** A type's position is its number on the wire, so add new types only at the end. */
 const messageTypes: readonly MessageType[] = [
   'MsgHup',
   'MsgBeat',
@@ -57,11 +57,8 @@ export function encodeMessages(messages: readonly Message[]): Buffer {
   return pack(messages.map(toWire));
 }
 
-/**
- * The messages of an unpacked list. Throws ShoalError 'invalid-argument' on anything that encodeMessages did not
- * write.
- */
-export function messagesOf(list: readonly unknown[]): Message[] {
+/** Decodes the messages in an unpacked msgpack list. Throws 'invalid-argument' for anything that encodeMessages did not write. */
+export function decodeMessages(list: readonly unknown[]): Message[] {
   return list.map(fromWire);
 }
 

@@ -1,11 +1,11 @@
 /**
  * Groups outgoing messages by member, and delays some of the leader's appends so that several are sent together.
  *
- * Messages are sent in order and at once, with two exceptions. Appends without entries only carry the commit index,
- * which the next append carries as well, and each costs both sides a message and its response. Appends to voters
- * that are not needed for a majority (preferred-quorum.ts) wait for the next ones as long as the other voters
- * respond. Both are sent within a bounded time, and before any other message to the same member. The consensus core
- * tolerates this: it looks like a slow network or a lost message.
+ * Messages are sent in order and at once, with two exceptions. An append without entries is delayed: it costs a message and a
+ * response, but carries only the commit index, which the next append carries too. Appends to voters that are not needed for a
+ * majority (preferred-quorum.ts) are delayed as long as the other voters respond. Both kinds are sent within a bounded time, and
+ * before any other message to the same member. The consensus core tolerates this, because it looks like a slow network or a lost
+ * message.
  */
 import type { Clock, Timer } from '../../../proto/runtime/runtime.ts';
 import type { CoreStatus, MemberId, Message } from '../core/types.ts';
@@ -13,11 +13,11 @@ import { sizeOfMessage } from './frame.ts';
 import { PreferredQuorum } from './preferred-quorum.ts';
 
 /**
- * How often delayed messages are checked: those that only carry a commit index are then sent, and entries that are
- * not committed yet.
+ * The interval for checking delayed messages. A check sends appends that carry only a commit index, and entries that are still
+ * uncommitted.
  */
 const checkMs = 3;
-/** The longest time that a follower may lag; a longer one saves little, as a check costs next to nothing. */
+/** The longest delay for a follower's appends. A longer delay would save little, because a check is very cheap. */
 const maxDelayMs = 20;
 const maxHeldBytes = 64 * 1024;
 
@@ -46,15 +46,15 @@ export class Outbox {
   readonly #options: OutboxOptions;
   readonly #preferredQuorum = new PreferredQuorum();
   readonly #held = new Map<MemberId, Held>();
-  /** The last entry that was held at the last check. */
+  /** The highest index among the delayed entries at the last check. */
   #lastIndex = 0;
-  /** For each member, the last index of the first append sent since its last confirmation, and when it was sent. */
+  /** Each member's oldest unconfirmed append: its last index, and when it was sent. */
   readonly #unconfirmed = new Map<MemberId, { readonly index: number; readonly sinceMs: number }>();
-  /** Set while messages are held. */
+  /** Set while there are delayed messages. */
   #timer: Timer | undefined;
   /**
-   * The members whose appends may be delayed, as of the last check: determining them for each entry would cost more
-   * than sending it.
+   * The members whose appends may be delayed, cached at the last check. Computing them for each entry would cost more than
+   * sending the entry.
    */
   #deferrable: ReadonlySet<MemberId> | undefined;
 
@@ -62,7 +62,7 @@ export class Outbox {
     this.#options = options;
   }
 
-  /** `firstNew`: on the leader, the index of the first entry that is only now being written to its disk. */
+  /** Sends or delays the messages. On the leader, `firstNew` is the index of the first entry that it is writing to disk. */
   send(messages: readonly Message[], firstNew?: number): void {
     if (messages.length === 0) return;
     const groups: Group[] = [];
@@ -97,9 +97,7 @@ export class Outbox {
     this.#options.send(to, messages);
   }
 
-  /**
-   * Whether the append may be delayed: a majority does not need its receiver, which lacks only the newest entries.
-   */
+  /** Whether the append may be delayed. That requires a receiver that lacks only the newest entries and is not needed for a majority. */
   #isDeferrable({ type, to, index }: Message, firstNew: number | undefined): boolean {
     if (firstNew === undefined || type !== 'MsgApp' || index! < firstNew - 1) return false;
     if (this.#timer === undefined) this.#deferrable = undefined;
@@ -107,7 +105,7 @@ export class Outbox {
     return this.#deferrable.has(to);
   }
 
-  /** Sends all held messages. */
+  /** Sends all delayed messages. */
   flush(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -129,7 +127,7 @@ export class Outbox {
     else this.#timer ??= clock.after(checkMs, () => this.#check());
   }
 
-  /** The messages held for `to`, followed by `next`. */
+  /** Removes and returns the delayed messages for `to`, followed by `next`. */
   #take(to: MemberId, next: Message): Message[] {
     const held = this.#held.get(to);
     if (held === undefined) return [next];
@@ -151,7 +149,7 @@ export class Outbox {
     const { clock, status } = this.#options;
     const nowMs = clock.monotonicMs();
     const group = status();
-    // An entry that was not committed since the last check is sent to everyone.
+    // An entry that has stayed uncommitted since the last check is sent to all members.
     const isOverdue = group.commit < this.#lastIndex;
     if (isOverdue) this.#preferredQuorum.overdue(group, this.#lastIndex);
     this.#lastIndex = 0;
@@ -161,7 +159,7 @@ export class Outbox {
       if (append !== undefined)
         this.#lastIndex = Math.max(this.#lastIndex, append.index! + append.entries!.length);
       const leftMs = sinceMs + checkMs - nowMs;
-      // The members that the timer was set for may be gone, and timers are not exact.
+      // Recompute the remaining time, because timers are inexact and this timer may have been set for another member's messages.
       if (leftMs > 0.5) nextMs = Math.min(nextMs, leftMs);
       else if (append === undefined || isOverdue || nowMs - sinceMs >= maxDelayMs) this.#release(to);
     }
@@ -169,19 +167,19 @@ export class Outbox {
   }
 }
 
-/** Ticks that are counted together each make a heartbeat, of which the last says everything. */
+/** Adds a message to the queue. Of the heartbeats that a batch of ticks produces, only the last is kept. */
 function addTo(messages: Message[], next: Message): void {
   const last = messages.length - 1;
   if (isPlainHeartbeat(next) && isPlainHeartbeat(messages[last]!)) messages[last] = next;
   else messages.push(next);
 }
 
-/** A heartbeat with a context confirms a read, which waits for its response. */
+/** Whether the message is a heartbeat without a context. A context means that a read waits for the heartbeat's response. */
 function isPlainHeartbeat({ type, context }: Message): boolean {
   return type === 'MsgHeartbeat' && !context?.length;
 }
 
-/** Removes a last message that only carries a commit index, which the next append carries as well. */
+/** Removes the last message if it carries only a commit index, because the next append carries that index too. */
 function dropCommitNotice(messages: Message[]): void {
   const last = messages.at(-1);
   if (last !== undefined && hasNoEntries(last)) messages.pop();

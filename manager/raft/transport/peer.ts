@@ -1,13 +1,14 @@
 /**
- * The connection to one other member: a long-lived link for messages and forwarded requests, with snapshots sent
- * separately over gRPC.
+ * The connection to one other member: a long-lived link for messages and forwarded requests. Snapshots are sent separately over
+ * gRPC.
  *
- * In: messages. Out: frames, as fast as the other side accepts them; beyond a limit messages are dropped and the
- * member is reported as unreachable, as the consensus core repeats what matters. Reconnects by itself with a short
+ * In: messages. Out: frames, as fast as the other side accepts them. When too many are queued, messages are dropped and the
+ * member is reported as unreachable; the consensus core resends what matters. The link reconnects automatically with a short
  * backoff.
  */
 import type { Link } from '../../../proto/rpc/link.ts';
 import { versionsOnly } from '../../../proto/rpc/link-version.ts';
+import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { assertNever, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
 import type { Message } from '../core/types.ts';
@@ -21,10 +22,10 @@ const firstBackoffMs = 100;
 const longestBackoffMs = 1_000;
 const maxQueuedBytes = 32 * 2 ** 20;
 const snapshotTimeoutMs = 600_000;
-/** How long an ended link may take to deliver its last frames. */
+/** How long a closing link may take to deliver its last frames. */
 const lingerMs = 5_000;
 
-/** A frame, or messages that are encoded when they are sent, in the protocol version of the link. */
+/** An encoded frame, or messages that will be encoded in the link's protocol version when they are sent. */
 type Payload = Buffer | readonly Message[];
 
 type Connection =
@@ -49,7 +50,7 @@ export interface PeerOptions {
   readonly requestTimeoutMs: number;
   readonly receive: (message: Message) => void;
   readonly unreachable: () => void;
-  /** The member's port no longer accepts connections. */
+  /** Called when the member's port refuses connections. */
   readonly gone: () => void;
   readonly snapshotSent: (ok: boolean) => void;
 }
@@ -57,7 +58,7 @@ export interface PeerOptions {
 export class Peer {
   readonly #options: PeerOptions;
   #connection: Connection;
-  #backoffMs = firstBackoffMs;
+  #failures = 0;
   #queue: Payload[] = [];
   #queuedBytes = 0;
   readonly #requests: ForwardedRequests;
@@ -83,9 +84,7 @@ export class Peer {
     return this.#options.member;
   }
 
-  /**
-   * Why no connection is possible until one of the two managers is upgraded; undefined: no such reason is known.
-   */
+  /** Why no connection is possible until one of the two managers is upgraded; undefined when no incompatibility is known. */
   get incompatibility(): string | undefined {
     return this.#incompatibility;
   }
@@ -95,7 +94,7 @@ export class Peer {
     return this.#connection.kind === 'open' && this.#connection.isEstablished;
   }
 
-  /** The version of the present link; undefined while the other side has accepted none. */
+  /** The current link's protocol version; undefined until the other side accepts a link. */
   get linkVersion(): number | undefined {
     const connection = this.#connection;
     return connection.kind === 'open' && connection.isEstablished ? connection.link.version : undefined;
@@ -103,7 +102,7 @@ export class Peer {
 
   send(messages: readonly Message[]): void {
     const version = this.linkVersion;
-    // The cluster's feature version has risen since the link was opened.
+    // The link's version becomes unsupported when the cluster's feature version rises after the link was opened.
     if (version !== undefined && !this.#options.release.linkVersions.includes(version)) {
       if (this.#connection.kind === 'open') this.#connection.link.destroy();
       return;
@@ -134,7 +133,7 @@ export class Peer {
     const { clock } = this.#options;
     if (connection.kind === 'waiting') connection.timer.cancel();
     if (connection.kind !== 'open') return;
-    // The leader still answers requests under way before it closes its side.
+    // The link lingers, because the leader still answers requests in progress before it closes its side.
     const { link } = connection;
     this.#lingering = { link, timer: clock.after(lingerMs, () => link.destroy()) };
     link.end();
@@ -175,10 +174,10 @@ export class Peer {
     let closeReason: ShoalError | undefined;
     link.start({
       opened: () => {
-        // Without a common version the other side only sends the versions it supports.
+        // Without a common protocol version, the other side sends only its list of supported versions.
         if (link.version === versionsOnly) return;
         connection.isEstablished = true;
-        this.#backoffMs = firstBackoffMs;
+        this.#failures = 0;
         this.#wasReported = false;
         this.#incompatibility = undefined;
       },
@@ -195,9 +194,9 @@ export class Peer {
       },
       closed: (problem, end) => {
         if (end === 'not-listening') gone();
-        // A refused connection will be refused again at once.
+        // Uses the longest backoff, because an immediate retry would be refused again.
         if (closeReason !== undefined || end === 'no-common-version') {
-          this.#backoffMs = longestBackoffMs;
+          this.#failures = Infinity;
           connection.isEstablished = false;
         }
         this.#checkCompatibility(end === 'no-common-version', closeReason && releaseOf(closeReason));
@@ -226,7 +225,7 @@ export class Peer {
     }
   }
 
-  /** Stores and logs once that the connection ended because the two releases have no common protocol version. */
+  /** Records, and logs once, that the connection ended because the two releases have no common protocol version. */
   #checkCompatibility(isRefused: boolean, other: Release | undefined): void {
     const { log, member, release } = this.#options;
     const before = this.#incompatibility;
@@ -234,7 +233,7 @@ export class Peer {
     if (this.#incompatibility === undefined || this.#incompatibility === before) return;
     log.error(
       { manager: member.address, problem: this.#incompatibility },
-      'this manager and another one can’t talk to each other',
+      'this manager and another manager can’t talk to each other',
     );
     this.#wasReported = true;
   }
@@ -249,13 +248,13 @@ export class Peer {
     const wasEstablished = this.#connection.isEstablished;
     this.#queue = [];
     this.#queuedBytes = 0;
-    // The first attempt is made at once: it shows whether the process has ended or only the connection broke.
-    const timer = clock.after(wasEstablished ? 0 : this.#backoffMs, () => {
+    // The first reconnect is immediate, because it shows whether the process has exited or only the connection broke.
+    const waitMs = wasEstablished ? 0 : backoffMs(this.#failures++, firstBackoffMs, longestBackoffMs);
+    const timer = clock.after(waitMs, () => {
       this.#connection = this.#open();
     });
-    if (!wasEstablished) this.#backoffMs = Math.min(2 * this.#backoffMs, longestBackoffMs);
     this.#connection = { kind: 'waiting', timer };
-    // One log line for each lost connection, not for each attempt.
+    // Logs once per lost connection, not once per attempt.
     if (!this.#wasReported)
       log.warn({ manager: member.address, problem }, 'the connection to a manager is lost');
     this.#wasReported = true;
@@ -265,7 +264,7 @@ export class Peer {
 
   #sendSnapshot(message: Message): void {
     const linkVersion = this.#connection.kind === 'open' ? this.#connection.link.version : undefined;
-    // The core sends the snapshot again after this report.
+    // Report a failure, so that the core sends the snapshot again later.
     if (this.#isSendingSnapshot || linkVersion === undefined) {
       if (!this.#isSendingSnapshot) this.#options.snapshotSent(false);
       return;
@@ -300,7 +299,7 @@ function sizeOf(payload: Payload): number {
   return payload.reduce((sum, message) => sum + sizeOfMessage(message), 0);
 }
 
-/** The error for a leader that could not be sent the request. */
+/** Returns the error for a request that could not be sent to the leader. */
 export function unreachableLeader(leader: Member): ShoalError {
   return new ShoalError('unavailable', `the leader at ${leader.address} cannot be reached`, {
     details: { outcome: 'not-appended' },

@@ -1,23 +1,20 @@
 /**
- * Which voters the leader sends appends to at once. A majority is enough for a commit, and the other voters cause
- * less work (a message, a flush and a response each) when several entries are sent together.
+ * Chooses the voters that get the leader's appends at once. A majority is enough for a commit. The other voters get several
+ * entries together, which saves messages, flushes and responses.
  *
- * In: the core's status; how long each voter takes to respond; entries that were not committed in time. Out: the
- * voters whose appends may be delayed, which are the slowest ones. Pure.
+ * In: the core's status; each voter's response time; entries that were not committed in time. Out: the slowest voters, whose
+ * appends may be delayed. Pure.
  */
 import type { CoreStatus, MemberId } from '../core/types.ts';
 
 const none: ReadonlySet<MemberId> = new Set();
-/** The weight of the newest response in the expected response time. */
+/** The weight of the newest sample in the moving average of the response time. */
 const newestWeight = 1 / 8;
-/**
- * A response counts for at most this long, as a member may have been away. Each time a voter fails to respond in
- * time this much is added.
- */
+/** Cap on a measured response time, because a member may have been offline. It is also the penalty for each response that is overdue. */
 const maxResponseMs = 1_000;
 /**
- * Another voter is preferred only when it is quicker by this factor: the appends it got so far were delayed and
- * sent together, which takes longer.
+ * Another voter is preferred only if it is faster by this factor. Response times are not directly comparable, because that
+ * voter's appends were delayed and batched.
  */
 const switchFactor = 1.5;
 
@@ -26,7 +23,7 @@ export class PreferredQuorum {
   readonly #responseMs = new Map<MemberId, number>();
   #preferred: ReadonlySet<MemberId> = none;
 
-  /** `durationMs`: from sending entries to `member` until it confirmed them. */
+  /** `durationMs` is the time from sending entries to `member` until its confirmation. */
   responded(member: MemberId, durationMs: number): void {
     const responseMs = Math.min(durationMs, maxResponseMs);
     const knownMs = this.#responseMs.get(member) ?? responseMs;
@@ -34,8 +31,8 @@ export class PreferredQuorum {
   }
 
   /**
-   * The voters that are not needed for a majority. None while a voter is missing, the members change or leadership
-   * is transferred.
+   * Returns the voters that are not needed for a majority. Empty while a voter is missing, the membership changes, or leadership
+   * is being transferred.
    */
   deferrable({ id, configuration, progress, leadTransferee }: CoreStatus): ReadonlySet<MemberId> {
     const { voters, votersOutgoing } = configuration;
@@ -51,8 +48,8 @@ export class PreferredQuorum {
   }
 
   /**
-   * Entry `index` was not committed in time: voters that were sent it at once and don't have it are no longer
-   * preferred for a while.
+   * Call this when entry `index` was not committed in time. Preferred voters that still lack the entry lose their preference for
+   * a while.
    */
   overdue(status: CoreStatus, index: number): void {
     const waiting = this.deferrable(status);

@@ -35,12 +35,9 @@ const maxSnapshotBytes = 2 ** 31;
 export interface RaftServicesOptions {
   readonly clusterId: string;
   readonly clock: Clock;
-  /** ownRelease when absent. */
+  /** Defaults to ownRelease. */
   readonly release?: ReleaseEncoder | undefined;
-  /**
-   * Whether a node that was a member earlier may be one again whose addition this member has not applied yet.
-   * Absent: no.
-   */
+  /** Whether a former member may have rejoined through an entry that this member has not applied yet. Defaults to false. */
   readonly mayReEnrol?: (call: AuthenticatedCall, nodeId: string) => boolean;
 }
 
@@ -115,7 +112,7 @@ class RequestHandler {
   }
 }
 
-/** The id of the calling node. Throws unless it has a manager's certificate of this cluster. */
+/** Returns the id of the calling node. Throws unless the node has a manager certificate of this cluster. */
 function requireManager(call: AuthenticatedCall, clusterId: string): string {
   const identity = requireRole(call, 'manager');
   if (identity.clusterId === clusterId) return identity.nodeId;
@@ -129,8 +126,8 @@ function requireMember(nodeId: string, node: RaftNode): void {
 }
 
 /**
- * Throws unless the node may send messages as member `from`. Allowed are members, removed members (the node
- * responds with a notice), and members that this one does not know, as it may lag behind.
+ * Throws unless the node may send messages as member `from`. It accepts members, removed members (which then get a removal
+ * notice), and unknown members, because this member may lag behind.
  */
 function requireSender(
   call: AuthenticatedCall,
@@ -149,7 +146,7 @@ function requireSender(
       if (mayReEnrol?.(call, nodeId) === true) return;
       throw notMember(nodeId);
     case 'impostor':
-      throw new ShoalError('permission-denied', `node ${nodeId} may not speak as member ${from}`);
+      throw new ShoalError('permission-denied', `node ${nodeId} may not send messages as member ${from}`);
     default:
       assertNever(standing);
   }
@@ -158,7 +155,7 @@ function requireSender(
 function notMember(nodeId: string): ShoalError {
   return new ShoalError(
     'permission-denied',
-    `node ${nodeId} is not one of the cluster's managers (any more), although it has a manager certificate`,
+    `node ${nodeId} has a manager certificate, but is not currently a manager of this cluster`,
   );
 }
 
@@ -171,7 +168,7 @@ function linkHandler(node: RaftNode, peers: Peers, options: RaftServicesOptions)
     };
     let nodeId: string;
     try {
-      // Checked once per link: reading a connection's certificate costs more than handling a message.
+      // The caller is checked once per link, because reading a connection's certificate costs more than handling a message.
       nodeId = requireManager(call, options.clusterId);
       if (link.version === versionsOnly) throw noCommonVersion(release);
     } catch (error) {
@@ -266,7 +263,7 @@ function announcementOf(chunk: SnapshotChunk__Output): {
   const message = frame.kind === 'messages' ? frame.messages[0] : undefined;
   const totalBytes = Number(chunk.total_bytes ?? 0);
   if (message?.type !== 'MsgSnap' || !(totalBytes <= maxSnapshotBytes)) {
-    throw new ShoalError('invalid-argument', 'the first chunk does not announce a snapshot of a valid size');
+    throw new ShoalError('invalid-argument', 'the first chunk does not declare a valid snapshot size');
   }
   return { message, assembly: new ChunkAssembly(totalBytes) };
 }

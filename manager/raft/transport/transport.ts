@@ -17,31 +17,28 @@ import type { ForwardedKind } from './frame.ts';
 import { encodeMessages } from './message-codec.ts';
 import { Peer, type ReleaseEncoder, unreachableLeader } from './peer.ts';
 
-/** This release. */
+/** The running release, with its protocol versions and message encoder. */
 export const ownRelease: ReleaseEncoder = { version: packageVersion(), linkVersions, encode: encodeMessages };
 
 export interface PeersOptions {
   readonly clusterId: string;
-  /** ownRelease when absent. */
+  /** Defaults to ownRelease. */
   readonly release?: ReleaseEncoder | undefined;
   /** Returns this node's present certificate; called for each new connection. */
   readonly identity: () => NodeIdentity;
   readonly clock: Clock;
   readonly log: Log;
   readonly keepalive?: Keepalive;
-  /** See LinkTiming. */
+  /** Returns the factor by which a link's timeouts are lengthened; see LinkTiming. */
   readonly timeoutFactor?: () => number;
 }
 
-/** The transport, with the methods for the node and the server side. */
+/** The transport, with additional methods that the RaftNode and the transport's server side call. */
 export interface Peers extends RaftTransport {
   /** Sets the node that receives messages; to be called once, right after createRaftNode. */
   attach(node: RaftNode): void;
   isConnected(member: Member): boolean;
-  /**
-   * From the server side: member `from` opened `link`. Responses to members without a connection of ours are sent
-   * over it.
-   */
+  /** The server side calls this when member `from` opens `link`. That link carries our responses if we have no connection to the member. */
   opened(from: MemberId, link: Link): void;
   closed(link: Link): void;
   /** Reconnects to all members with the present certificate, after it was renewed or the roots changed. */
@@ -90,7 +87,7 @@ class GrpcPeers implements Peers {
       peer.send(messages);
       return;
     }
-    // A member that is not in this one's directory, or no longer, gets responses over the link that it opened.
+    // A member that is missing from the local directory gets its responses over the link that it opened.
     const sendable = messages.filter(({ type }) => type !== 'MsgSnap');
     const inbound = this.#inbound.get(to.raftId);
     if (sendable.length > 0) inbound?.write(this.#release.encode(sendable, inbound.version!));

@@ -1,10 +1,10 @@
-/** The gauges about backups: names, descriptions, and how each follows from a backup's state. Pure. */
+/** Defines the backup gauges: their names, their descriptions, and how to compute them from a backup's state. Pure. */
 import type { BackupStatus } from '../../../proto/api/backups.ts';
 
 export interface BackupGauge {
   readonly name: string;
   readonly help: string;
-  /** Undefined: the backup has no such series. */
+  /** Returns undefined if the gauge doesn't apply to this backup. */
   read(status: BackupStatus): number | undefined;
 }
 

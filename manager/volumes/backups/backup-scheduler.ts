@@ -51,7 +51,7 @@ export const backupScheduler: Reconciler = {
       return { changes: [{ op: 'update', kind: 'volume', object } satisfies Change] };
     }
     const saved = volumesSavedWith(view, volume);
-    // Two changes of one record can't be in one entry. The change of the other volume brings this one here again.
+    // This volume waits, because one entry can't change a record twice. The other volume's change will trigger another attempt.
     const mustWait = saved.some((other) => {
       const { kind } = stepOf(view, other, { now, steadySince });
       return other.Operation || kind === 'store' || (kind === 'run' && other.Spec.Name < name);
@@ -66,7 +66,7 @@ function stepOf(view: View, volume: Volume, present: Present): ScheduleStep {
   return scheduleStep(service && scheduleOfLabels(service.Spec.Labels), volume.Backup, present);
 }
 
-/** The records that a service with labels for backups may mount. */
+/** Returns the recorded volumes that a service may mount, if the service has backup labels. */
 function volumesOfService(view: View, { ID, Spec }: Service): string[] {
   if (!hasBackupLabels(Spec.Labels)) return [];
   const keys = new Set(volumeMountsOf(Spec, ID).map(({ nameIn }) => volumeKey(nameIn(1))));

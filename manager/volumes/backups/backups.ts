@@ -13,7 +13,7 @@ import type { VolumeRequestOf, VolumeResponseOf } from '../../../proto/volumes/r
 import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import { type BackupOperation, backupServiceOf } from '../../model/volumes/backup-policy.ts';
-import { afterCheck, afterFailure, afterSuccess, upkeepOf } from '../../model/volumes/backup-schedule.ts';
+import { afterCheck, afterFailure, afterSuccess, planUpkeep } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
@@ -61,7 +61,7 @@ export async function runBackup(run: OperationRun<BackupOperation>): Promise<voi
   });
 }
 
-/** Repeats the request while the node is unreachable, but not when the node reports that a step took too long. */
+/** Retries the request while the node is unreachable, but not when the node reports that a step timed out. */
 export function ask<Kind extends 'backup' | 'restore'>(
   run: Pick<OperationRun, 'retrying' | 'requestOnce' | 'report'>,
   nodeId: NodeId,
@@ -93,7 +93,7 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     node: run.nodeName(first.NodeID),
     volumes: volumes.map((volume) => ({
       ...sourceOf(volume),
-      upkeep: upkeepOf(volume.Backup, checks, run.operation.Check, run.context.clock.now()),
+      upkeep: planUpkeep(volume.Backup, checks, run.operation.Check, run.context.clock.now()),
       stack: volume.Spec.Labels[stackLabel] ?? '',
       series: seriesOf(volume),
     })),

@@ -15,11 +15,9 @@ import type { BackupState } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf, checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
-import { withTimeout } from '../../../proto/runtime/runtime.ts';
-import type { Propose } from '../../model/change.ts';
+import { type Timer, withTimeout } from '../../../proto/runtime/runtime.ts';
+import type { ComponentOptions } from '../../model/component-options.ts';
 import type { Commit } from '../../model/store-event.ts';
-import type { View } from '../../model/view.ts';
 import {
   backupCredentials,
   backupSettings,
@@ -29,29 +27,25 @@ import {
   afterCheck,
   afterFailure,
   afterSuccess,
+  planUpkeep,
   scheduleStep,
-  upkeepOf,
 } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 
 const uploadTimeoutMinutes = 30;
 const proposalRetryMs = 5_000;
-/** The clock may be corrected while the leader waits. */
+/** Waits are limited to this time, because the clock may be corrected while the leader waits. */
 const longestWaitMs = 600_000;
 
 type Success = NonNullable<BackupState['LastSuccess']> & { readonly check?: CheckResult | undefined };
 
-export interface ClusterBackupOptions {
-  readonly store: View;
-  readonly propose: Propose;
+export interface ClusterBackupOptions extends ComponentOptions {
   /** The cluster's present state as a backup file. */
   readonly sealedBackup: (key: string) => Promise<AsyncIterable<Uint8Array>>;
   readonly selfNodeId: string;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
-/** Only the leader makes these backups, one at a time: two runs that create the repository together would damage it. */
+/** Only the leader runs these backups, one at a time, because two runs that both create the repository would damage it. */
 export class ClusterBackups {
   readonly #options: ClusterBackupOptions;
   readonly #stopped = new AbortController();
@@ -72,7 +66,7 @@ export class ClusterBackups {
 
   stop(): void {
     this.#timer?.cancel();
-    this.#stopped.abort(new ShoalError('not-leader', 'this manager no longer leads'));
+    this.#stopped.abort(new ShoalError('not-leader', 'this manager is no longer the leader'));
   }
 
   #step(): void {
@@ -110,7 +104,7 @@ export class ClusterBackups {
   }
 }
 
-/** Uploads a backup for a user's `request` or else for the schedule, and stores the success or the error. */
+/** Uploads a backup, for a user's `request` if given and otherwise for the schedule. Stores the success or the error. */
 async function backUpCluster(
   options: ClusterBackupOptions,
   request: number | undefined,
@@ -121,9 +115,9 @@ async function backUpCluster(
   const node = self ? nodeName(self) : selfNodeId;
   const isScheduled = request === undefined;
   const wantedMs = request ?? Date.parse(store.cluster()?.Backup?.Schedule?.DueAt ?? '');
-  // The name lets the next leader see that the run was made.
+  // The run gets a name, so that the next leader can recognize that this backup already exists.
   const run = `${isScheduled ? 'scheduled' : 'requested'}-${wantedMs}`;
-  const late = `the upload did not end within ${uploadTimeoutMinutes} minutes`;
+  const late = `the upload did not finish within ${uploadTimeoutMinutes} minutes`;
   let success: Success;
   try {
     success = await withTimeout({ clock, signal: leading }, uploadTimeoutMinutes * 60_000, late, (signal) =>
@@ -163,9 +157,9 @@ async function upload(
   const earlier = (await restic.open()).find(
     (snapshot) => snapshot.run === run && snapshot.cluster === cluster,
   );
-  // A cluster that was restored from this snapshot also finds it here.
+  // A cluster that was restored from this snapshot also finds the snapshot here, and doesn't repeat the run.
   if (earlier) {
-    // The clock of the leader that made it may have been behind.
+    // The clock of the leader that created the snapshot may have been behind.
     return {
       At: new Date(Math.max(Date.parse(earlier.time), wantedMs)).toISOString(),
       Snapshot: shortId(earlier.id),
@@ -175,7 +169,7 @@ async function upload(
   const requested = BackupCheck?.Requested === wantedMs ? BackupCheck.Kind : undefined;
   const upkeep = {
     retention: settings.retention,
-    ...upkeepOf(Backup, checkScheduleOf(Spec?.Labels), requested, clock.now()),
+    ...planUpkeep(Backup, checkScheduleOf(Spec?.Labels), requested, clock.now()),
   };
   if (requested === 'repair') await restic.removeDamagedData();
   const file = await buffer(await sealedBackup(key));
@@ -189,7 +183,7 @@ async function upload(
     bytes: file.length,
     together: [],
   };
-  // restic would save a truncated input as a complete snapshot, so it gets a file.
+  // The backup is written to a file first, because restic would save a truncated stream as a complete snapshot.
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
     await replaceFile(join(directory, clusterEntry), file, { flush: false });

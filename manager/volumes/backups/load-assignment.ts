@@ -1,4 +1,4 @@
-/** Makes the task in which a node loads a dump. It is never stored or scheduled. Pure. */
+/** Builds the task in which a node loads a dump. The task is never stored or scheduled. Pure. */
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
@@ -9,7 +9,7 @@ import { wireTask } from '../../dispatcher/messages/task-messages.ts';
 import { newMeta } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 
-/** The `assignment` of the request `load-dump`. The names of its volumes and its host name have no templates. */
+/** Returns the `assignment` of a `load-dump` request. Its volume names and its host name contain no templates. */
 export function loadAssignment(
   view: View,
   service: Service,

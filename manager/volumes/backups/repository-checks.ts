@@ -1,8 +1,9 @@
 /**
- * Checks the repositories that no backup checks in time, one after another. In: the schedule of the checks, and the state
- * of the backups. Out: the results in that state. The leader has a timer only while there is a backup target.
+ * Checks backup repositories one at a time, when their check is due and no backup will perform it in time. In: the schedule of
+ * the checks, and the backup state. Out: the results, stored in that state. The leader has a timer only while there is a backup
+ * target.
  *
- * These checks only read and take no lock, so they delay no backup and no other operation. A backup that removes data at the
+ * These checks only read and take no lock, so they don't delay backups or other operations. A backup that removes data at the
  * same time would look like damage, so a result counts only if no backup has run meanwhile.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -20,7 +21,7 @@ import { checkableState, withBackupState } from '../../model/volumes/backup-stat
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import type { OperationContext } from '../operations/operation-run.ts';
 
-/** A check that had to be left out is made up after this time. */
+/** A skipped check is retried after this time. */
 const longestWaitMs = 600_000;
 
 type Context = Pick<OperationContext, 'store' | 'propose' | 'hosts' | 'clock' | 'log'>;
@@ -55,7 +56,7 @@ export class RepositoryChecks {
 
   stop(): void {
     this.#timer?.cancel();
-    this.#stopped.abort(new ShoalError('not-leader', 'this manager no longer leads'));
+    this.#stopped.abort(new ShoalError('not-leader', 'this manager is no longer the leader'));
   }
 
   async #checkAll(): Promise<void> {
@@ -80,7 +81,7 @@ export class RepositoryChecks {
     if (!state || check === undefined) return;
     const result = await this.#check(name, state, check).catch((error: unknown): CheckResult => {
       this.#stopped.signal.throwIfAborted();
-      // A node that is not connected says nothing about the repository.
+      // A lost connection to the node says nothing about the repository, so no result is stored.
       if (isShoalError(error, 'unavailable')) throw error;
       return { error: messageOf(error) };
     });
@@ -88,7 +89,7 @@ export class RepositoryChecks {
     await propose(withBackupState(store, name, afterCheck(state, result, new Date(now).toISOString())));
   }
 
-  /** A target can be a directory of each node, so the node that makes the backups also reads them. */
+  /** The node that writes the backups also checks them, because the target can be a local directory on each node. */
   async #check(name: string, state: BackupState, check: 'all' | number): Promise<CheckResult> {
     const { store, hosts, clock } = this.#context;
     const { signal } = this.#stopped;

@@ -48,15 +48,15 @@ async function download(run: Run, volume: Volume, staging: string): Promise<void
     await ask(run, run.operation.Target, 'restore', request);
   } catch (cause) {
     if (!isShoalError(cause, 'corrupted')) throw cause;
-    // If this can't be stored, the next check finds the damage.
+    // If the damage can't be stored now, the next check will find it.
     await retryOnConflict(() => storeDamage(run, name, cause.message)).catch(() => {});
     // A repair is not advised here, because it would remove the snapshot that the user needs.
-    const message = `${cause.message}. Nothing was replaced. Restore another snapshot of "shoal volume snapshots ${name}", or get the intact files of this one with "restic restore" (docs/restoring.md)`;
+    const message = `${cause.message}. Nothing was replaced. Restore another snapshot listed by "shoal volume snapshots ${name}", or get the intact files of this snapshot with "restic restore" (docs/restoring.md)`;
     throw new ShoalError('failed-precondition', message, { cause });
   }
 }
 
-/** The damage becomes the problem that a check would report. `name` need not be a volume of the operation. */
+/** Stores the damage as the same problem that a check would report. `name` need not be a volume of the operation. */
 async function storeDamage({ view, context }: Run, name: string, damage: string): Promise<void> {
   const volume = volumeNamed(view, name);
   // A backup may have removed the snapshot during the download.
@@ -65,7 +65,7 @@ async function storeDamage({ view, context }: Run, name: string, damage: string)
   await context.propose(withBackupState(view, name, state));
 }
 
-/** The snapshots of all volumes of the operation have the same dump. It gets a staging volume of its own. */
+/** All volumes of the operation are restored from the same dump, which is downloaded into a separate staging volume. */
 function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation['Load']>): DataSource {
   const { Target, Snapshots } = run.operation;
   const { From, ID, Bytes } = Snapshots[0]!;
@@ -80,7 +80,7 @@ function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation[
     async fill(volume) {
       if (volume.Spec.Name !== From) return;
       await pullImage(run, Target, loader().service);
-      // The database needs at least as much space again.
+      // The loaded database needs at least as much disk space as the dump, so twice the dump's size must be free.
       await run.request(Target, 'create-staging', {
         name: From,
         staging: dump,

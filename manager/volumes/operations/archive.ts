@@ -1,6 +1,6 @@
 /**
- * Imports and exports a volume as a tar archive. The client's connection ends at one manager, the relay, and can't be
- * repeated: an interrupted transfer fails the operation and changes nothing.
+ * Imports and exports a volume as a tar archive. The client is connected to one manager, the relay, and its stream can't be
+ * replayed. So an interrupted transfer fails the operation and changes nothing.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ExportOperation, ImportOperation } from '../../../proto/volumes/operations.ts';
@@ -16,7 +16,7 @@ export async function runImport(run: OperationRun<ImportOperation>): Promise<voi
       const onProgress = ({ bytes }: { bytes: number }) => run.report({ Text: 'receiving', Bytes: bytes });
       const request = { staging, channel: channelOf(run.context, run.operation) };
       await run.request(run.operation.Target, 'receive-archive', request, { onProgress });
-      // A client whose own tar fails sends a well-formed archive with files missing, and then breaks off.
+      // If the client's tar fails, the client sends a well-formed archive with files missing, and then aborts the request.
       if (!(await run.until(() => run.operation.IsUploaded === true, run.unreachableMs)))
         throw new ShoalError('unavailable', 'the upload was interrupted');
     },

@@ -1,4 +1,4 @@
-/** Decides which data that operations have left on a node is removed, or becomes an old copy. Pure. */
+/** Decides which leftover data of operations on a node is removed, and which becomes an old copy. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
@@ -12,7 +12,7 @@ import { usersOf } from '../../model/volumes/users.ts';
 export interface CleanupPlan {
   /** Staging volumes without an operation, and expired old copies. */
   readonly remove: string[];
-  /** The data of a former owner. */
+  /** The copies to keep as old copies, because this node no longer owns their volumes. */
   readonly retire: { readonly name: string; readonly marker: VolumeMarker }[];
   /** When the next old copy expires. */
   nextAt?: number;
@@ -37,7 +37,7 @@ export function planCleanup(view: View, node: ClusterNode, now: number): Cleanup
   return plan;
 }
 
-/** While the new owner is down or has lost the data, the user may want to assign the volume back. */
+/** The copy is kept while the new owner is down or has lost the data, because the user may assign the volume back. */
 function mayRetire(view: View, volume: Volume, nodeId: NodeId): boolean {
   const { FormerOwners, Generation, NodeID, Operation } = volume;
   if (Operation || FormerOwners?.Generation !== Generation || !FormerOwners.NodeIDs.includes(nodeId))

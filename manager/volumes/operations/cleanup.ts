@@ -1,6 +1,6 @@
 /**
- * Cleans up after operations on volumes, also on nodes that were away when the operation ended. In: the store. Out:
- * requests to nodes, as cleanup-plan.ts decides. It has a timer only for a node with an old copy or a failed request.
+ * Cleans up after operations on volumes, including on nodes that were offline when the operation ended. In: the store. Out:
+ * requests to nodes, as cleanup-plan.ts decides. A timer runs only for a node with an old copy or a failed request.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
@@ -11,7 +11,7 @@ import type { OperationContext } from './operation-run.ts';
 
 const unreachableRetryMs = 5_000;
 const refusedRetryMs = 60_000;
-/** The wall clock may be corrected meanwhile. */
+/** Waits are limited to this time, because the wall clock may be corrected meanwhile. */
 const longestWaitMs = 3_600_000;
 
 type CleanupContext = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'>;
@@ -19,9 +19,9 @@ type CleanupContext = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'
 export class VolumeCleanup {
   readonly #context: CleanupContext;
   readonly #timers = new Map<NodeId, Timer>();
-  /** The nodes that are being cleaned up, and whether something has changed since that began. */
+  /** Maps each node that is being cleaned up to whether something has changed since its cleanup began. */
   readonly #running = new Map<NodeId, boolean>();
-  /** Volumes on nodes, as NODE/NAME, whose last request was refused. They are logged once. */
+  /** The volumes (as NODE/NAME) whose last request was refused, so that each refusal is logged only once. */
   readonly #refused = new Set<string>();
   #isStopped = false;
 
@@ -77,14 +77,14 @@ export class VolumeCleanup {
     });
   }
 
-  /** Resolves with the time after which the node is to be checked again. */
+  /** Resolves with the delay until the node's next check. */
   async #clean(nodeId: NodeId): Promise<number> {
     const { store, hosts, clock } = this.#context;
     const node = store.get('node', nodeId);
     if (node?.Status.State !== 'ready') return Number.POSITIVE_INFINITY;
     const { remove, retire, nextAt = Number.POSITIVE_INFINITY } = planCleanup(store, node, clock.now());
     const waits: number[] = [];
-    // One at a time, because an ended container may hold several of the volumes and can be removed only once.
+    // Volumes are retired one at a time, because an exited container may hold several of them and can be removed only once.
     for (const one of retire) {
       // The record may have changed while earlier requests ran.
       const present = store.get('node', nodeId) ?? node;

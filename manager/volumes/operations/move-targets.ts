@@ -1,4 +1,4 @@
-/** Decides to which nodes volumes can be moved, by the scheduler's filters for the services that follow them. Pure. */
+/** Decides to which nodes volumes can be moved, using the scheduler's filters for the services that move with the volumes. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -12,13 +12,13 @@ import type { NodeFilter } from '../../scheduler/filter-types.ts';
 import { type NodeEntry, NodeTable } from '../../scheduler/node-table.ts';
 import { filtersFor, isAvailable } from '../../scheduler/placement-filters.ts';
 
-/** A node, and why the volumes can't be moved there; undefined when they can. */
+/** A node, with the reason (if any) why the volumes can't be moved there. */
 export interface MoveTarget {
   readonly node: ClusterNode;
   readonly refusal: string | undefined;
 }
 
-/** All nodes but the owner, those with the fewest tasks and volumes first. */
+/** Returns all nodes except the owner. Nodes with the fewest tasks and volumes come first. */
 export function moveTargets(
   view: View,
   volumes: readonly Volume[],
@@ -50,7 +50,7 @@ export function nodesForServices(view: View, volumes: readonly Volume[], table: 
   return [...table.nodes.values()].filter((entry) => !refusalOfEntry(entry, filters)).map(({ node }) => node);
 }
 
-/** Agents of 0.3.0 can't compare a copy with its source, and with rsync before 3.3.0 they write wrong data. */
+/** Shoal 0.3.0 agents can't verify a copy against its source, and they write wrong data if rsync is older than 3.3.0. */
 export function refusalOfVerification(
   view: View,
   volumes: readonly Volume[],
@@ -67,8 +67,8 @@ export function refusalOfVerification(
 }
 
 /**
- * Why the services of a running move could not start on its target. A target that is not ready passes, because the
- * move's requests wait for it for a while.
+ * Returns why the services of a move in progress could not start on its target. A target that is merely not ready is accepted,
+ * because the move's requests wait for that node for a while.
  */
 export function refusalOfPlacement(
   view: View,
@@ -82,14 +82,14 @@ export function refusalOfPlacement(
 }
 
 /**
- * Why new data on `target` would stop a service that runs, and not start it again. Without a running service nothing is
- * refused, so that data can be brought back before the constraints are adapted to other nodes.
+ * Returns why new data on `target` would stop a running service that then couldn't start again. If no service is running, nothing
+ * is refused, so that users can restore data before they adapt the constraints to other nodes.
  */
 export function refusalOfNewOwner(view: View, volume: Volume, target: NodeId): string | undefined {
   const isOwnerUp = view.get('node', volume.NodeID)?.Status.State === 'ready';
   if (target === volume.NodeID || !isOwnerUp || liveTasksOf(view, volume).length === 0) return undefined;
   const refusal = refusalOfPlacement(view, [volume], target);
-  return refusal && `${refusal}. Choose another node with --node, or change that first`;
+  return refusal && `${refusal}. Choose another node with --node, or fix the cause first`;
 }
 
 type ServiceFilters = readonly (readonly [Service, NodeFilter[]])[];
@@ -99,7 +99,7 @@ function filtersOf(view: View, table: NodeTable, volumes: readonly Volume[]): Se
     volumes.flatMap(({ Spec }) => boundUsersOf(view, Spec.Name).map(({ service }) => service)),
   );
   return [...services].map((service) => {
-    // Filters read nothing else of the task, and a service may have none at present.
+    // A stub task is enough, because filters read only its ServiceID. The service may have no real task at present.
     const task = { ServiceID: service.ID } as Task;
     return [service, filtersFor({ view, table, task, spec: placedSpec(view, service.ID, service.Spec) })];
   });

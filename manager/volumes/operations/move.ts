@@ -1,4 +1,7 @@
-/** Moves volumes to another node with rsync: passes while their tasks run, a last one after they have stopped, and a comparison of all data. */
+/**
+ * Moves volumes to another node with rsync. It copies in passes while the tasks run, makes a last pass after they have stopped,
+ * and then compares all data.
+ */
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { Service, Volume } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -15,7 +18,7 @@ import { refusalOfPlacement, refusalOfVerification } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
 import { replaceData, requireNoOtherContainer } from './replace-data.ts';
 
-/** Much may have changed during a pass that took longer, so another one shortens the time without tasks. */
+/** A pass that takes longer than this is followed by another pass, to catch up on changes and keep the downtime short. */
 const longPassMs = 30_000;
 const maxLivePasses = 3;
 const sourceWaitMs = 2_000;
@@ -30,7 +33,7 @@ interface Pass {
 }
 
 export async function runMove(run: Run): Promise<void> {
-  /** By the volume's name. A new leader shows progress without them. */
+  /** The volumes' sizes by name. A new leader lacks them, and shows progress without a total. */
   const sizes = new Map<string, number>();
   await replaceData(run, {
     check: () => check(run),
@@ -63,7 +66,7 @@ async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Pr
   return { labels, freeBytes: diskBytes, program: 'rsync', remap };
 }
 
-/** The managers give a built image only to a node for which `needsImage` holds. */
+/** Pulls the image on the target. Managers send a stored image only to nodes for which `needsImage` is true. */
 export async function pullImage(
   run: Pick<OperationRun, 'report' | 'request'>,
   nodeId: NodeId,
@@ -103,7 +106,7 @@ async function copyRest(run: Run, volume: Volume, staging: string): Promise<void
   await copy(run, volume, staging, { isFinal: true, text: `copying the rest of ${Name}` });
   const repair = await differenceOf(run, volume, staging);
   if (!repair) return;
-  // A pass skips files whose size and time are unchanged, and keeps hard links that the source has lost.
+  // A normal pass skips files with unchanged size and time, and keeps hard links that the source has lost, so a repair is needed.
   await copy(run, volume, staging, { isFinal: true, repair, text: `correcting the copy of ${Name}` });
   if (!(await differenceOf(run, volume, staging))) return;
   const [source, target] = [run.operation.Source, run.operation.Target].map((id) => run.nodeName(id));
@@ -123,7 +126,7 @@ async function differenceOf(run: Run, volume: Volume, staging: string): Promise<
   return (['links', 'content'] as const).find((part) => source[part] !== staged[part]);
 }
 
-/** One pass of rsync, which is repeated when it is interrupted. */
+/** Runs one pass of rsync, and repeats the pass if it is interrupted. */
 function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, isFinal, repair }: Pass) {
   const { Source, Target } = run.operation;
   return run.retrying(async () => {
@@ -142,7 +145,7 @@ function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, isF
     try {
       const result = await Promise.race([received, sent.then(() => received)]);
       if (result.interruption === undefined) return void (await sent);
-      // The source may know why, unless it is cut off from the relay.
+      // The source's error may explain the failure. The wait is limited, because the source may be cut off from the relay.
       await within(run.context.clock, sourceWaitMs, sent);
       throw new ShoalError(
         'unavailable',
@@ -154,7 +157,7 @@ function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, isF
   });
 }
 
-/** Through a manager that is one of the two nodes, the data crosses the network only once. */
+/** Prefers a relay that is the source or the target, because the data then crosses the network only once. */
 function newChannel(run: Run): TransferChannel {
   const { members, selfNodeId, random } = run.context;
   const { Source, Target } = run.operation;

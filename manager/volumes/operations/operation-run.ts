@@ -1,6 +1,6 @@
 /**
- * One operation on volumes while this manager leads. In: the store, and the link to the nodes. Out: what a runner needs
- * to store its steps, wait for conditions and make requests. Everything rejects once `signal` has aborted.
+ * Runs one operation on volumes while this manager is the leader. In: the store, and the connections to the nodes. Out: methods
+ * with which a runner stores its steps, waits for conditions and makes requests. All of them reject once `signal` has aborted.
  */
 import pLimit from 'p-limit';
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -8,51 +8,48 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
 import type { OperationProgress, VolumeOperation } from '../../../proto/objects/volume.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Clock, Log, Random, Timer } from '../../../proto/runtime/runtime.ts';
+import type { Random, Timer } from '../../../proto/runtime/runtime.ts';
 import type {
   VolumeRequestKind,
   VolumeRequestOf,
   VolumeResponseOf,
 } from '../../../proto/volumes/requests.ts';
-import type { Change, Propose } from '../../model/change.ts';
+import type { Change } from '../../model/change.ts';
+import type { ComponentOptions } from '../../model/component-options.ts';
 import type { View } from '../../model/view.ts';
 import { volumesOfOperation, withOutcome } from '../../model/volumes/operations.ts';
 import type { VolumeHosts, VolumeRequestOptions } from '../volume-hosts.ts';
 
-/** Enough for a daemon or an engine to restart. Meanwhile the volume's tasks may be stopped. */
+/** How long a node may be unreachable: enough for a daemon or engine restart. The volume's tasks may be stopped meanwhile. */
 const defaultUnreachableMs = 20_000;
 const retryMs = 500;
-/** A node that keeps returning and failing would otherwise never reach the limit. */
+/** Interruptions are limited too, because a node that keeps reconnecting and failing would never reach the time limit. */
 const maxInterruptions = 10;
-/** Each report is a log entry. */
+/** Progress reports are rate-limited, because each report is a log entry. */
 const progressIntervalMs = 1_000;
 
-export interface OperationContext {
-  readonly store: View;
-  readonly propose: Propose;
+export interface OperationContext extends ComponentOptions {
   readonly hosts: Pick<VolumeHosts, 'request'>;
   readonly selfNodeId: string;
   /** The managers, with host:port of each. */
   readonly members: () => readonly { readonly nodeId: string; readonly address: string }[];
-  readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
   /** How long a node may be unreachable before an operation fails. */
   readonly unreachableMs?: number | undefined;
 }
 
 /**
- * Runs an operation from the step that its records have. When it resolves or rejects, the operation ends with that
- * outcome, unless the runner has called `end` itself or this manager no longer leads.
+ * Runs an operation, starting at the step that is stored in its records. When the runner resolves or rejects, the operation ends
+ * with that outcome, unless the runner has called `end` itself or this manager no longer leads.
  */
 export type OperationRunner<Operation extends VolumeOperation> = (
   run: OperationRun<Operation>,
 ) => Promise<void>;
 
 export interface Ending {
-  /** Absent: a success. */
+  /** The error message; absent when the operation succeeded. */
   readonly error?: string | undefined;
-  /** Gets each record with its outcome. Undefined removes the record. */
+  /** Transforms each record after its outcome is set. Returning undefined removes the record. */
   readonly change?: (volume: Volume) => Volume | undefined;
 }
 
@@ -82,14 +79,14 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     return this.context.unreachableMs ?? defaultUnreachableMs;
   }
 
-  /** As it is stored now. */
+  /** The operation as it is currently stored. */
   get operation(): Operation {
     const operation = this.volumes()[0]?.Operation;
     if (!operation) throw new ShoalError('conflict', 'the operation has ended');
     return operation as Operation;
   }
 
-  /** The records that have the operation, as they are now. */
+  /** Returns the current records of the operation's volumes. */
   volumes(): Volume[] {
     return volumesOfOperation(this.view, this.id);
   }
@@ -100,8 +97,8 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
   }
 
   /**
-   * Stores `fields` in the operation of all records, in one entry. `change` gets each stored record first and may throw.
-   * It is called again after a conflict or a lost response, so it may see its own result.
+   * Stores `fields` in the operation of all records, in one entry. `change` receives each stored record first and may throw.
+   * `change` is called again after a conflict or a lost response, so it may see its own result.
    */
   update(fields: Partial<Operation>, change = (volume: Volume): Volume => volume): Promise<void> {
     if (fields.Progress) this.#progress = undefined;
@@ -126,7 +123,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     });
   }
 
-  /** Removes the operation from its records and stores its outcome. Does nothing when it has ended. */
+  /** Removes the operation from its records and stores its outcome. Does nothing if the operation has already ended. */
   end({ error, change = (volume) => volume }: Ending = {}): Promise<void> {
     return this.#write((volume) => change(withOutcome(volume, this.context.clock.now(), error)));
   }
@@ -155,7 +152,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     });
   }
 
-  /** A request to a node, which is repeated while the node is unreachable; see `retrying`. */
+  /** Sends a request to a node, and retries while the node is unreachable; see `retrying`. */
   request<Kind extends VolumeRequestKind>(
     nodeId: NodeId,
     kind: Kind,
@@ -165,7 +162,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     return this.retrying(() => this.requestOnce(nodeId, kind, request, options));
   }
 
-  /** The message of an error names the node. */
+  /** Sends a request without retries, and makes sure that an error's message names the node. */
   async requestOnce<Kind extends VolumeRequestKind>(
     nodeId: NodeId,
     kind: Kind,
@@ -176,9 +173,10 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     try {
       return await this.context.hosts.request(nodeId, kind, request, { ...options, signal });
     } catch (error) {
-      const node = `node ${this.nodeName(nodeId)}`;
-      if (signal.aborted || !isShoalError(error) || error.message.includes(node)) throw error;
-      throw new ShoalError(error.code, `on ${node}: ${error.message}`, { cause: error });
+      if (signal.aborted || !isShoalError(error) || error.details.node === nodeId) throw error;
+      throw new ShoalError(error.code, `on node ${this.nodeName(nodeId)}: ${error.message}`, {
+        cause: error,
+      });
     }
   }
 
@@ -211,7 +209,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     for (const check of [...this.#waiting]) check();
   }
 
-  /** Stores nothing from now on. */
+  /** Stops the run, which stores no further changes. */
   stop(): void {
     this.#isStopped = true;
     this.#progressTimer?.cancel();
@@ -219,7 +217,7 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
     for (const check of [...this.#waiting]) check();
   }
 
-  /** It never gives up while this manager leads, because an entry whose result is unknown may still be applied. */
+  /** Retries for as long as this manager leads, because an entry with an unknown result may still be applied. */
   #write(change: (volume: Volume) => Volume | undefined): Promise<void> {
     const { propose, clock, log } = this.context;
     return this.#writes(async () => {

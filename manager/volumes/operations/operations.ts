@@ -1,7 +1,6 @@
 /**
- * Runs the operations that records of volumes have. In: the store. Out: requests to nodes, the steps of each operation
- * in its records, and in the end its outcome. A new leader continues at the stored step. It has no timer while there is
- * no operation.
+ * Runs the operations that are stored in volume records. In: the store. Out: requests to nodes, and each operation's steps and
+ * final outcome in its records. A new leader continues at the stored step. No timer runs while there is no operation.
  */
 import type { VolumeOperation } from '../../../proto/objects/volume.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -49,7 +48,7 @@ export class VolumeOperations {
     const fields = { operation: Kind, volumes: run.volumes().map(({ Spec }) => Spec.Name) };
     let error: string | undefined;
     try {
-      // Listeners of the store must not propose.
+      // Continues asynchronously, because the store's listeners must not propose changes.
       await undefined;
       run.onCommit();
       run.signal.throwIfAborted();
@@ -68,7 +67,7 @@ export class VolumeOperations {
         if (error === undefined) log.info(fields, 'an operation on volumes has ended');
         else log.warn({ ...fields, error }, 'an operation on volumes has failed');
       },
-      // The next leader repeats the last step.
+      // The error is ignored, because the next leader repeats the last step.
       () => {},
     );
   }

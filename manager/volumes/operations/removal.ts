@@ -1,7 +1,6 @@
 /** Removes a volume: the data on its owner, and then the record. No task starts on the volume meanwhile. */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { presentUsersOf } from '../../model/volumes/present-users.ts';
-import { liveTasksOf } from '../../model/volumes/users.ts';
+import { liveTasksOf, presentUsersOf } from '../../model/volumes/users.ts';
 import type { OperationRun } from './operation-run.ts';
 
 export async function runRemoval(run: OperationRun): Promise<void> {

@@ -1,7 +1,7 @@
 /**
- * The steps that give volumes new data, for moves, imports and restores. A staging volume on the target is filled while
- * the tasks run. Then they are stopped, one log entry changes owner and generation, and the target activates the data.
- * A failure before that entry leaves everything as it was. After it nothing goes back by itself.
+ * The steps that give volumes new data, for moves, imports and restores. A staging volume on the target is filled while the tasks
+ * run. Then the tasks are stopped, one log entry changes owner and generation, and the target activates the data. A failure
+ * before that entry leaves everything as it was. After that entry, nothing is rolled back automatically.
  */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -19,19 +19,19 @@ import type { OperationRun } from './operation-run.ts';
 
 const activationRetryMs = 1_000;
 
-/** What differs between the kinds. Each function may be called again, also by another leader. */
+/** The steps that differ between moves, imports and restores. Each function may be called again, even by another leader. */
 export interface DataSource {
-  /** Checks what it can before anything is copied. `freeBytes` is for this volume alone. */
+  /** Checks preconditions before anything is copied. The resulting `freeBytes` covers only this volume. */
   prepare?(volume: Volume): Promise<Partial<StagingNeeds>>;
   /** Fills the engine volume `staging` on the target, which may have the data of an earlier attempt. */
   fill(volume: Volume, staging: string): Promise<void>;
-  /** Completes the staged data after the tasks have stopped. With it, the owner must stay reachable until then. */
+  /** Completes the staged data after the tasks have stopped. If this step exists, the owner must stay reachable until it ends. */
   verify?(volume: Volume, staging: string): Promise<void>;
-  /** Completes the staged data of all volumes after the tasks have stopped, without the owner. */
+  /** Completes the staged data of all volumes after the tasks have stopped. This step doesn't need the owner. */
   finish?(): Promise<void>;
-  /** Throws when the data must no longer be replaced. Called before the tasks are stopped, and for the commit. */
+  /** Throws when the data must no longer be replaced. Called before the tasks are stopped, and again at the commit. */
   check?(): void;
-  /** Changes each record in the entry that gives it the new data. */
+  /** Transforms each record in the log entry that commits the new data. */
   committed?(volume: Volume): Volume;
 }
 
@@ -113,7 +113,7 @@ async function prepare(run: Run, source: DataSource): Promise<void> {
   }
 }
 
-/** The flush also shows that the target is there and still has the staged data. */
+/** Runs `work` on each staging volume and flushes it. The flush also proves that the target is up and still has the data. */
 async function stage(run: Run, work: DataSource['verify']): Promise<void> {
   for (const volume of withData(run)) {
     const staging = stagingName(run.id, volume.ID);
@@ -122,13 +122,13 @@ async function stage(run: Run, work: DataSource['verify']): Promise<void> {
   }
 }
 
-/** Any other container on the target would keep the replaced directory, even one that only reads. */
+/** Throws if another container on the target mounts a volume. Even a read-only container would keep using the replaced directory. */
 async function requireOnlyTasks(run: Run): Promise<void> {
   for (const volume of withData(run))
     await requireNoOtherContainer(run, volume, run.operation.Target, 'mounts');
 }
 
-/** Throws when a container that the cluster won't stop for the volume mounts or writes it on the node. */
+/** Throws if a container on the node mounts or writes to the volume, and the cluster won't stop that container. */
 export async function requireNoOtherContainer(
   run: Pick<OperationRun, 'view' | 'request' | 'nodeName'>,
   { Spec: { Name } }: Volume,
@@ -143,13 +143,13 @@ export async function requireNoOtherContainer(
   if (!other) return;
   throw new ShoalError(
     'in-use',
-    `container ${other.name} on node ${run.nodeName(nodeId)} ${use} volume ${Name}, and the cluster does not stop it for that volume: stop it first`,
+    `container ${other.name} on node ${run.nodeName(nodeId)} ${use} volume ${Name}, and the cluster does not stop that container automatically: stop it first`,
   );
 }
 
 /**
- * Waits until the tasks have stopped, after StopsUsers was stored. Tasks on an owner that is down never report that.
- * With `needsOwner` this then fails after a while; otherwise those tasks are stopped when their node returns.
+ * Waits until the tasks have stopped, after StopsUsers was stored. If the owner is down, its tasks never report stopping. With
+ * `needsOwner`, the wait then fails after a while. Otherwise those tasks are stopped when their node returns.
  */
 export async function untilUsersStopped(
   run: Pick<OperationRun, 'view' | 'volumes' | 'until' | 'unreachableMs' | 'nodeName'>,
@@ -182,7 +182,7 @@ async function commit(run: Run, source: DataSource): Promise<void> {
   });
 }
 
-/** Waits for the target without a limit, because only it has the data of this generation. */
+/** Waits for the target without a time limit, because only the target has the data of this generation. */
 async function activate(run: Run): Promise<void> {
   const { Source, Target } = run.operation;
   const lost: string[] = [];
@@ -207,6 +207,6 @@ async function activate(run: Run): Promise<void> {
     return run.end({ change: (volume) => (hasData(volume) ? afterActivation(volume, Source) : volume) });
   }
   const error = `the new data of ${lost.join(', ')} was lost before it was activated: its node or its staging volume was removed. To continue with the former data, run "shoal volume assign ${lost[0]} ${run.nodeName(Source)}"`;
-  // With this evidence, no task starts on what the target has in its place.
+  // `Seen: 'marker'` keeps tasks from starting with any other data that the target has under this volume's name.
   await run.end({ error, change: (volume) => (hasData(volume) ? { ...volume, Seen: 'marker' } : volume) });
 }

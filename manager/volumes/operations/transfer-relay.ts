@@ -11,24 +11,23 @@ import { forward } from '../../../proto/bulk/forward.ts';
 import type { VolumeOperation } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import type { Commit } from '../../model/store-event.ts';
-import type { View } from '../../model/view.ts';
+import type { WatchedView } from '../../model/component-options.ts';
 import { volumesOfOperation } from '../../model/volumes/operations.ts';
 
 export interface TransferRelayOptions {
-  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
+  readonly store: WatchedView;
   readonly readBarrier: () => Promise<void>;
   readonly clock: Clock;
 }
 
 export class TransferRelay {
   readonly #options: TransferRelayOptions;
-  /** By the operation: the last connection that waits for its other end. An operation makes one transfer at a time. */
+  /** The connections that wait for their peers, by operation id. An operation has only one transfer at a time. */
   readonly #waiting = new Map<
     string,
     { readonly id: string; readonly nodeId: string; readonly socket: Duplex }
   >();
-  /** By the operation: requests to this manager's API. */
+  /** The import and export requests to this manager's API that wait for a node, by operation id. */
   readonly #clients = new Map<string, (socket: Duplex) => void>();
 
   constructor(options: TransferRelayOptions) {
@@ -46,7 +45,7 @@ export class TransferRelay {
     });
   }
 
-  /** Calls `connected` with the node's connection for an import or export, once. The result stops the waiting. */
+  /** Calls `connected` once with the node's connection for an import or export. Returns a function that cancels the wait. */
   expect(operationId: string, connected: (socket: Duplex) => void): () => void {
     this.#clients.set(operationId, connected);
     return () => void this.#clients.delete(operationId);

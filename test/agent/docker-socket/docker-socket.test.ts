@@ -35,7 +35,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-describe('the Docker socket of tasks', function () {
+describe('the Docker socket that tasks mount', function () {
   this.timeout(60_000);
   let directory: string;
   let engine: Server;
@@ -74,7 +74,7 @@ describe('the Docker socket of tasks', function () {
     await waitFor('no process to be left', boundMs, () => !started.some(isAlive));
   });
 
-  it('replaces mounts of the engine’s socket, wherever that is, and no others', async () => {
+  it('replaces mounts of the engine’s socket at any path, and leaves other mounts unchanged', async () => {
     const one = agent();
     for (const source of ['/var/run/docker.sock', '/run/docker.sock', enginePath()]) {
       const task = taskWith('t1', 'traefik', source);
@@ -93,7 +93,7 @@ describe('the Docker socket of tasks', function () {
     assert.equal(started.length, 1);
   });
 
-  it('leaves it to services that want the engine alone', async () => {
+  it('is not mounted for a service with shoal.docker-socket=engine', async () => {
     const task = taskWith('t1', 'agent', target, { 'shoal.docker-socket': 'engine' });
     assert.equal(await agent().attach(task), undefined);
     assert.equal(started.length, 0);
@@ -101,7 +101,7 @@ describe('the Docker socket of tasks', function () {
     assert.equal(sourceOf(await agent().attach(other)), given());
   });
 
-  it('is for those who can use the engine’s', async () => {
+  it('has the same owner and mode as the engine’s socket', async () => {
     chmodSync(enginePath(), 0o660);
     await agent().attach(taskWith('t1', 'traefik', target));
     const [ours, theirs] = [statSync(given()), statSync(enginePath())];
@@ -109,7 +109,7 @@ describe('the Docker socket of tasks', function () {
     assert.deepEqual([ours.uid, ours.gid], [theirs.uid, theirs.gid]);
   });
 
-  it('the next agent uses the relay of the one before, and ends it with the last task', async () => {
+  it('the relay survives a restart of the agent, and stops when the last task is gone', async () => {
     const tasks = [taskWith('t1', 'traefik', target), taskWith('t2', 'portainer', target)] as const;
     const first = agent();
     await Promise.all(tasks.map((task) => first.attach(task)));
@@ -121,7 +121,7 @@ describe('the Docker socket of tasks', function () {
     assert.equal(statSync(given()).ino, ino);
     assert.equal(started.length, 1);
     for (const id of ['t1', 't3']) second.release(taskWith(id, 'traefik', target));
-    // The next attachment comes after them.
+    // This call to `attach` is queued behind the calls to `release` above.
     await second.attach(taskWith('t4', 'traefik', target));
     assert.equal(statSync(given()).ino, ino);
     second.release(taskWith('t2', 'portainer', target));
@@ -130,7 +130,7 @@ describe('the Docker socket of tasks', function () {
     assert.deepEqual(reported, []);
   });
 
-  it('names the services whose tasks have lost it, and gives the next task another', async () => {
+  it('the agent names the affected services when the relay dies, and starts a new relay for the next task', async () => {
     const one = agent();
     await one.attach(taskWith('t1', 'traefik', target));
     await one.attach(taskWith('t2', 'portainer', target));
@@ -142,7 +142,7 @@ describe('the Docker socket of tasks', function () {
     assert.equal(started.length, 2);
   });
 
-  it('reports the same of a relay that ended while no agent was running', async () => {
+  it('the agent names the affected services when the relay died while no agent was running', async () => {
     const first = agent();
     const task = taskWith('t1', 'traefik', target);
     await first.attach(task);
@@ -156,7 +156,7 @@ describe('the Docker socket of tasks', function () {
     assert.deepEqual(reported, [['portainer', 'traefik']]);
   });
 
-  it('a task that is older than the relay needs none', async () => {
+  it('the agent starts no relay for an adopted task that was created without a relay', async () => {
     const one = agent();
     one.adopt(taskWith('t1', 'traefik', target));
     one.release(taskWith('t1', 'traefik', target));
@@ -164,7 +164,7 @@ describe('the Docker socket of tasks', function () {
     assert.deepEqual([started.length, reported], [1, []]);
   });
 
-  it('says so when the relay can’t be started', async () => {
+  it('the agent reports an error when the relay can’t be started', async () => {
     const options = { directory, enginePath: enginePath(), clock: realClock, log };
     const broken = new DockerSocket({
       ...options,

@@ -15,7 +15,7 @@ import { waitFor } from '../../lab/lab.ts';
 const boundMs = 20_000;
 const megabyte = 2 ** 20;
 
-/** All that a stream sends. Reading it with `for await` would also end what is sent to it. */
+/** Collects everything that a stream sends. Reading it with `for await` would also close its writable side. */
 async function all(stream: Readable): Promise<Buffer> {
   const chunks: Buffer[] = [];
   stream.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -52,7 +52,7 @@ describe('the relay of the Docker socket', function () {
     return startRelay({ directory, clock: realClock, holdMs, checkEveryMs: 20, onEnd });
   }
 
-  /** Serves every connection with `serve`, as shoald. */
+  /** Plays the role of shoald, and handles every connection with `serve`. */
   async function serve(serve: (connection: Socket) => void): Promise<void> {
     shoald = createServer({ allowHalfOpen: true }, (connection) => {
       connections.add(connection);
@@ -70,7 +70,7 @@ describe('the relay of the Docker socket', function () {
     return socket;
   }
 
-  it('passes bytes on in both directions, and the end of each by itself', async () => {
+  it('forwards both directions and keeps half-closed connections open', async () => {
     await relay();
     await serve((connection) => {
       void all(connection).then((input) => connection.end(Buffer.concat([input, Buffer.from('read')])));
@@ -82,7 +82,7 @@ describe('the relay of the Docker socket', function () {
     assert.ok(output.equals(Buffer.concat([input, Buffer.from('read')])));
   });
 
-  it('shoald can end its side first', async () => {
+  it('keeps forwarding the client’s data after shoald has closed its side', async () => {
     await relay();
     let heard: Promise<Buffer> | undefined;
     await serve((connection) => {
@@ -95,7 +95,7 @@ describe('the relay of the Docker socket', function () {
     assert.equal((await heard!).toString(), 'and more');
   });
 
-  it('connections wait until shoald listens', async () => {
+  it('holds connections until shoald listens', async () => {
     await relay();
     const client = connect();
     client.end('early');
@@ -105,7 +105,7 @@ describe('the relay of the Docker socket', function () {
     assert.equal((await output).toString(), 'early');
   });
 
-  it('a connection for which no shoald starts gets an HTTP error', async () => {
+  it('responds with an HTTP error when shoald does not start in time', async () => {
     await relay(1);
     const request = http.get({ socketPath: sockets.task, path: '/services' });
     const [response] = (await once(request, 'response')) as [http.IncomingMessage];
@@ -114,7 +114,7 @@ describe('the relay of the Docker socket', function () {
     assert.match(message, /shoald is not running on this node: start it/);
   });
 
-  it('a side that is gone closes the other', async () => {
+  it('closes a connection when the other side disconnects', async () => {
     await relay();
     const served: Socket[] = [];
     await serve((connection) => served.push(connection));
@@ -130,7 +130,7 @@ describe('the relay of the Docker socket', function () {
     await once(clients[1]!.resume(), 'end');
   });
 
-  it('ends when its control socket is gone', async () => {
+  it('exits when its control socket is gone', async () => {
     await relay();
     rmSync(sockets.control);
     await waitFor('its end', boundMs, () => endings > 0);

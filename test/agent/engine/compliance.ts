@@ -57,7 +57,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
 
   volumeCompliance(() => it_, made);
 
-  it('describes itself', async () => {
+  it('returns a description of the engine', async () => {
     const description = await it_.engine.describe();
     assert.notEqual(description.engineId, '');
     assert.ok(description.nanoCpus >= 1e9);
@@ -67,7 +67,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     assert.equal(typeof version.ApiVersion, 'string');
   });
 
-  it('forwards requests unchanged, where it has an API of its own', async () => {
+  it('forwards API requests unchanged if the engine has an API', async () => {
     const connection = await it_.engine.connect().catch((error: unknown) => {
       assert.ok(isShoalError(error, 'not-supported'), String(error));
       return undefined;
@@ -98,7 +98,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     await assert.rejects(engine.inspect(id), (error) => isShoalError(error, 'not-found'));
   });
 
-  it('sends signals to running containers, and reports when one does not run', async () => {
+  it('sends signals to running containers, and reports an error for a container that is not running', async () => {
     const { engine } = it_;
     const id = await made();
     await assert.rejects(it_.until(engine.signal(id, 'SIGHUP')), (error) =>
@@ -112,7 +112,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     );
   });
 
-  it('keeps the exit code', async () => {
+  it('keeps the exit code of an exited container', async () => {
     const { engine } = it_;
     const id = await made(it_.failing);
     let exited = false;
@@ -141,7 +141,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     );
   });
 
-  it("reports containers and images that don't exist", async () => {
+  it('reports that a container or an image does not exist', async () => {
     const { engine } = it_;
     const notFound = (error: unknown) => isShoalError(error, 'not-found');
     const signal = new AbortController().signal;
@@ -150,10 +150,21 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     await assert.rejects(engine.inspect('no-such-container'), notFound);
     await assert.rejects(it_.until(engine.start('no-such-container')), notFound);
     await assert.rejects(it_.until(engine.stop('no-such-container', 0)), notFound);
-    await assert.rejects(it_.until(engine.remove('no-such-container')), notFound);
   });
 
-  it('lists by labels', async () => {
+  it('returns from a removal only when the container is gone, even if another client removes it too', async () => {
+    const { engine } = it_;
+    const id = await made();
+    await it_.until(engine.start(id));
+    const removeAndCheck = async () => {
+      await engine.remove(id);
+      await assert.rejects(engine.inspect(id), { code: 'not-found' });
+    };
+    await it_.until(Promise.all([removeAndCheck(), removeAndCheck()]));
+    await it_.until(removeAndCheck());
+  });
+
+  it('lists containers by label', async () => {
     const id = await made({ labels: { [mark]: `${process.pid}`, colour: 'red' } });
     await made({ labels: { [mark]: `${process.pid}`, colour: 'blue' } });
     const found = await it_.engine.list({ [mark]: `${process.pid}`, colour: 'red' });
@@ -163,7 +174,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     );
   });
 
-  it('sends events of starts and ends, and that it is available', async () => {
+  it('sends events when containers start and exit, and when the engine becomes available', async () => {
     const { engine } = it_;
     const events: EngineEvent[] = [];
     const abort = new AbortController();
@@ -177,7 +188,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     await it_.until(engine.stop(id, 0));
     await it_.until(engine.remove(id));
     await it_.waitFor(() => actions().includes('destroy'));
-    // An engine that can tell containers' addresses also reports that it connects them to their networks.
+    // An engine that reports containers' addresses also sends `connect` events.
     const connects = engine.addressesInUse === undefined ? [] : ['connect'];
     assert.deepEqual(actions(), [...connects, 'start', 'die', 'destroy']);
     abort.abort();
@@ -216,7 +227,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     assert.deepEqual(again, ['hello\n']);
   });
 
-  it('stops following a log when that is aborted', async () => {
+  it('stops following a log when the signal aborts', async () => {
     const { engine } = it_;
     const id = await made();
     await it_.until(engine.start(id));
@@ -233,7 +244,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     assert.equal(count, 1);
   });
 
-  it('runs a command in a running container, with all of its input, and reports its exit status', async () => {
+  it('runs a command in a running container, delivers all input, and reports the exit status', async () => {
     const { engine } = it_;
     const id = await made();
     await assert.rejects(it_.until(engine.execs.create(id, execOf('echo'))), isCode('already-exists'));
@@ -258,7 +269,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     await assert.rejects(it_.until(engine.execs.start('nosuchexec', false)), isCode('not-found'));
   });
 
-  it('reports the health check, so that the agent can run it', async () => {
+  it('reports a container’s health check, so that the agent can run the check', async () => {
     const { engine } = it_;
     const checked = async (...Test: string[]) => {
       const Healthcheck = { Test, Interval: 3_600e9, Timeout: 7e9 };
@@ -285,7 +296,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     assert.equal((await it_.until(engine.inspect(none))).healthCheck, undefined);
   });
 
-  it('creates a network once, also for two simultaneous requests, and keeps one in use', async () => {
+  it('creates a network only once for simultaneous requests, and does not remove a network that is in use', async () => {
     const { engine } = it_;
     const network = {
       name: `shoal-compliance-${process.pid}`,

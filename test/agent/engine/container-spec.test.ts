@@ -33,7 +33,7 @@ const host = (container: Container, over: Partial<WireTask> = {}, attachment: At
   config(container, over, attachment).HostConfig as Record<string, unknown>;
 
 describe('container spec', () => {
-  it('lets the engine choose the port for TCP ports that a proxy answers', () => {
+  it('lets the engine choose the host port for TCP ports that a proxy serves', () => {
     const ports = [
       { target_port: 80, published_port: 8080, publish_mode: 'INGRESS' as const },
       { target_port: 80, published_port: 81, publish_mode: 'HOST' as const },
@@ -49,7 +49,7 @@ describe('container spec', () => {
     });
   });
 
-  it('binds ports on their addresses, and those behind a proxy on the loopback address', () => {
+  it('binds ports to their addresses, and proxied ports to the loopback address', () => {
     const ports = [
       { target_port: 80, published_port: 81, publish_mode: 'HOST' as const },
       { target_port: 90, published_port: 91, publish_mode: 'INGRESS' as const },
@@ -274,7 +274,7 @@ describe('container spec', () => {
     });
   }
 
-  it('sets command, user, terminal, stop signal and grace', () => {
+  it('sets the command, user, terminal, stop signal and grace period', () => {
     const made = config({
       image: 'web:1',
       command: ['/entry'],
@@ -358,7 +358,7 @@ describe('container spec', () => {
     assert.equal('NetworkMode' in host({ image: 'web:1' }), false);
   });
 
-  it('mounts files read-only and passes on generic resources', () => {
+  it('mounts files read-only and passes generic resources to the container', () => {
     const made = request(
       { image: 'web:1' },
       {

@@ -1,14 +1,14 @@
-/** A simulated engine whose containers a test can inspect and end, and which it can stop and start. */
+/** A simulated engine that a test can stop and start, and whose containers the test can inspect and terminate. */
 import type { ContainerRequest, ContainerState } from '../../../agent/engine/engine.ts';
 import { SimulatedEngine } from '../../../agent/engine/simulated/simulated-engine.ts';
 
 export class ControlledEngine extends SimulatedEngine {
-  /** The container's main process ends with `exitCode`. */
+  /** Makes the container's main process exit with `exitCode`. */
   exit(containerId: string, exitCode: number): void {
     this.end(this.container(containerId), exitCode);
   }
 
-  /** The kernel kills the container because it is out of memory. */
+  /** Simulates the kernel killing the container for lack of memory. */
   runOutOfMemory(containerId: string): void {
     const container = this.container(containerId);
     container.state = { ...container.state, oomKilled: true };
@@ -16,7 +16,7 @@ export class ControlledEngine extends SimulatedEngine {
     this.end(container, 137);
   }
 
-  /** The container writes a line. */
+  /** Makes the container write a log line. */
   write(containerId: string, text: string, stream: 'stdout' | 'stderr' = 'stdout'): void {
     this.container(containerId).lines.push({
       stream,
@@ -26,16 +26,14 @@ export class ControlledEngine extends SimulatedEngine {
     this.readers.notify();
   }
 
-  /** The engine stops answering. */
+  /** Makes the engine stop answering. */
   crash(reason = 'the simulated engine was stopped'): void {
     this.crashReason = reason;
     this.crashes += 1;
     for (const watcher of [...this.watchers]) watcher({ kind: 'engine-lost', reason });
   }
 
-  /**
-   * Answers again; without `containersSurvive` all containers were killed in the meantime, without an event.
-   */
+  /** Makes the engine answer again. Unless `containersSurvive` is set, all containers were killed in the meantime, without events. */
   recover(options: { containersSurvive: boolean; exitCode?: number }): void {
     if (!options.containersSurvive) {
       for (const container of this.containers.values()) {
@@ -50,7 +48,7 @@ export class ControlledEngine extends SimulatedEngine {
     this.readers.notify();
   }
 
-  /** The requests of all existing containers by container id. */
+  /** The creation request of each existing container, by container id. */
   requests(): ReadonlyMap<string, ContainerRequest> {
     return new Map([...this.containers].map(([id, { request }]) => [id, request]));
   }

@@ -1,27 +1,27 @@
 import assert from 'node:assert/strict';
-import { fullnessOf } from '../../../agent/engine/disk-fullness.ts';
-import { directoriesOf } from '../../../agent/engine/docker/docker-directories.ts';
+import { describeFullDisk } from '../../../agent/engine/disk-fullness.ts';
+import { findEngineDirectories } from '../../../agent/engine/docker/docker-host.ts';
 
-describe('agent: the fullness of the engine’s disk', () => {
-  it('is said in steps, which are left later than they are reached', () => {
+describe('agent: usage of the engine’s disk', () => {
+  it('is reported at fixed thresholds, which are cleared only when usage falls clearly below them', () => {
     let said: string | undefined;
     const steps = [50, 85, 86, 84, 82, 91, 89, 96, 94, 92, 40].map((used) => {
-      said = fullnessOf([{ path: '/d', usedShare: used / 100 }], said);
+      said = describeFullDisk([{ path: '/d', usedShare: used / 100 }], said);
       return Number(/(\d+) %/.exec(said ?? '')?.[1] ?? 0);
     });
     assert.deepEqual(steps, [0, 0, 85, 85, 0, 90, 90, 95, 95, 90, 0]);
-    assert.equal(fullnessOf([], said), undefined);
+    assert.equal(describeFullDisk([], said), undefined);
   });
 
-  it('names the fullest directory, and counts inodes', () => {
+  it('is reported for the fullest directory, and takes inodes into account', () => {
     const root = { path: '/docker', usedShare: 0.86 };
     const images = { path: '/containerd', usedShare: 0.1, usedInodeShare: 0.97 };
     assert.equal(
-      fullnessOf([root, images], undefined),
+      describeFullDisk([root, images], undefined),
       'the disk of /containerd has used more than 95 % of its inodes',
     );
     assert.equal(
-      fullnessOf([root, { ...images, usedInodeShare: 0.87 }], undefined),
+      describeFullDisk([root, { ...images, usedInodeShare: 0.87 }], undefined),
       'the disk of /docker is more than 85 % full',
     );
   });
@@ -55,7 +55,10 @@ describe('agent: the directory of an engine’s images', () => {
   ];
   for (const [what, info, files, images] of table) {
     it(`is ${images} with ${what}`, async () => {
-      const found = await directoriesOf({ DockerRootDir: '/docker', ...info }, async (path) => files[path]);
+      const found = await findEngineDirectories(
+        { DockerRootDir: '/docker', ...info },
+        async (path) => files[path],
+      );
       assert.deepEqual(found, { root: '/docker', images });
     });
   }

@@ -9,7 +9,7 @@ import { realClock, realRandom } from '../../../cli/runtime.ts';
 describe('Docker Engine: responses of other releases', () => {
   let server: Server;
 
-  /** An engine that responds with `bodies`, by the end of the path; 404 for all others. */
+  /** Returns an engine that responds with `bodies`, keyed by the end of the path, and with 404 to all other requests. */
   async function responding(bodies: Readonly<Record<string, unknown>>): Promise<DockerEngine> {
     server = createServer((request, response) => {
       const [path = ''] = (request.url ?? '').split('?');
@@ -33,7 +33,7 @@ describe('Docker Engine: responses of other releases', () => {
     ['that have only the older field', { error: 'no such manifest' }],
     ['whose older field is empty', { errorDetail: { message: 'no such manifest' }, error: '' }],
   ] as const) {
-    it(`says why an image can't be pulled: releases ${release}`, async () => {
+    it(`reports why an image can't be pulled, on releases ${release}`, async () => {
       const engine = await responding({ '/images/create': failure });
       await assert.rejects(engine.pull('web:1', undefined, new AbortController().signal), /no such manifest/);
     });
@@ -62,7 +62,7 @@ describe('Docker Engine: responses of other releases', () => {
     ['iptables+firewalld', false],
     [undefined, false],
   ] as const) {
-    it(`with the firewall backend ${driver ?? 'that engines before 28.1 do not name'}`, async () => {
+    it(`detects whether the engine uses nftables when its firewall backend is ${driver ?? 'not reported, as before 28.1'}`, async () => {
       const FirewallBackend = driver && { Driver: driver };
       const engine = await responding({ '/info': { ID: 'e1', NCPU: 2, MemTotal: 1, FirewallBackend } });
       assert.equal((await engine.describe()).usesNftables, usesNftables);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { DockerImages } from '../../../agent/engine/docker/docker-images.ts';
 
 describe('images on the engine', () => {
-  it('asks the engine once for simultaneous look-ups of an image, and again for a later one', async () => {
+  it('queries the engine once for simultaneous lookups of an image, and again for a later lookup', async () => {
     let requests = 0;
     const get = async () => ({ Id: `sha256:${++requests}` });
     const images = new DockerImages({ get } as never);

@@ -1,4 +1,4 @@
-/** A real engine lists a container as `removing` too briefly to rely on; volume-compliance.ts has the other cases. */
+/** Uses a fake engine, because a real engine lists a container as `removing` too briefly. volume-compliance.ts has the other cases. */
 import assert from 'node:assert/strict';
 import { DockerVolumes } from '../../../agent/engine/docker/docker-volumes.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -11,7 +11,7 @@ function volumesWith(listings: readonly (readonly string[])[]): DockerVolumes {
   return new DockerVolumes({ get, clock } as unknown as EngineClient, true);
 }
 
-describe('containers of a volume on a Docker Engine', () => {
+describe('listing the containers that use a volume on a Docker Engine', () => {
   it('waits for a container that is being removed', async () => {
     const volumes = volumesWith([['removing', 'exited'], ['removing', 'exited'], ['exited']]);
     assert.deepEqual(
@@ -20,7 +20,7 @@ describe('containers of a volume on a Docker Engine', () => {
     );
   });
 
-  it('counts a container as running when its removal does not end', async () => {
+  it('counts a container as running when its removal never finishes', async () => {
     const [container] = await volumesWith([['removing']]).containersUsing('data');
     assert.deepEqual([container?.phase, container?.isBeingRemoved], ['running', true]);
   });

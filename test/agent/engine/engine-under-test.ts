@@ -1,9 +1,9 @@
-/** What the compliance suites need to know of an engine. */
+/** The information that the compliance suites need about an engine. */
 import type { Engine } from '../../../agent/engine/engine.ts';
 
 export interface EngineUnderTest {
   readonly engine: Engine;
-  /** References of an image that exists and of one that does not. */
+  /** The reference of an existing image. The next field is the reference of a missing image. */
   readonly image: string;
   readonly missingImage: string;
   /** Configuration of a container that writes `hello` and runs until it is stopped. */
@@ -16,6 +16,6 @@ export interface EngineUnderTest {
   until<T>(promise: Promise<T>): Promise<T>;
   /** Lets time pass until the condition holds. */
   waitFor(condition: () => boolean): Promise<void>;
-  /** Writes the container's first line on engines whose containers can't. */
+  /** Writes the container's first log line, on engines whose containers can't write output themselves. */
   speak?(containerId: string): void;
 }

@@ -27,7 +27,7 @@ describe('engine: simulated', () => {
     };
   });
 
-  it('does not answer while it is down, and has killed its containers when it is back', async () => {
+  it('does not answer during an outage, and has only dead containers afterwards', async () => {
     const clock = new VirtualClock();
     const engine = new ControlledEngine({ clock, random: seededRandom(7) });
     const kinds: string[] = [];
@@ -58,7 +58,7 @@ describe('engine: simulated', () => {
     assert.deepEqual(engine.states(), []);
   });
 
-  it('saves its containers for the next engine', async () => {
+  it('saves its containers, so that a new engine instance can take them over', async () => {
     const clock = new VirtualClock();
     let memory = '';
     const remember = (text: string): void => {

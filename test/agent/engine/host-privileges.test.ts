@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { privilegedConfig } from '../../../agent/engine/host-privileges.ts';
+import { privilegedConfig } from '../../../agent/engine/container-spec.ts';
 import type { Privileges } from '../../../proto/options/privileges.ts';
 import { wireTask } from '../node.ts';
 

@@ -13,7 +13,7 @@ class Registry {
   readonly present = new Set<string>();
   readonly fetched: string[] = [];
   readonly warnings: unknown[] = [];
-  /** The time until the first answer, and until the end of the pull. */
+  /** The time until the registry's first response. The next field is the time until the pull completes. */
   answerMs = 10;
   lastsMs = 10;
   refusal: ShoalError | undefined;
@@ -45,8 +45,8 @@ function whenAborted(signal: AbortSignal): Promise<never> {
   });
 }
 
-describe('images', () => {
-  it('adds the tag latest where there is none', () => {
+describe('the image puller', () => {
+  it('adds the tag "latest" to a reference without a tag', () => {
     assert.equal(withTag('web'), 'web:latest');
     assert.equal(withTag('host:5000/web'), 'host:5000/web:latest');
     assert.equal(withTag('web:1'), 'web:1');
@@ -72,7 +72,7 @@ describe('images', () => {
     assert.deepEqual(registry.fetched, []);
   });
 
-  it('uses the present image when the registry rejects the pull, or does not answer within three seconds', async () => {
+  it('uses the local copy of an image when the registry rejects the pull, or does not answer within three seconds', async () => {
     const registry = new Registry();
     registry.present.add('web:1').add('web:2');
     registry.refusal = new ShoalError('not-found', 'no such host');
@@ -86,7 +86,7 @@ describe('images', () => {
     assert.deepEqual(registry.fetched, ['web:1', 'web:2']);
   });
 
-  it('warns each task that uses the present image after a failed pull, and logs the failure once', async () => {
+  it('gives a warning to each task that uses the local copy after a failed pull, and logs the failure once', async () => {
     const registry = new Registry();
     registry.present.add('web:1');
     registry.refusal = new ShoalError('not-found', 'unauthorized');
@@ -99,14 +99,14 @@ describe('images', () => {
     assert.deepEqual(registry.warnings, [{ image: 'web:1', reason: 'unauthorized' }]);
   });
 
-  it('does not warn of an image that only this node has', async () => {
+  it('does not warn about an image that exists only on this node', async () => {
     const registry = new Registry();
     registry.present.add('built:1');
     registry.refusal = new ShoalError('not-found', 'no such host');
     assert.deepEqual([await registry.ensure('built:1'), registry.warnings], [{}, []]);
   });
 
-  it('tells pulled images from local images in the containerd store, as far as that is possible', () => {
+  it('distinguishes pulled images from local-only images in the containerd store where possible', () => {
     const image = { id: digest, digests: [`web@${digest}`], isLoaded: false };
     const denied = { reference: 'web:1', hasCredentials: false, reason: 'pull access denied for web' };
     const unreachable = { ...denied, reason: 'no such host' };
@@ -120,13 +120,13 @@ describe('images', () => {
     );
   });
 
-  it('pulls a tag again for another revision', async () => {
+  it('pulls a tag again for a different revision of the service', async () => {
     const registry = new Registry();
     for (const revision of ['7', '7', '8']) await registry.ensure('web:1', undefined, { revision });
     assert.equal(registry.fetched.length, 2);
   });
 
-  it('gives the registry fifteen seconds in an update', async () => {
+  it('waits fifteen seconds for the registry during an update', async () => {
     const registry = new Registry();
     registry.present.add('web:1').add('web:2');
     registry.answerMs = 14_000;
@@ -147,7 +147,7 @@ describe('images', () => {
     assert.match((await registry.ensure('web:1')).warning ?? '', /no basic auth credentials/);
   });
 
-  it('leaves a registry alone after HTTP 429, twice as long each time, and says so', async () => {
+  it('backs off from a registry after HTTP 429, doubles the wait each time, and reports the wait', async () => {
     const registry = new Registry();
     registry.refusal = new ShoalError('not-found', 'toomanyrequests: slow down');
     await assert.rejects(registry.ensure('web:1'), {
@@ -172,11 +172,11 @@ describe('images', () => {
     assert.deepEqual(registry.fetched.slice(-2), ['web:2', 'r.example/web:1']);
   });
 
-  it('does not take the number 429 in a name for a limit', () => {
+  it('does not mistake the number 429 in an image name for a rate limit', () => {
     assert.equal(isRateLimit('manifest for r.example:429/web:429 not found'), false);
   });
 
-  it('has no time limit for a registry that answers', async () => {
+  it('sets no time limit once the registry has answered', async () => {
     const registry = new Registry();
     registry.present.add('web:1');
     registry.lastsMs = 30_000;
@@ -185,7 +185,7 @@ describe('images', () => {
     assert.equal(registry.clock.monotonicMs() - beganMs, 30_010);
   });
 
-  it('reports the registry’s reason when there is no image, and tries again next time', async () => {
+  it('reports the registry’s error when a pull fails and the node lacks the image, and pulls again on the next request', async () => {
     const registry = new Registry();
     registry.refusal = new ShoalError('not-found', 'pull access denied for web');
     const refused = (error: unknown) =>
@@ -199,7 +199,7 @@ describe('images', () => {
     await assert.rejects(registry.ensure('web:1'), (error) => isShoalError(error, 'unavailable'));
   });
 
-  it('cancels one request without ending the pull for the others', async () => {
+  it('cancels one request without aborting the pull that other requests share', async () => {
     const registry = new Registry();
     registry.lastsMs = 1_000;
     const abort = new AbortController();

@@ -1,4 +1,4 @@
-/** An engine that records shortly after a container's end that its memory had run out. */
+/** Simulates an engine that records an out-of-memory kill shortly after the container has exited. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -11,6 +11,7 @@ describe('Docker Engine: a container that was killed', () => {
   async function asked(
     memoryBytes: number,
     endedMsAgo: number,
+    recordedAtLook = 2,
   ): Promise<{ oomKilled: boolean; looks: number }> {
     let looks = 0;
     const server = createServer((request, response) => {
@@ -20,7 +21,7 @@ describe('Docker Engine: a container that was killed', () => {
         Status: 'exited',
         Pid: 0,
         ExitCode: 137,
-        OOMKilled: looks > 1,
+        OOMKilled: looks >= recordedAtLook,
         FinishedAt: new Date(realClock.now() - endedMsAgo).toISOString(),
       };
       const HostConfig = { Memory: memoryBytes };
@@ -36,11 +37,15 @@ describe('Docker Engine: a container that was killed', () => {
     return { oomKilled, looks };
   }
 
-  it('is inspected again when its memory limit may have killed it just now', async () => {
+  it('is inspected again when it has just exited and may have exceeded its memory limit', async () => {
     assert.deepEqual(await asked(16 * 2 ** 20, 0), { oomKilled: true, looks: 2 });
   });
 
-  it('is not when it had no limit, or ended long ago', async () => {
+  it('is inspected repeatedly for a second when a busy engine records the out-of-memory kill late', async () => {
+    assert.deepEqual(await asked(16 * 2 ** 20, 0, 4), { oomKilled: true, looks: 4 });
+  });
+
+  it('is not inspected again when it had no memory limit, or exited long ago', async () => {
     assert.deepEqual(await asked(0, 0), { oomKilled: false, looks: 1 });
     assert.deepEqual(await asked(16 * 2 ** 20, 60_000), { oomKilled: false, looks: 1 });
   });

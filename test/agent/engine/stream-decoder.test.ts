@@ -13,7 +13,7 @@ function frame(text: string): Buffer {
 }
 
 describe('engine/stream-decoder', () => {
-  // The second part is longer than 16 KiB, because the engine replaces the halves of a divided character.
+  // The second part is longer than 16 KiB, because the engine replaces each half of a split character with U+FFFD.
   const texts = ['short\n', part, `\ufffd${part.slice(1)}`, `end ${time} \n`, part, '\n', 'last'];
 
   for (const isTerminal of [false, true]) {

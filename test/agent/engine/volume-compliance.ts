@@ -18,7 +18,7 @@ export function volumeCompliance(
     return made({ config: { ...lasting, HostConfig: { ...(lasting.HostConfig as object), Mounts } } });
   };
 
-  it('keeps the labels and the marker of a volume that is created again, and removes them with it', async () => {
+  it('keeps a volume’s labels and marker when the creation is repeated, and deletes both when the volume is removed', async () => {
     const { volumes } = subject().engine;
     const name = newName();
     assert.equal(await volumes.inspect(name), undefined);
@@ -41,7 +41,7 @@ export function volumeCompliance(
     assert.equal((await volumes.inspect(name))?.marker, undefined);
   });
 
-  it('lists the containers of a volume, and keeps the volume while there is one', async () => {
+  it('lists the containers of a volume, and does not remove the volume while a container mounts it', async () => {
     const { engine, until } = subject();
     const name = newName();
     const [writer, reader] = [await mounting(name), await mounting(name, { ReadOnly: true })];
@@ -58,7 +58,7 @@ export function volumeCompliance(
     await assert.rejects(engine.volumes.remove(name), { code: 'already-exists' });
   });
 
-  it('lists no anonymous volume, and marks none that has options', async () => {
+  it('does not list anonymous volumes, and writes no marker to a volume with options', async () => {
     const { volumes } = subject().engine;
     const before = (await volumes.list()).length;
     const name = newName();
@@ -70,7 +70,7 @@ export function volumeCompliance(
     assert.equal(await volumes.writeMarker(name, marker), false);
   });
 
-  it('reports that a volume was created, mounted and removed', async () => {
+  it('sends events when a volume is created, mounted and removed', async () => {
     const { engine, until, waitFor } = subject();
     const name = newName();
     const events: EngineEvent[] = [];
@@ -92,14 +92,14 @@ export function volumeCompliance(
     }
   });
 
-  it('prevents the start of a container on the host’s network', async () => {
+  it('preventStart also blocks a container that uses the host network', async () => {
     const { engine, until, lasting } = subject();
     const id = await made({ config: { ...lasting, HostConfig: { NetworkMode: 'host' } } });
     assert.equal(await engine.volumes.preventStart(id), true);
     await assert.rejects(until(engine.start(id)), /task.*has.ended/);
   });
 
-  it('prevents every start of a container that does not run, and leaves a running one alone', async () => {
+  it('preventStart blocks every later start of a stopped container, and does not affect a running container', async () => {
     const { engine, until } = subject();
     const name = newName();
     const [ended, created] = [await mounting(name), await mounting(name)];

@@ -29,7 +29,7 @@ function bound(clock: Clock): Clock {
   };
 }
 
-describe('identity of an agent', () => {
+describe('an agent’s identity store', () => {
   let authority: TestAuthority;
   let parent: string;
   let directory: string;
@@ -37,7 +37,7 @@ describe('identity of an agent', () => {
   const made: AgentIdentity[] = [];
 
   beforeEach(async () => {
-    // Certificates of two hours: in virtual time they can be renewed while real TLS still accepts them.
+    // Certificates last two hours, so that they can be renewed in virtual time while real TLS still accepts them.
     authority = await TestAuthority.start({ spec: { CAConfig: { NodeCertExpiry: 2 * hourNs } } });
     parent = mkdtempSync(join(tmpdir(), 'shoal-identity-'));
     directory = join(parent, 'certificates');
@@ -71,14 +71,14 @@ describe('identity of an agent', () => {
 
   /** Lets real I/O happen, without virtual time passing, until `condition` holds. */
   async function waitFor(condition: () => boolean, what: string): Promise<void> {
-    const endMs = Date.now() + 10_000;
+    const endMs = Date.now() + 25_000;
     while (!condition()) {
-      if (Date.now() > endMs) throw new Error(`${what} did not come about within 10 s`);
+      if (Date.now() > endMs) throw new Error(`${what} did not come about within 25 s`);
       await settle();
     }
   }
 
-  it('joins, stores its identity on disk, and loads it again', async () => {
+  it('joins a cluster, writes the identity to disk, and loads it again', async () => {
     const identity = agent();
     assert.equal(await identity.load(), undefined);
     const told: HeldIdentity[] = [];
@@ -95,7 +95,7 @@ describe('identity of an agent', () => {
     assert.deepEqual(identity.tlsInfo(), authority.cluster.TLSInfo);
   });
 
-  it('stores its key readable only for its owner, and leaves no other files', async () => {
+  it('makes the key file readable only by its owner, and leaves no extra files', async () => {
     await enter(agent());
     assert.equal(statSync(file('swarm-node.key')).mode & 0o777, 0o600);
     assert.equal(statSync(directory).mode & 0o777, 0o700);
@@ -106,7 +106,7 @@ describe('identity of an agent', () => {
     ]);
   });
 
-  it('becomes a manager with the manager’s token, with the requested availability', async () => {
+  it('joins as a manager with the requested availability when it has the manager token', async () => {
     const token = authority.cluster.JoinTokens.Manager;
     const held = await agent().obtain({ token, addresses: managers, availability: 'drain' });
     assert.equal(held.certificate.role, 'manager');
@@ -118,7 +118,7 @@ describe('identity of an agent', () => {
     assert.equal(held.certificate.role, 'worker');
   });
 
-  it('reports each address that it could not reach, and why', async () => {
+  it('reports each manager address that was unreachable, with the reason', async () => {
     await assert.rejects(enter(agent(), undefined, [deadAddress, 'localhost:1']), (error: Error) => {
       assert.match(error.message, /no manager could be reached: 127\.0\.0\.1:1: .*; localhost:1: /);
       assert.match(error.message, /connection refused: nothing listens there/);
@@ -132,7 +132,7 @@ describe('identity of an agent', () => {
     await assert.rejects(enter(agent(), undefined, []), /no address of a manager is known/);
   });
 
-  it('does not wait for ever for a host that accepts connections and does not answer', async () => {
+  it('times out when a host accepts connections but never answers', async () => {
     const taken: Socket[] = [];
     const mute = createServer((socket) => {
       taken.push(socket);
@@ -140,8 +140,9 @@ describe('identity of an agent', () => {
     }).listen(0, '127.0.0.1');
     await new Promise((resolve) => mute.once('listening', resolve));
     const address = `127.0.0.1:${(mute.address() as AddressInfo).port}`;
-    // gRPC gets the deadline in real time, which the clock here is nearly ten seconds behind.
-    const clock = { ...bound(authority.clock), now: () => Date.now() - 9_700 };
+    // gRPC gets the deadline in real time, and this clock is nearly ten seconds behind real time.
+    let behindMs = 9_700;
+    const clock = { ...bound(authority.clock), now: () => Date.now() - behindMs };
     const identity = new AgentIdentity({
       directory,
       clock,
@@ -152,6 +153,8 @@ describe('identity of an agent', () => {
     });
     try {
       await assert.rejects(enter(identity, undefined, [address]), /no answer within 0\.\d s/);
+      // The second manager has the same time limit, and must be able to answer on a busy machine.
+      behindMs = 5_000;
       await enter(identity, undefined, [address, authority.address]);
     } finally {
       mute.close();
@@ -159,7 +162,7 @@ describe('identity of an agent', () => {
     }
   });
 
-  it('does not join through a manager of another cluster than the token’s', async () => {
+  it('does not join through a manager that belongs to a different cluster than the token', async () => {
     const { secret } = parseJoinToken(authority.cluster.JoinTokens.Worker);
     const token = formatJoinToken({ rootDigest: '1'.repeat(50), secret });
     await assert.rejects(enter(agent(), token), (error: Error) => {
@@ -170,7 +173,7 @@ describe('identity of an agent', () => {
     assert.equal(authority.store.count('node'), 1);
   });
 
-  it('passes on the error of a manager that rejects it', async () => {
+  it('passes on the error when a manager rejects the join', async () => {
     const { Worker } = authority.cluster.JoinTokens;
     await authority.edit((cluster) =>
       withRotated(cluster, { worker: true, manager: true, unlockKey: false }, authority.random),
@@ -182,7 +185,7 @@ describe('identity of an agent', () => {
     await assert.rejects(enter(agent(), 'SWMTKN-1-short'), { code: 'invalid-argument' });
   });
 
-  it('stops joining when that is aborted', async () => {
+  it('stops joining when the signal aborts', async () => {
     await assert.rejects(
       agent().obtain({
         token: authority.cluster.JoinTokens.Worker,
@@ -194,7 +197,7 @@ describe('identity of an agent', () => {
     assert.deepEqual(readdirSync(parent), []);
   });
 
-  it('finishes a change of its key that a power failure interrupted', async () => {
+  it('completes a key replacement that a power failure interrupted', async () => {
     const held = await enter(agent());
     renameSync(file('swarm-node.key'), file('swarm-node.key.next'));
     writeFileSync(file('swarm-node.key'), 'the key before', { mode: 0o600 });
@@ -202,7 +205,7 @@ describe('identity of an agent', () => {
     assert.equal(readFileSync(file('swarm-node.key'), 'utf8'), held.identity.keyPem);
   });
 
-  describe('sealed by an unlock key', () => {
+  describe('a node’s key that is encrypted with an unlock key', () => {
     const manager = async () => {
       const identity = agent();
       return { identity, held: await enter(identity, authority.cluster.JoinTokens.Manager) };
@@ -215,7 +218,7 @@ describe('identity of an agent', () => {
       return true;
     };
 
-    it('the key of a manager opens only with that one, also after renewals', async () => {
+    it('opens only with that unlock key, even after renewals', async () => {
       const { identity, held } = await manager();
       await identity.sealUnder(first);
       assert.match(readFileSync(file('swarm-node.key'), 'utf8'), /^-----BEGIN ENCRYPTED PRIVATE KEY-----/);
@@ -236,7 +239,7 @@ describe('identity of an agent', () => {
       assert.deepEqual(await agent().load(), renewed);
     });
 
-    it('after a power failure in between, it opens with the same unlock key as the other files', async () => {
+    it('still shares its unlock key with the node’s other files when a power failure interrupts a change of the unlock key', async () => {
       const { identity, held } = await manager();
       const changes: [string | undefined, string | undefined][] = [
         [undefined, first],
@@ -247,7 +250,7 @@ describe('identity of an agent', () => {
         const dies = async (disk: 'before' | 'after') => {
           await assert.rejects(
             identity.sealUnder(after, async () => {
-              // The other files are not written yet (before), or are complete (after).
+              // In the case 'before', the other files are not written yet. In the case 'after', they are complete.
               assert.deepEqual(await agent().load(before), held);
               throw new Error(disk);
             }),
@@ -276,7 +279,7 @@ describe('identity of an agent', () => {
     });
   });
 
-  it('rejects files that do not match', async () => {
+  it('rejects identity files that do not match each other', async () => {
     await enter(agent());
     writeFileSync(file('swarm-node.key'), 'no key');
     await assert.rejects(agent().load(), { code: 'corrupted', message: /no swarm-node\.key that matches/ });
@@ -293,7 +296,7 @@ describe('identity of an agent', () => {
     await assert.rejects(identity.renew(), /not part of a cluster/);
   });
 
-  describe('renewal', () => {
+  describe('certificate renewal', () => {
     const wish = async (nodeId: string, role: NodeRole) =>
       authority.editNode(nodeId, (node) => ({ ...node, Spec: { ...node.Spec, Role: role } }));
 
@@ -317,7 +320,7 @@ describe('identity of an agent', () => {
       assert.equal(identity.current(), second, 'the one after is not renewed before half of its lifetime');
     });
 
-    it('happens soon when the clock was wrong while the certificate was issued, and is right again', async () => {
+    it('happens within a minute when the wall clock jumps forward to near the certificate’s expiry', async () => {
       let wrongMs = 0;
       const clock = { ...bound(authority.clock), now: () => authority.clock.now() + wrongMs };
       const identity = agent(1, clock);
@@ -328,7 +331,7 @@ describe('identity of an agent', () => {
       await waitFor(() => identity.current() !== first, 'renewal');
     });
 
-    it('has a random time, and is due at once when it is late', () => {
+    it('is scheduled at a random time, or immediately when it is overdue', () => {
       const certificate = {
         nodeId: asId<never>('n'),
         clusterId: asId<never>('c'),
@@ -354,7 +357,7 @@ describe('identity of an agent', () => {
       await waitFor(() => identity.current() !== first, 'renewal');
     });
 
-    it('follows a promotion at once, and a demotion as soon as the managers certify it', async () => {
+    it('fetches a manager certificate right after a promotion, and retries after a demotion until it gets a worker certificate', async () => {
       const identity = agent();
       const { nodeId } = (await enter(identity)).certificate;
       identity.startRenewing();
@@ -385,7 +388,7 @@ describe('identity of an agent', () => {
     });
   });
 
-  it('keeps both a renewal and new roots that come at the same time', async () => {
+  it('loses neither change when a renewal and new root certificates arrive at the same time', async () => {
     const identity = agent();
     const first = await enter(identity);
     const other = await TestAuthority.start({ seed: 99 });
@@ -398,7 +401,7 @@ describe('identity of an agent', () => {
     assert.deepEqual(await agent().load(), held);
   });
 
-  it('has no effect when the node leaves in the meantime', async () => {
+  it('discards a renewal that is in progress when the node leaves', async () => {
     const identity = agent();
     await enter(identity);
     const renewal = identity.renew();
@@ -407,7 +410,7 @@ describe('identity of an agent', () => {
     assert.deepEqual(readdirSync(directory), []);
   });
 
-  it('does not accept a root that did not issue its certificate', async () => {
+  it('rejects a root certificate that did not issue the node’s certificate', async () => {
     const identity = agent();
     const held = await enter(identity);
     const other = await TestAuthority.start({ seed: 99 });

@@ -1,4 +1,4 @@
-/** Who gets what from the registry on loopback. Real engines pull from it in the lab. */
+/** Tests what the loopback registry serves, and to whom. The lab tests pull from it with real engines. */
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { openRegistry } from '../../../agent/images/loopback-registry.ts';
@@ -6,7 +6,7 @@ import { realRandom } from '../../../cli/runtime.ts';
 import { digestOf } from '../../manager/images/test-image.ts';
 
 describe('the registry on loopback', () => {
-  it('serves only the blobs of its image, only with its password, and only until it is closed', async () => {
+  it('serves only one image’s blobs, requires the password, and stops serving when closed', async () => {
     const Config = { Digest: digestOf('{}'), Size: 2 };
     const image = {
       digest: digestOf(''),

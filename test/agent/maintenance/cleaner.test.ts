@@ -40,7 +40,7 @@ describe('the cleaner of a node', () => {
         removeImage: async ({ id }) => void removed.push(id),
       },
       directory: () => '/images',
-      diskUseOf: async () => disk,
+      readDiskUse: async () => disk,
       needed: (items) => needed(items),
       nodeId: () => 'self',
       file: join(directory, 'ages'),
@@ -50,7 +50,7 @@ describe('the cleaner of a node', () => {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  /** One cleanup with a limit of a minute, and then a minute passes. */
+  /** Runs one cleanup with an age limit of a minute, and then lets a minute pass. */
   async function clean(): Promise<string[]> {
     await cleaner.follow({ after_ms: 60_000 });
     cleaner.pause();
@@ -58,7 +58,7 @@ describe('the cleaner of a node', () => {
     return removed;
   }
 
-  it('has no timer and forgets ages while the policy is off', async () => {
+  it('sets no timer and forgets the ages of objects while the cleanup policy is off', async () => {
     await clean();
     await cleaner.follow({});
     assert.equal(clock.nextDueMs(), undefined);
@@ -66,25 +66,25 @@ describe('the cleaner of a node', () => {
     assert.deepEqual(await clean(), ['task']);
   });
 
-  it('waits for the age, also with a damaged file, and leaves tasks of other nodes', async () => {
+  it('removes only objects that are old enough, even when the file of ages is damaged, and keeps other nodes’ tasks', async () => {
     writeFileSync(join(directory, 'ages'), '{');
     assert.deepEqual(await clean(), []);
     assert.deepEqual(await clean(), ['a', 'b', 'task']);
   });
 
-  it('keeps what becomes needed during a cleanup', async () => {
+  it('keeps an object that becomes needed during a cleanup', async () => {
     await clean();
     needed = async (items) => (removed.length > 0 ? items : {});
     assert.deepEqual(await clean(), ['a']);
   });
 
-  it('removes nothing without the leader', async () => {
+  it('removes nothing while the leader is unreachable', async () => {
     await clean();
     needed = () => Promise.reject(new Error('no leader'));
     assert.deepEqual(await clean(), []);
   });
 
-  it('reports a disk that it can’t measure, and removes nothing for it', async () => {
+  it('reports a disk whose usage can’t be measured, and removes nothing to free space on that disk', async () => {
     disk = undefined;
     assert.equal(await cleaner.unmeasuredDirectory(), undefined);
     await clock.run(3_600_000);
@@ -97,7 +97,7 @@ describe('the cleaner of a node', () => {
     assert.deepEqual(removed, []);
   });
 
-  it('plans what the next cleanup removes, and removes nothing', async () => {
+  it('plans the next cleanup without removing anything', async () => {
     await clean();
     const { Items } = await cleaner.plan({ after_ms: 60_000 });
     assert.deepEqual(removed, []);
@@ -151,7 +151,7 @@ describe('the plan of a cleanup', () => {
     ['on a disk with room', { min_free_percent: 20 }, 0.5, 'min-free', [NaN, NaN, NaN, NaN]],
   ];
   for (const [what, policy, usedShare, rule, minutes] of table) {
-    it(`has images after their containers and children ${what}`, () => {
+    it(`schedules images after their containers and child images, when cleaning ${what}`, () => {
       const [plain, ...others] = ['plain', 'base', 'of-plain', 'old'].map(
         (name, at) => `${name} ${rule} ${minutes[at]}`,
       );

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { firewallOf } from '../../../agent/maintenance/firewall-listings.ts';
+import { parseFirewall } from '../../../agent/maintenance/firewall-listings.ts';
 
-describe('the ports of routes in a host’s firewall', () => {
+describe('the firewall check for the ports of routes', () => {
   const ufw = `-P INPUT DROP -c 0 0
 -A INPUT -c 9 9 -j ufw-before-input
 -A DOCKER -d 172.17.0.2/32 ! -i docker0 -o docker0 -p tcp -m tcp --dport 80 -c 0 0 -j ACCEPT
@@ -22,9 +22,9 @@ describe('the ports of routes in a host’s firewall', () => {
     ['-p tcp -m multiport --dports 1:1024', []],
     ['-i eth0', []],
   ] as const)
-    it(`finds [${closed}] closed when iptables accepts ${rule}`, () => {
+    it(`reports the ports [${closed}] as closed when iptables accepts ${rule}`, () => {
       const filter = `${ufw}-A ufw-user-input ${rule} -c 0 0 -j ACCEPT\n`;
-      assert.deepEqual(firewallOf({ filter, nat: '', tables: new Map() }).PortsWithoutRule, closed);
+      assert.deepEqual(parseFirewall({ filter, nat: '', tables: new Map() }).PortsWithoutRule, closed);
     });
 
   const chain = (name: string, ...lines: string[]) =>
@@ -37,7 +37,7 @@ describe('the ports of routes in a host’s firewall', () => {
     ['tcp dport @open accept', []],
     ['accept', []],
   ] as const)
-    it(`finds [${closed}] closed when nftables has ${rule}`, () => {
+    it(`reports the ports [${closed}] as closed when nftables has ${rule}`, () => {
       const listing =
         chain(
           'filter_INPUT',
@@ -49,12 +49,15 @@ describe('the ports of routes in a host’s firewall', () => {
           'reject with icmpx admin-prohibited',
         ) + chain('filter_IN_public', 'meta l4proto { icmp, ipv6-icmp } accept', rule);
       const tables = new Map([['inet firewalld', listing]]);
-      assert.deepEqual(firewallOf({ filter: '-P INPUT ACCEPT', nat: '', tables }).PortsWithoutRule, closed);
+      assert.deepEqual(
+        parseFirewall({ filter: '-P INPUT ACCEPT', nat: '', tables }).PortsWithoutRule,
+        closed,
+      );
     });
 
-  it('finds none closed without a firewall', () => {
+  it('finds no closed ports when there is no firewall', () => {
     assert.deepEqual(
-      firewallOf({ filter: '-P INPUT ACCEPT', nat: '', tables: new Map() }).PortsWithoutRule,
+      parseFirewall({ filter: '-P INPUT ACCEPT', nat: '', tables: new Map() }).PortsWithoutRule,
       [],
     );
   });

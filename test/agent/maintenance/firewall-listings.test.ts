@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import { firewallOf, foreignTables } from '../../../agent/maintenance/firewall-listings.ts';
+import { foreignTables, parseFirewall } from '../../../agent/maintenance/firewall-listings.ts';
 
-describe('the listings of a host’s firewall', () => {
+describe('the parser of firewall listings', () => {
   const chain = (name: string, ...lines: string[]) =>
     `table x {\n\tchain ${name} {\n${lines.map((line) => `\t\t${line}\n`).join('')}\t}\n}\n`;
   const read = (tables: Record<string, string>, nat = '') =>
-    firewallOf({ filter: '', nat, tables: new Map(Object.entries(tables)) });
+    parseFirewall({ filter: '', nat, tables: new Map(Object.entries(tables)) });
   const engineRule = '-A POSTROUTING -s 10.9.0.0/24 ! -o shoal7 -j MASQUERADE';
 
   it('leaves out Shoal’s own tables', () => {
@@ -13,7 +13,7 @@ describe('the listings of a host’s firewall', () => {
     assert.deepEqual(foreignTables(listing), ['ip6 filter']);
   });
 
-  it('finds chains that drop by their policy or by their last rule, but not those of iptables', () => {
+  it('finds chains that drop by policy or by their last rule, except the chains of iptables', () => {
     const head = (policy: string) => `type filter hook input priority filter; policy ${policy};`;
     const { DroppingChains } = read({
       'inet a': chain('input', head('drop'), 'iifname "shoal*" udp dport 53 accept'),
@@ -30,7 +30,7 @@ describe('the listings of a host’s firewall', () => {
     );
   });
 
-  it('makes no claim about NAT where rules other than the engine’s may do it', () => {
+  it('draws no conclusion about NAT when another program’s rules may perform NAT', () => {
     assert.deepEqual(read({}, engineRule).MasqueradedSubnets, ['10.9.0.0/24']);
     assert.deepEqual(read({}).MasqueradedSubnets, []);
     assert.equal(read({}, '-A POSTROUTING -o eth0 -j MASQUERADE').MasqueradedSubnets, undefined);

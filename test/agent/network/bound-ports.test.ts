@@ -1,4 +1,4 @@
-/** Ports on one address, in the parts of the agent. test/lab/networks/reach.test.ts sends packets to them. */
+/** Unit tests for ports that are bound to one address. test/lab/networks/reach.test.ts sends real packets to such ports. */
 import assert from 'node:assert/strict';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -15,8 +15,8 @@ import { desired, endpoint, here, service } from './desired-objects.ts';
 const open: PublishedPort = { name: '', protocol: 'tcp', targetPort: 90, publishedPort: 91 };
 const on = (address: string): PublishedPort => ({ ...open, targetPort: 80, publishedPort: 28_431, address });
 
-describe('a bound port', () => {
-  it('is saved where an agent of 0.2.0 does not find it, and read again', async () => {
+describe('a port that is bound to an address', () => {
+  it('is saved in a field that an agent of 0.2.0 ignores, and is read back', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'shoal-bound-'));
     try {
       const file = new StateFile({ folder, clock: realClock, log: silentLog });
@@ -31,7 +31,7 @@ describe('a bound port', () => {
     }
   });
 
-  it('is reserved only on its address, and waits silently for an address that the host lacks', async () => {
+  it('is reserved only on that address, and causes no error while the host lacks the address', async () => {
     const [first, second] = [new PortReservations(), new PortReservations()];
     try {
       assert.equal((await first.reserve([on('127.0.0.71')])).size, 0);
@@ -59,7 +59,7 @@ describe('a bound port', () => {
     }
   });
 
-  it('leads from a proxy only to the tasks of its own node', () => {
+  it('is proxied only to tasks on the proxy’s own node', () => {
     const endpoints = [here, 'node-2'].map((nodeId) =>
       endpoint('', '', {
         taskId: nodeId,

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import { kernelRulesOf, probeDataPlane } from '../../../agent/network/capability-probe.ts';
+import { probeDataPlane, probeKernelRules } from '../../../agent/network/capability-probe.ts';
 import { Kernel, type Tool } from '../../../agent/network/kernel/kernel.ts';
 import { probeEncryption } from '../../../agent/network/overlay/wireguard-keys.ts';
 import { waitFor } from '../../lab/lab.ts';
 import { NetworkNamespace } from './network-namespace.ts';
 
-describe('the probe for a data plane', function () {
+describe('the probe of a host’s networking capabilities', function () {
   this.timeout(60_000);
   let host: NetworkNamespace;
   let kernel: Kernel;
@@ -20,7 +20,7 @@ describe('the probe for a data plane', function () {
     await host?.end();
   });
 
-  /** Another process of this machine may be testing; that takes only a moment. */
+  /** Another process on this machine may be running the same probe, which takes only a moment. */
   const possible = async () => {
     const probe = await waitFor('the turn', 30_000, async () => {
       const one = await probeDataPlane(kernel);
@@ -31,14 +31,14 @@ describe('the probe for a data plane', function () {
   };
   const links = async () => kernel.run('ip', ['-o', 'link']);
 
-  it('finds the host’s features and leaves nothing behind', async () => {
+  it('detects the host’s features and cleans up afterwards', async () => {
     const before = await links();
     assert.equal((await possible()).kind, 'possible');
     await probeEncryption(kernel);
     assert.equal(await links(), before);
   });
 
-  it('works after a previous one that was killed', async () => {
+  it('succeeds after a previous probe was killed', async () => {
     const before = await links();
     const encryption = await probeEncryption(kernel);
     await kernel.ip(['link add shoal-trial type vxlan id 1 dstport 4789', 'link add shwgtrial type bridge']);
@@ -49,7 +49,7 @@ describe('the probe for a data plane', function () {
 });
 
 describe('the probe for br_netfilter', () => {
-  /** A host without the module, on which `modprobe` works or does not. */
+  /** Simulates a host on which the module is not loaded, and `modprobe` either works or fails. */
   class ModularKernel extends Kernel {
     readonly loaded: string[] = [];
     readonly #canLoad: boolean;
@@ -76,14 +76,14 @@ describe('the probe for br_netfilter', () => {
     }
   }
 
-  it('loads the module, which engines from 27.3 on don’t', async () => {
+  it('loads the module, because engines from 27.3 on don’t load it', async () => {
     const kernel = new ModularKernel(true);
-    assert.equal((await kernelRulesOf(kernel)).lacksBridgeFilter, false);
-    assert.equal((await kernelRulesOf(kernel)).lacksBridgeFilter, false);
+    assert.equal((await probeKernelRules(kernel)).lacksBridgeFilter, false);
+    assert.equal((await probeKernelRules(kernel)).lacksBridgeFilter, false);
     assert.deepEqual(kernel.loaded, ['br_netfilter']);
   });
 
-  it('does without when it can’t be loaded', async () => {
-    assert.equal((await kernelRulesOf(new ModularKernel(false))).lacksBridgeFilter, true);
+  it('reports that the bridge filter is missing when the module can’t be loaded', async () => {
+    assert.equal((await probeKernelRules(new ModularKernel(false))).lacksBridgeFilter, true);
   });
 });

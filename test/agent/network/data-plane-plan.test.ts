@@ -3,13 +3,13 @@ import { type DesiredDataPlane, emptyDataPlane, withUpdate } from '../../../agen
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
 import { hasPrefix } from '../../../agent/network/nftables/nft-objects.ts';
 import { parseRuleset, rulesetCommands } from '../../../agent/network/nftables/nft-syntax.ts';
-import { hexadecimalOf, rulesetOf } from '../../../agent/network/nftables/ruleset.ts';
-import { linkCommands, linksOf, parseLinks } from '../../../agent/network/overlay/vxlan-links.ts';
+import { buildRuleset, formatHexadecimal } from '../../../agent/network/nftables/ruleset.ts';
+import { linkCommands, parseLinks, planLinks } from '../../../agent/network/overlay/vxlan-links.ts';
 import {
   parseTunnels,
+  planTunnels,
   tunnelAddress,
   tunnelOperations,
-  tunnelsOf,
 } from '../../../agent/network/overlay/wireguard.ts';
 import { executePlan, readActual } from '../../../agent/network/plan-executor.ts';
 import {
@@ -33,22 +33,22 @@ const nothingThere: ActualDataPlane = {
 };
 
 describe('the rules of a data plane', () => {
-  it('spread a virtual address over the endpoints that are not draining', () => {
+  it('balance a virtual address across the endpoints that are not draining', () => {
     const draining = withEndpoints(sample, (one) => ({ ...one, isDraining: one.nodeId === 'node-2' }));
     const rules = (state: DesiredDataPlane) =>
-      rulesetOf(state, options).get('inet shoal')?.chains.get('vip4_4098_idweb')?.rules;
+      buildRuleset(state, options).get('inet shoal')?.chains.get('vip4_4098_idweb')?.rules;
     assert.deepEqual(rules(sample), ['dnat ip to numgen inc mod 2 map { 0 : 10.60.2.10, 1 : 10.60.2.11 }']);
     assert.deepEqual(rules(draining), ['dnat ip to 10.60.2.10']);
   });
 
-  it('give each endpoint its share where weights differ', () => {
+  it('give each endpoint a share of connections according to its weight', () => {
     const weighted = (weights: readonly (number | undefined)[]) => {
       let at = 0;
       const state = withEndpoints(sample, (one) => {
         const weight = weights[at++ % weights.length];
         return weight === undefined ? one : { ...one, weight };
       });
-      const chains = rulesetOf(state, options).get('inet shoal')?.chains;
+      const chains = buildRuleset(state, options).get('inet shoal')?.chains;
       return [chains?.get('vip4_4098_idweb')?.rules, chains?.get('port_tcp_8080')?.rules];
     };
     assert.deepEqual(weighted([9, 1]), [
@@ -63,8 +63,8 @@ describe('the rules of a data plane', () => {
     assert.deepEqual(weighted([7, 7]), weighted([undefined, undefined]), 'equal ones take turns');
   });
 
-  it('reject connections to a virtual address and a port without a task', () => {
-    const table = rulesetOf(sample, options).get('inet shoal');
+  it('reject connections to a virtual address or a port that has no task', () => {
+    const table = buildRuleset(sample, options).get('inet shoal');
     const collection = (name: string) => [...(table?.collections.get(name)?.elements.keys() ?? [])];
     assert.deepEqual(collection('shoal_all4'), ['10.60.2.2', '10.60.1.2', '10.60.2.3']);
     assert.deepEqual(collection('shoal_vips4'), ['"shoal4098" . 10.60.2.2', '"shoal4097" . 10.60.1.2']);
@@ -72,16 +72,16 @@ describe('the rules of a data plane', () => {
     assert.deepEqual(refused, ['6 . 8081']);
   });
 
-  it('with shoal.ingress=local, send a port only to tasks on this node', () => {
+  it('forward a published port only to tasks on this node with shoal.ingress=local', () => {
     const local = {
       ...sample,
       services: sample.services.map((one) => ({ ...one, options: { 'shoal.ingress': 'local' } })),
     };
-    const rules = rulesetOf(local, options).get('inet shoal')?.chains.get('port_tcp_8080')?.rules;
+    const rules = buildRuleset(local, options).get('inet shoal')?.chains.get('port_tcp_8080')?.rules;
     assert.deepEqual(rules, ['meta nfproto 2 meta l4proto 6 dnat ip to 10.60.1.10:80']);
   });
 
-  it('with shoal.ingress=proxy-protocol, leave a port to the proxy, but for UDP', () => {
+  it('handle only UDP ports with shoal.ingress=proxy-protocol, and leave TCP ports to the proxy', () => {
     const udp = { name: '', protocol: 'udp' as const, targetPort: 53, publishedPort: 5353 };
     const told = {
       ...sample,
@@ -91,20 +91,20 @@ describe('the rules of a data plane', () => {
         options: { 'shoal.ingress': 'proxy-protocol' },
       })),
     };
-    const table = rulesetOf(told, options).get('inet shoal');
+    const table = buildRuleset(told, options).get('inet shoal');
     const keys = (name: string) => [...(table?.collections.get(name)?.elements.keys() ?? [])];
     assert.deepEqual(new Set([...keys('shoal_ports'), ...keys('shoal_published')]), new Set(['17 . 5353']));
     assert.equal(table?.chains.get('port_tcp_8080'), undefined);
   });
 
   it('write an IPv6 address as a number', () => {
-    assert.equal(hexadecimalOf('fd00:60:2::10'), '0xfd000060000200000000000000000010');
-    assert.equal(hexadecimalOf('::1'), '0x1');
+    assert.equal(formatHexadecimal('fd00:60:2::10'), '0xfd000060000200000000000000000010');
+    assert.equal(formatHexadecimal('::1'), '0x1');
   });
 
-  it('change only the differences, added before and removed after the rules that use them', () => {
-    const before = rulesetOf(sample, options);
-    const after = rulesetOf({ ...sample, services: sample.services.slice(1) }, options);
+  it('are updated incrementally: objects are added before, and removed after, the rules that use them', () => {
+    const before = buildRuleset(sample, options);
+    const after = buildRuleset({ ...sample, services: sample.services.slice(1) }, options);
     const commands = rulesetCommands(before, after);
     assert.ok(
       commands.indexOf(
@@ -123,8 +123,8 @@ describe('the rules of a data plane', () => {
 });
 
 describe('the names of chains and objects', () => {
-  it('have a prefix, so that no release of nft takes them for keywords', () => {
-    const tables = rulesetOf(sample, { ...options, tcpTimeouts: new Map([['established', 60]]) }).values();
+  it('have a prefix, so that no release of nft mistakes them for keywords', () => {
+    const tables = buildRuleset(sample, { ...options, tcpTimeouts: new Map([['established', 60]]) }).values();
     const names = [...tables].flatMap(({ collections, chains }) => [...collections.keys(), ...chains.keys()]);
     assert.deepEqual(
       names.filter((name) => !hasPrefix(name)),
@@ -134,9 +134,9 @@ describe('the names of chains and objects', () => {
 });
 
 describe('a listing by nft before 1.0.3', () => {
-  it('has the same sets, although their types are missing and their elements are decimal', () => {
+  it('is parsed into the same sets as a newer listing, although set types are missing and elements are decimal', () => {
     const networks = sample.networks.map((one) => ({ ...one, isEncrypted: one.vxlanId === 4098 }));
-    const wanted = rulesetOf({ ...sample, networks }, options);
+    const wanted = buildRuleset({ ...sample, networks }, options);
     const listing = [...wanted].flatMap(([name, { collections, chains }]) => [
       `table ${name} {`,
       ...[...collections].flatMap(([set, { kind, type, elements }]) => {
@@ -163,8 +163,8 @@ describe('a listing by nft before 1.0.3', () => {
   });
 });
 
-describe('updates of the managers', () => {
-  it('replace the items that they contain, and everything when complete', () => {
+describe('updates from the managers', () => {
+  it('replace only the items that they contain, unless they are marked as complete', () => {
     const first = withUpdate(emptyDataPlane, {
       revision: '7',
       complete: true,
@@ -211,24 +211,24 @@ describe('encrypted networks', () => {
     );
   const own = [{ slot: 0, key: keys[0]! }] as const;
   const vxlanOf = (given: DesiredDataPlane, withKeys = true) =>
-    linksOf(given, new Set(['shoal4098']), {
+    planLinks(given, new Set(['shoal4098']), {
       local: '192.0.2.1',
       ...(withKeys ? { keys: own } : {}),
     }).vxlans.get('vx4098');
 
-  it('don’t reach other hosts without a key, of this node or of the peer', () => {
+  it('don’t reach other hosts when this node or the peer has no key', () => {
     assert.equal(vxlanOf(state(`0:${keys[1]}`), false), undefined);
     assert.deepEqual(vxlanOf(state(''))?.peers, []);
     assert.deepEqual(vxlanOf(state('not a key'))?.peers, []);
   });
 
-  it('are bound to the key in use and send to the peer’s first key; both of the peer’s keys are accepted', () => {
+  it('send from this node’s active key to the peer’s first key, and accept both of the peer’s keys', () => {
     const given = state(`1:${keys[2]},0:${keys[1]}`);
     const vxlan = vxlanOf(given);
     assert.equal(vxlan?.device, 'shwg0');
     assert.equal(vxlan?.local, tunnelAddress(keys[0]!));
     assert.deepEqual(vxlan?.peers, [tunnelAddress(keys[2]!)]);
-    const tunnel = tunnelsOf(given, own).get('shwg0');
+    const tunnel = planTunnels(given, own).get('shwg0');
     assert.deepEqual(
       [...(tunnel?.peers ?? [])].map(([key, { endpoint }]) => [key, endpoint]),
       [
@@ -236,12 +236,12 @@ describe('encrypted networks', () => {
         [keys[1], '192.0.2.2:51840'],
       ],
     );
-    assert.deepEqual(tunnelOperations(new Map([['shwg0', tunnel!]]), tunnelsOf(given, own)), []);
-    assert.equal(tunnelsOf(state('', false), own).size, 0);
+    assert.deepEqual(tunnelOperations(new Map([['shwg0', tunnel!]]), planTunnels(given, own)), []);
+    assert.equal(planTunnels(state('', false), own).size, 0);
   });
 
-  it('configure a tunnel again whose MTU or route has changed', () => {
-    const given = tunnelsOf(state(`0:${keys[1]}`), own);
+  it('reconfigure a tunnel when its MTU or route has changed', () => {
+    const given = planTunnels(state(`0:${keys[1]}`), own);
     for (const change of [{ mtu: 1420 }, { isSentFrom: false }]) {
       const actual = new Map([['shwg0', { ...given.get('shwg0')!, ...change }]]);
       assert.deepEqual(
@@ -266,15 +266,15 @@ describe('encrypted networks', () => {
     assert.deepEqual([found?.mtu, found?.isSentFrom, found?.address], [1440, true, 'fd00::1']);
   });
 
-  it('are dropped by the rules outside of a tunnel, before there is a tunnel', () => {
-    const elements = rulesetOf(state(''), options)
+  it('have their traffic outside the tunnel dropped, even before the tunnel exists', () => {
+    const elements = buildRuleset(state(''), options)
       .get('inet shoal')
       ?.collections.get('shoal_secret')?.elements;
     assert.deepEqual([...(elements?.keys() ?? [])], ['0x1002']);
     assert.equal(planDataPlane(state(''), nothingThere, { ...options, keys: own })[0]?.kind, 'nft');
   });
 
-  it('keep the previous keys while a new leader does not have them', () => {
+  it('keep the previous keys until a new leader has received keys', () => {
     const peers = (key: string) => [
       { id: 'a', encrypted: true, peers: [{ node_id: 'node-2', wireguard_public_key: key }] },
     ];
@@ -283,16 +283,16 @@ describe('encrypted networks', () => {
     assert.equal(second.networks[0]?.peers[0]?.wireguardPublicKey, `0:${keys[1]}`);
   });
 
-  it('delete learned entries for an address that is no peer any more', () => {
-    const before = linksOf(state(`0:${keys[1]}`), new Set(['shoal4098']), { local: '', keys: own });
-    const after = linksOf(state(`1:${keys[2]}`), new Set(['shoal4098']), { local: '', keys: own });
+  it('delete the learned entries for an address that is no longer a peer', () => {
+    const before = planLinks(state(`0:${keys[1]}`), new Set(['shoal4098']), { local: '', keys: own });
+    const after = planLinks(state(`1:${keys[2]}`), new Set(['shoal4098']), { local: '', keys: own });
     const entry = `02:00:00:00:00:01 dev vx4098 dst ${tunnelAddress(keys[1]!)}`;
     const { bridge } = linkCommands({ ...before, learned: new Set([entry]) }, after);
     assert.ok(bridge.includes(`fdb del ${entry} self`), bridge.join());
   });
 });
 
-describe('a plan in a kernel', () => {
+describe('a plan that is executed in a real kernel', () => {
   let host: NetworkNamespace;
   let kernel: Kernel;
 
@@ -335,7 +335,7 @@ describe('a plan in a kernel', () => {
     assert.deepEqual(await rest(sample), []);
   });
 
-  it('follows each change', async () => {
+  it('applies each change of the desired state', async () => {
     const draining = withEndpoints(sample, (one) => ({ ...one, isDraining: one.nodeId === 'node-2' }));
     const fewer = { ...sample, services: sample.services.slice(0, 1), networks: sample.networks.slice(0, 1) };
     const otherPeers = {
@@ -348,7 +348,7 @@ describe('a plan in a kernel', () => {
     }
   });
 
-  it('rewrites source addresses within a bridge only where the kernel lacks br_netfilter', async () => {
+  it('rewrites source addresses within a bridge only when the kernel lacks br_netfilter', async () => {
     const lacking = { ...options, lacksBridgeFilter: true };
     const plan = async () => planDataPlane(sample, await readActual(kernel, sample), lacking);
     await executePlan(kernel, await plan());
@@ -359,7 +359,7 @@ describe('a plan in a kernel', () => {
     assert.ok(!(await chain()).includes('@shoal_same'));
   });
 
-  it('tracks ended and unanswered connections for a second, and others as long as the host does', async () => {
+  it('keeps conntrack entries of closed and unanswered connections for a second, and uses the host’s timeouts for the rest', async () => {
     for (const established of [86_400, 7_200]) {
       const timed = { ...options, tcpTimeouts: new Map([['established', established]]) };
       const plan = async () => planDataPlane(sample, await readActual(kernel, sample), timed);
@@ -375,7 +375,7 @@ describe('a plan in a kernel', () => {
     await reconcile(sample);
   });
 
-  it('restores what others removed or changed', async () => {
+  it('restores what other programs removed or changed', async () => {
     for (const damage of [
       () => kernel.nft(['flush chain inet shoal shoal_pre']),
       () => kernel.nft(['delete element inet shoal shoal_vips4 { "shoal4098" . 10.60.2.2 }']),
@@ -393,7 +393,7 @@ describe('a plan in a kernel', () => {
     }
   });
 
-  it('sees which bridges an engine’s own nftables rules close', async () => {
+  it('detects which bridges the engine’s own nftables rules block', async () => {
     const table = 'ip docker-bridges';
     const chains = [
       ['filter-forward-in__shoal4097', 'counter drop comment "UNPUBLISHED PORT DROP"'],
@@ -413,7 +413,7 @@ describe('a plan in a kernel', () => {
     assert.deepEqual((await readActual(kernel, sample)).closedByEngine, new Set());
   });
 
-  it('removes everything of ours, and nothing else', async () => {
+  it('removes all of Shoal’s configuration, and nothing else', async () => {
     await reconcile(emptyDataPlane);
     assert.deepEqual(await rest(emptyDataPlane), []);
     const listing = await kernel.run('nft', ['list', 'ruleset']);

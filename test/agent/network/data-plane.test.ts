@@ -21,19 +21,19 @@ import { web, whole } from './desired-objects.ts';
 import { NetworkNamespace } from './network-namespace.ts';
 
 const boundMs = 30_000;
-/** No periodic reconciliation: everything happens because of events. */
+/** The test clock drops timers of this length, so there is no periodic reconciliation and only events cause changes. */
 const periodMs = 30_000;
 const clockWithoutPeriods: Clock = {
   ...realClock,
   after: (waitMs, action) => (waitMs >= periodMs ? { cancel() {} } : realClock.after(waitMs, action)),
 };
-/** Timeouts are shortened. */
+/** A clock that shortens all timeouts. */
 const hastyClock: Clock = {
   ...realClock,
   after: (waitMs, action) => realClock.after(Math.min(waitMs, 300), action),
 };
 
-/** A kernel without events of other programs' changes. */
+/** A kernel that sends no events for other programs' changes. */
 class DeafKernel extends Kernel {
   override follow(): () => void {
     return () => {};
@@ -49,7 +49,7 @@ describe('a data plane', function () {
   let reports: EndpointsReport[];
   /** How long each update took. */
   let tookMs: number[];
-  /** The engine's requests wait for this. */
+  /** Requests to the engine wait for this promise. */
   let engineIsFree: Promise<void>;
 
   const networks: EngineNetworks = {
@@ -140,7 +140,7 @@ describe('a data plane', function () {
     assert.match(await rulesOf('vip4_4097_web'), /10\.60\.1\.11.*10\.60\.1\.12/);
   });
 
-  it('drains an endpoint with its UDP flows; TCP connections continue', async () => {
+  it('deletes the UDP flows of a drained endpoint, and keeps its TCP connections', async () => {
     plane.follow(whole(1, web(['10.60.1.11', '10.60.1.12'])));
     await confirmed(1);
     const flow = (protocol: string, endpoint: string, port: number, ...more: string[]) =>
@@ -163,7 +163,7 @@ describe('a data plane', function () {
     assert.deepEqual(ports.sort(), ['1001', '1002', '1004'], left);
   });
 
-  it('sends a connection without an answer to another endpoint when its client retries', async () => {
+  it('sends an unanswered connection to another endpoint when its client retries', async () => {
     plane.follow(whole(1, web(['10.60.1.11'], [8089])));
     await plane.network('net');
     await settled();
@@ -189,7 +189,7 @@ describe('a data plane', function () {
     }
   });
 
-  it('drains an endpoint and confirms it while the engine is busy', async () => {
+  it('drains an endpoint and confirms the drain while the engine is busy', async () => {
     plane.follow(whole(1, web(['10.60.1.11', '10.60.1.12'])));
     await settled();
     let free = () => {};
@@ -204,7 +204,7 @@ describe('a data plane', function () {
     await settled();
   });
 
-  it('confirms the last of many changes, and has programmed it', async () => {
+  it('programs and confirms the last of many changes', async () => {
     plane.follow(whole(1, web(['10.60.1.11'])));
     for (let revision = 2; revision <= 40; revision += 1) {
       plane.follow({ revision: String(revision), services: [web([`10.60.1.${100 + revision}`])] });
@@ -235,7 +235,7 @@ describe('a data plane', function () {
     await settled();
   });
 
-  it('does not take a port from another program, reports the service, and uses it when it is free', async () => {
+  it('reports a service whose port another program uses, and opens the port once it is free', async () => {
     await anew(networks, clockWithoutPeriods, new DeafKernel({ prefix: kernelPrefix() }));
     const other: Server = createServer().listen(0, '0.0.0.0');
     await once(other, 'listening');
@@ -259,7 +259,7 @@ describe('a data plane', function () {
     });
   });
 
-  it('serves a port by its proxy when tasks want the client’s address, and by rules again afterwards', async () => {
+  it('serves a port through the proxy while tasks need the client’s address, and through kernel rules afterwards', async () => {
     const task = createServer({ allowHalfOpen: true }, (socket) => {
       socket.once('data', (header: Buffer) => socket.end(header.subarray(0, 20).toString('hex')));
     }).listen(0, '127.0.0.1');
@@ -296,7 +296,7 @@ describe('a data plane', function () {
     task.close();
   });
 
-  it('reports problems with their network, as long as they last', async () => {
+  it('reports each problem, together with the affected network, for as long as the problem lasts', async () => {
     let isRefusing = true;
     const ensure = networks.ensureOverlay;
     const refusing: EngineNetworks = {
@@ -326,7 +326,7 @@ describe('a data plane', function () {
   it('restores iptables chains that the engine needs to create a network', async () => {
     const lacking: EngineNetworks = {
       ...networks,
-      // As the engine does: one command after the other, and the first error is reported.
+      // Like the engine, this runs the commands in order and reports the first error.
       ensureOverlay: async (network) => {
         const bridge = 'shoal4097';
         for (const command of [
@@ -345,12 +345,12 @@ describe('a data plane', function () {
     plane.follow(whole(1, web(['10.60.1.11'])));
     await waitFor('the network', boundMs, () => plane.network('net'));
     assert.equal(await plane.restoreEngineChains('the engine has other troubles'), false);
-    // The data plane may restore one in between.
+    // The flush is retried, because the data plane may restore a chain in between.
     const flush = 'iptables -F; iptables -X && iptables -t nat -F; iptables -t nat -X';
     await waitFor('the chains to go', boundMs, async () => (await kernel.run('sh', ['-c', flush])) === '');
   });
 
-  it('removes placeholder interfaces when it leaves, and no other program’s interface', async () => {
+  it('removes its placeholder interfaces when the node leaves, and keeps other programs’ interfaces', async () => {
     const refusing: EngineNetworks = {
       ensureOverlay: async () => {
         throw new ShoalError('conflict', 'refused', { details: { [staleNetworkDetail]: 'shoal4098' } });
@@ -370,7 +370,7 @@ describe('a data plane', function () {
     await kernel.ip(['link delete shoal4099']);
   });
 
-  it('removes a bridge that the engine left behind, and none that one of its networks has', async () => {
+  it('removes a bridge that the engine left behind, but not the bridges of the engine’s networks', async () => {
     const half = { ...networks, pruneOverlays: async () => new Set(['shoal4099']) };
     await anew(half);
     await kernel.ip(['link add shoal4099 type bridge', 'link add mine type bridge']);
@@ -382,7 +382,7 @@ describe('a data plane', function () {
     await settled();
     const links = async (): Promise<string[]> =>
       (await kernel.run('ip', ['-o', 'link'])).match(/(shoal|vx)\d+|mine/g) ?? [];
-    // It is not part of the desired state: a reconciliation removes it at its end.
+    // The bridge is not part of the desired state, so a reconciliation removes it as its last step.
     await waitFor('the bridge to be gone', boundMs, async () => !(await links()).includes('shoal4097'));
     assert.deepEqual(await links(), ['shoal4099', 'mine']);
     await kernel.ip(['link delete shoal4099', 'link delete mine']);
@@ -412,13 +412,13 @@ describe('a data plane', function () {
       const before = changes();
       await kernel.run('sh', ['-c', command]);
       await settled();
-      // It may be restored before the test can see the damage, which shows in the restoration.
+      // The damage may be repaired before the test can see it, so the test checks that a repair happened.
       assert.ok(changes() > before, 'it did harm');
       await kernel.run('sh', ['-c', 'iptables -F; iptables -P FORWARD ACCEPT']);
     });
   }
 
-  it('restores the host’s settings, also those that a previous process changed', async () => {
+  it('restores the host’s settings, including settings that a previous process changed', async () => {
     const path = 'net/bridge/bridge-nf-call-iptables';
     await kernel.set(new Map([[path, '0']]));
     const value = async () => (await kernel.settings([path])).get(path);
@@ -434,7 +434,7 @@ describe('a data plane', function () {
     await assert.rejects(readFile(join(folder, 'settings-before.json')), { code: 'ENOENT' });
   });
 
-  it('restores the host’s settings after the engine has removed its network, too', async () => {
+  it('restores the host’s settings once the engine’s network has been removed too', async () => {
     const noted = 'net/bridge/bridge-nf-call-iptables';
     await kernel.set(new Map([[noted, '0']]));
     const value = async () => (await kernel.settings([noted])).get(noted);
@@ -454,7 +454,7 @@ describe('a data plane', function () {
     plane.follow({ revision: '2', removed_networks: ['net'], removed_services: ['web'] });
     await confirmed(2);
     await waitFor('the engine to be missed', boundMs, () => (reports.at(-1)?.problems?.length ?? 0) > 0);
-    // As the engine does at its start for an existing network.
+    // The engine changes this setting when it starts with an existing network.
     await kernel.set(new Map([[noted, '1']]));
     isAway = false;
     await waitFor('the setting to be the host’s', boundMs, async () => (await value()) === '0');
@@ -504,7 +504,7 @@ describe('a data plane', function () {
     assert.match((await ask({ id: '8' }))?.error ?? '', /does not support the query/);
   });
 
-  it('removes everything when it leaves, and rejects those that wait for a network', async () => {
+  it('removes everything when the node leaves, and rejects calls that are waiting for a network', async () => {
     plane.follow(whole(1, web(['10.60.1.11'])));
     await settled();
     const waits = assert.rejects(plane.network('other'), (error) => isShoalError(error, 'unavailable'));

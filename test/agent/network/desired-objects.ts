@@ -63,7 +63,7 @@ export function desired(
   return { revision: '1', dataPathPort: 4789, networks, services };
 }
 
-/** The managers' update for `web` with an endpoint at each of `addresses`. */
+/** Returns the managers' update for the service `web`, with an endpoint at each of `addresses`. */
 export function web(addresses: readonly string[], ports: readonly number[] = []) {
   return {
     id: 'web',
@@ -96,7 +96,7 @@ export function whole(revision: number, ...services: EndpointsUpdate['services']
   };
 }
 
-/** Two networks, one of them dual-stack and one the ingress; a service with two endpoints, one with none, one by port. */
+/** A state with two networks (one dual-stack, one ingress) and three services: with two endpoints, with none, and with a published port. */
 export const sample: DesiredDataPlane = desired(
   [
     network(4097, { isIngress: true }),

@@ -1,9 +1,9 @@
-/** A network namespace for tests. It exists as long as its first process, which ends with this one. */
+/** A network namespace for tests. It exists as long as its first process, which exits with the test process. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 
 export class NetworkNamespace {
-  /** Comes before a command that runs in the namespace. */
+  /** The prefix that runs a command in the namespace. */
   readonly enter: readonly string[];
   readonly #process: ChildProcess;
 

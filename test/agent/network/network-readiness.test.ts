@@ -27,7 +27,7 @@ describe('networks that tasks wait for', () => {
     ready.settle(wanted, names, bridges);
   });
 
-  it('are returned in their present state once they are ready', async () => {
+  it('are returned in their current state once they are ready', async () => {
     assert.deepEqual(await ready.wait(first.id), {
       name: 'net',
       nameservers: ['10.60.1.12'],
@@ -35,11 +35,11 @@ describe('networks that tasks wait for', () => {
     });
   });
 
-  it('that were removed and created again are awaited, because this node has another DNS address there', async () => {
+  it('must become ready again after they are recreated, because this node’s DNS address has changed', async () => {
     const before = wanted;
     wanted = desired([again], []);
     const waiting = ready.wait(first.id);
-    // A reconciliation of the previous state ends in between.
+    // A reconciliation of the previous state finishes in between.
     ready.settle(before, names, bridges);
     ready.settle(wanted, names, bridges);
     assert.deepEqual(await waiting, {
@@ -49,7 +49,7 @@ describe('networks that tasks wait for', () => {
     });
   });
 
-  it('that were removed are not ready any more, even before the next reconciliation', async () => {
+  it('stop being ready as soon as they are removed, even before the next reconciliation', async () => {
     wanted = desired([], []);
     const waiting = assert.rejects(ready.wait(first.id), (error) => isShoalError(error, 'unavailable'));
     await clock.run(20_000);

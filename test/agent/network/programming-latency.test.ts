@@ -10,7 +10,7 @@ describe('a data plane’s latency', () => {
     return { clock, took, pace: new ProgrammingLatency(clock, (ms) => took.push(ms)) };
   }
 
-  it('is measured for each update from its arrival, and for the oldest one that is waiting', async () => {
+  it('is measured from the arrival of each update, and for the oldest pending update', async () => {
     const { clock, took, pace } = begin();
     assert.equal(pace.lagMs(), 0);
     pace.received('9', true);
@@ -28,7 +28,7 @@ describe('a data plane’s latency', () => {
     assert.equal(took.length, 3);
   });
 
-  it('starts again with a complete update, even if the managers’ revisions are lower', async () => {
+  it('is reset by a complete update, even if the managers’ revisions are lower', async () => {
     const { clock, took, pace } = begin();
     pace.received('500', false);
     await clock.run(10);
@@ -40,7 +40,7 @@ describe('a data plane’s latency', () => {
 });
 
 describe('the kernel’s counters', () => {
-  it('are read by name, among other objects', () => {
+  it('are read by name from a listing that also has other objects', () => {
     const listing = `{"nftables": [{"metainfo": {"version": "1.0.6"}}, {"counter": {"family": "inet", "name": "strangers",
       "table": "shoal", "handle": 1, "packets": 7, "bytes": 900}}, {"counter": {"name": "refused", "packets": 2}}]}`;
     assert.deepEqual(

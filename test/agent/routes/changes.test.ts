@@ -24,7 +24,7 @@ import {
 } from './fixture.ts';
 import { service, stateOf } from './states.ts';
 
-describe('HAProxy through changes and faults', function () {
+describe('HAProxy during changes and faults', function () {
   this.timeout(120_000);
   let node: RoutingNode;
   let first: Task;
@@ -102,7 +102,7 @@ describe('HAProxy through changes and faults', function () {
     assert.equal((await get()).certificate, 'renewed');
   });
 
-  it('sends no request to a drained task on a connection that is older than a reload', async () => {
+  it('sends no request to a drained task, even on a client connection that predates a reload', async () => {
     await serve();
     const agent = new https.Agent({ keepAlive: true });
     await node.request('shop.test', { isSecure: true, agent });
@@ -135,7 +135,7 @@ describe('HAProxy through changes and faults', function () {
     });
   }
 
-  it('changes a task among 1,000 routes without a reload, and keeps connections to it', async () => {
+  it('changes one task among 1,000 routes without a reload, and keeps the connections to the task', async () => {
     const others = Array.from({ length: 999 }, (_, index) =>
       service(`s${index}`, `h${index}.test=1`, first.at(`h${index}.test`)),
     );
@@ -152,7 +152,7 @@ describe('HAProxy through changes and faults', function () {
     assert.equal(await node.workerPid(), pid);
   });
 
-  it('deletes the servers of earlier tasks, and ends their requests once the tasks are gone', async () => {
+  it('deletes the server entries of former tasks, and aborts their requests once the tasks are gone', async () => {
     await serve();
     let isEnded = false;
     void node
@@ -182,7 +182,7 @@ describe('HAProxy through changes and faults', function () {
     );
   });
 
-  it('reports a port on which the tasks refuse connections, until one accepts', async () => {
+  it('reports a port on which the tasks refuse connections, until a task accepts a connection', async () => {
     await serve();
     second.kill();
     await node.follow(shop(second));
@@ -197,7 +197,7 @@ describe('HAProxy through changes and faults', function () {
     assert.equal(second.connections, 1);
   });
 
-  it('is adopted without a reload, and is not set back to an older saved state', async () => {
+  it('is adopted by a restarted shoald without a reload, and is not reverted to an older saved state', async () => {
     await serve();
     const [pid, older] = [await node.workerPid(), node.desired];
     await node.follow(shop(second));
@@ -246,7 +246,7 @@ describe('HAProxy through changes and faults', function () {
     ['the node is no longer to serve', () => node.send({ serves: false })],
     ['the node leaves', () => node.server.leave()],
   ] as const) {
-    it(`finishes its requests, ends and leaves no files when ${cause}`, async () => {
+    it(`finishes its requests, exits and leaves no files when ${cause}`, async () => {
       await serve();
       const master = node.masterPid();
       const slow = node.request('shop.test', { isSecure: true, path: '/hold' });
@@ -266,7 +266,8 @@ describe('HAProxy through changes and faults', function () {
     await node.start();
     await node.follow(shop(first));
     node.send({ certificates: [certificate('first')] });
-    assert.equal((await problem(/^HAProxy is not installed$/)).remedy, 'apt-get install haproxy');
+    const { remedy, cause } = await problem(/^HAProxy is not installed$/);
+    assert.deepEqual([remedy, cause], ['apt-get install haproxy', 'not-installed']);
     void node.follow(shop(second));
     assert.equal(node.server.drained(), undefined);
     symlinkSync(haproxyProgram, node.programs[0]!);
@@ -281,7 +282,7 @@ describe('HAProxy through changes and faults', function () {
       /not start: No chroot/,
     ],
   ] as const) {
-    it(`reports ${message.source}`, async () => {
+    it(`reports the problem "${message.source}" when the HAProxy program is unusable`, async () => {
       node.programs = [join(node.dataDir, 'haproxy')];
       writeFileSync(node.programs[0]!, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
       await node.start();
@@ -291,7 +292,7 @@ describe('HAProxy through changes and faults', function () {
     });
   }
 
-  it('leaves a port to a service that publishes it or a program that would share it, until it is free', async () => {
+  it('waits to bind a port while a service publishes the port or another program listens on it with SO_REUSEPORT', async () => {
     await node.start();
     const other = createServer().listen({ port: node.httpsPort, host: '127.0.0.1', reusePort: true });
     const ports = [{ protocol: 'tcp', published_port: node.httpPort, target_port: 8000 }];

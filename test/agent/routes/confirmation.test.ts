@@ -6,8 +6,8 @@ import { RuleUpdates } from '../../../agent/network/rule-updates.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 
-describe('the confirmation of a revision on a node with routes', () => {
-  it('waits for HAProxy without delaying the reconciliation, and never goes backwards', async () => {
+describe('a node’s confirmation of a revision with routes', () => {
+  it('waits for HAProxy without delaying the reconciliation, and never returns to an older revision', async () => {
     const confirmed: string[] = [];
     let drained: Promise<void> | undefined;
     const options = { kernel: new Kernel(), clock: realClock, log: silentLog };

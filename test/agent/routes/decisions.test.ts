@@ -31,7 +31,7 @@ describe('the table of routes', () => {
     });
   }
 
-  it('skips an invalid route, and reports one that two services have', () => {
+  it('skips an invalid route, and reports a route that two services claim', () => {
     const { backends, problems } = routeTableOf(
       stateOf([service('b', 'A.test=80,b.test=80'), service('a', 'x y=1,a.test=80')]),
     );
@@ -61,7 +61,7 @@ describe('updates of Routes/Watch', () => {
     [{ certificates: [b], removed_certificates: ['a'] }, ['b']],
     [{ certificates: [b], serves: false }, []],
   ] as [object, string[]][]) {
-    it(`leave the certificates [${ids}] after ${Object.keys(update)}`, () => {
+    it(`result in the certificates [${ids}] when the update contains ${Object.keys(update)}`, () => {
       assert.deepEqual(
         withRoutesUpdate(before, { serves: true, ...update }).certificates.map(({ id }) => id),
         ids,
@@ -69,7 +69,7 @@ describe('updates of Routes/Watch', () => {
     });
   }
 
-  it('lose all text that would mean something to HAProxy', () => {
+  it('are stripped of all text that HAProxy would interpret', () => {
     const state = withRoutesUpdate(undefined, {
       serves: true,
       certificates: [
@@ -124,7 +124,7 @@ describe('updates of Routes/Watch', () => {
 });
 
 describe("commands for HAProxy's socket", () => {
-  it('enable tasks before they disable others, and leave a removed route to the reload', () => {
+  it('enable new tasks before disabling old tasks, and leave the removal of a route to the next reload', () => {
     const on = { weight: 1, isEnabled: true };
     const actual = new Map([
       ['a/old', on],
@@ -151,7 +151,7 @@ describe("commands for HAProxy's socket", () => {
     assert.deepEqual(disabled, ['a/old', 'gone/x']);
   });
 
-  it('add a task to 1,000 routes in a few lines, which keep the order and notice a failure', () => {
+  it('add a task to 1,000 routes in a few batched lines, which preserve the order and reveal failures', () => {
     const servers = new Map([['10.0.0.9:80', 1]]);
     const backends = Array.from({ length: 1_000 }, (_, at) => ({
       name: `b${at}`,

@@ -1,4 +1,4 @@
-/** A node that serves routes with the real HAProxy on loopback, tasks for it, and clients. */
+/** Test fixtures: a node that serves routes with the real HAProxy on loopback, its tasks, and clients. */
 import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
@@ -46,7 +46,7 @@ export function pemFor(commonName: string, key = ['ec', '-pkeyopt', 'ec_paramgen
   }).toString();
 }
 
-/** Below the ports that the kernel gives to clients, so that none takes it in the meantime. */
+/** Returns a free port below the kernel's ephemeral range, so that no client takes it in the meantime. */
 async function freePort(): Promise<number> {
   for (;;) {
     const port = 20_000 + Math.floor(Math.random() * 10_000);
@@ -68,7 +68,7 @@ export interface Sent {
   readonly address?: string;
 }
 
-/** Answers with its name and what it has received. `/hold` stays open, and `/reset` gets no response. */
+/** A task that responds with its name and what it has received. `/hold` stays open, and `/reset` gets no response. */
 export class Task {
   readonly server = http.createServer((request, response) => this.#answer(request, response));
   readonly held: http.ServerResponse[] = [];
@@ -85,7 +85,7 @@ export class Task {
     });
   }
 
-  /** Its endpoint for these routes. */
+  /** Returns the task's endpoint for these routes. */
   at(routes: string, more: Parameters<typeof endpoint>[1] = {}) {
     const route_ports = Object.fromEntries(routes.split(',').map((route) => [route, this.port]));
     return endpoint('127.0.0.1', { route_ports, ...more });
@@ -115,7 +115,7 @@ export class RoutingNode {
   readonly haproxy = new HaproxyProcess(join(this.runDir, 'routes'), realClock);
   readonly #tasks: Task[] = [];
   programs = [haproxyProgram];
-  /** No host has the last one. */
+  /** No host has the last address. */
   addresses = ['127.0.0.1', '::1', '2001:db8::1'];
   key = newNodeKey();
   httpPort = 0;
@@ -125,7 +125,7 @@ export class RoutingNode {
   desired = emptyDataPlane;
   #revision = 0;
 
-  /** Like a start of shoald, without a manager yet. */
+  /** Simulates a start of shoald before any manager is connected. */
   async start(): Promise<void> {
     this.httpPort ||= await freePort();
     while (this.httpsPort === 0 || this.httpsPort === this.httpPort) this.httpsPort = await freePort();
@@ -153,7 +153,7 @@ export class RoutingNode {
     return task;
   }
 
-  /** Resolves when the data plane would confirm it. */
+  /** Applies a state with `services`, and resolves when the data plane would confirm that state. */
   async follow(...services: OverlayService[]): Promise<void> {
     this.desired = stateOf(services);
     this.server.follow(this.desired);
@@ -166,7 +166,7 @@ export class RoutingNode {
     return revision;
   }
 
-  /** Resolves when the node has confirmed it. */
+  /** Sends the update, and resolves when the node has confirmed it. */
   async apply(update: RoutesUpdate = {}): Promise<void> {
     const revision = this.send(update);
     await until(

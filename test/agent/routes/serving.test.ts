@@ -9,7 +9,7 @@ import { healthPath } from '../../../proto/routes/settings.ts';
 import { cannotRunHaproxy, pemFor, RoutingNode, type Task, until } from './fixture.ts';
 import { endpoint, service } from './states.ts';
 
-describe('routes served by HAProxy', () => {
+describe('HAProxy serving routes', () => {
   let node: RoutingNode;
   let web: Task;
   let api: Task;
@@ -59,7 +59,7 @@ describe('routes served by HAProxy', () => {
     });
   }
 
-  it('explains in one line that a host is unknown, or a route has no task', async () => {
+  it('responds with a one-line explanation when the host is unknown or the route has no task', async () => {
     for (const host of ['other.test', 'shop.test.other', 'shop.tes', 'shop.test/api'])
       assert.match((await node.request(host)).body, /^404 Not Found: no service .*\n$|400 Bad request/, host);
     const { status, body } = await node.request('empty.test');
@@ -81,7 +81,7 @@ describe('routes served by HAProxy', () => {
     assert.deepEqual([status, location], [308, `https://secure.test:${node.httpsPort}/a/b?c=%20d`]);
   });
 
-  it('answers known tokens before the redirect, and only while they are known', async () => {
+  it('answers the challenge for an ACME token instead of redirecting, but only while the token is known', async () => {
     const ask = (token: string) =>
       node.request('secure.test', { path: `/.well-known/acme-challenge/${token}` });
     await node.apply({ challenges: [{ token: 'to-k_en', key_authorization: 'to-k_en.print' }] });
@@ -108,7 +108,7 @@ describe('routes served by HAProxy', () => {
     await assert.rejects(node.request('shop.test', { isSecure: true }), /unrecognized name/);
   });
 
-  it('passes on each event of a stream at once, and a large upload', async () => {
+  it('forwards each event of a stream immediately, and forwards a large upload', async () => {
     const opening = node.open('shop.test', { path: '/hold' });
     await until(() => web.held.length > 0);
     const stream = web.held.pop()!.writeHead(200, { 'content-type': 'text/event-stream' });
@@ -149,7 +149,7 @@ describe('routes served by HAProxy', () => {
     assert.equal((await node.request('secure.test', { headers: claimed })).status, 308);
   });
 
-  it('keeps the forwarding headers of a trusted proxy, and does not redirect its HTTPS requests', async () => {
+  it('keeps a trusted proxy’s forwarding headers, and does not redirect requests that the proxy received over HTTPS', async () => {
     await node.apply({ trusted_proxies: ['127.0.0.0/8', '2001:db8::/32'] });
     assert.deepEqual(await forwarding('secure.test', claimed), {
       ...claimed,
@@ -160,7 +160,7 @@ describe('routes served by HAProxy', () => {
     assert.equal((await node.request('secure.test')).status, 308);
   });
 
-  it('shares the requests of one connection by weight', async () => {
+  it('distributes the requests of one connection by weight', async () => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     const all = await Promise.all(Array.from({ length: 100 }, () => node.request('shared.test', { agent })));
     agent.destroy();
@@ -201,7 +201,7 @@ describe('routes served by HAProxy', () => {
     assert.equal(await node.workerPid(), pid);
   });
 
-  it('reports each bad certificate with its host and serves the others', async () => {
+  it('reports each bad certificate with its host, and serves the other certificates', async () => {
     const [key] = /-----BEGIN PRIVATE.*PRIVATE KEY-----\n/s.exec(pemFor('other'))!;
     const certificates = [
       { id: 'a', pem: pemFor('weak', ['rsa:512']), hosts: ['shop.test'] },
@@ -220,7 +220,7 @@ describe('routes served by HAProxy', () => {
     assert.equal((await node.request('shop.test')).task, 'web');
   });
 
-  it('runs without root in an empty directory, and leaves no key in a file', async () => {
+  it('runs unprivileged in an empty directory, and leaves no private key on disk', async () => {
     const pid = await node.workerPid();
     assert.doesNotMatch(readFileSync(`/proc/${pid}/status`, 'utf8'), /^(Uid|Gid|Groups):.*\b0\b/m);
     const folder = join(node.runDir, 'routes');

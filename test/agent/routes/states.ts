@@ -1,4 +1,4 @@
-/** Desired states with routes. */
+/** Builds desired states with routes for tests. */
 import { type DesiredDataPlane, emptyDataPlane, withUpdate } from '../../../agent/network/desired-state.ts';
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';

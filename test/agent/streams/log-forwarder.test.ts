@@ -21,8 +21,8 @@ async function twoTasks(): Promise<TestNode> {
   return node;
 }
 
-describe('logs', () => {
-  it('are sent for the selected service, with their context, and the stream is closed', async () => {
+describe('agent: forwarded logs', () => {
+  it('are sent with their context for the selected service, and then the stream is closed', async () => {
     const node = await twoTasks();
     node.managers.subscribe({ id: 'sub', selector: { service_ids: ['service1'] }, options: {} });
     await node.until(() => node.managers.closedSubscriptions.includes('sub'));
@@ -74,7 +74,7 @@ describe('logs', () => {
     assert.equal(text(node).includes('unheard'), false);
   });
 
-  it('end at once on a node without such tasks', async () => {
+  it('end immediately on a node without matching tasks', async () => {
     const node = await startNode();
     node.managers.subscribe({ id: 'sub', selector: { service_ids: ['nobody'] }, options: {} });
     await node.until(() => node.managers.closedSubscriptions.includes('sub'));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { DispatcherClient, StreamHandlers } from '../../../agent/dispatcher-client.ts';
-import { SimulatedStats } from '../../../agent/engine/simulated/simulated-stats.ts';
+import { SimulatedStats } from '../../../agent/engine/simulated/simulated-engine.ts';
 import { httpScrape } from '../../../agent/streams/metrics-scraper.ts';
 import { readMetric } from '../../../agent/streams/prometheus-text.ts';
 import { UsageMeter } from '../../../agent/streams/usage-meter.ts';
@@ -25,7 +25,7 @@ odd NaN
 `;
 
 describe('metrics of tasks', () => {
-  it('are read as Prometheus does, as the sum of all matching series', () => {
+  it('are parsed as in Prometheus, and all matching series are summed', () => {
     const rows: [string, number | undefined][] = [
       ['jobs', 17.5],
       ['jobs{queue="mail"}', 7.5],
@@ -43,13 +43,13 @@ describe('metrics of tasks', () => {
     assert.deepEqual(counters, [false, true]);
   });
 
-  it('with invalid selectors are rejected', () => {
+  it('are rejected when the selector is invalid', () => {
     for (const bad of ['', '9a', 'a b', 'a{', 'a{b}', 'a{b="c"', 'a{b="c"}x', 'a{b=c}'])
       assert.equal(parseSelector(bad), undefined, bad);
     assert.deepEqual(parseSelector('a:b{c="d", e="",}'), { name: 'a:b', labels: { c: 'd', e: '' } });
   });
 
-  it('are read over HTTP, and errors are reported in words', async () => {
+  it('are read over HTTP, and failures get a readable message', async () => {
     const server = createServer((request, response) => {
       response.statusCode = request.url === '/metrics' ? 200 : 404;
       response.end(text);
@@ -64,7 +64,7 @@ describe('metrics of tasks', () => {
   });
 });
 
-describe('the usage of tasks', () => {
+describe('the resource usage of tasks', () => {
   const clock = new VirtualClock();
   const meter = new SimulatedStats();
   let handlers: StreamHandlers<UsageSubscription> | undefined;
@@ -125,7 +125,7 @@ describe('the usage of tasks', () => {
     assert.deepEqual(samples, []);
   });
 
-  it('is not measured early for another request: the rate of a short interval says nothing', async () => {
+  it('is not sampled early for a new request, because a rate over a short interval is meaningless', async () => {
     for (const totals_period_ms of [60_000, 5_000]) {
       handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }], totals_period_ms });
       await clock.run(40);
@@ -133,7 +133,7 @@ describe('the usage of tasks', () => {
     assert.equal(samples.length, 1);
   });
 
-  it('contains the selected metrics, counters as their increase per second', async () => {
+  it('contains the selected metrics, with counters as their increase per second', async () => {
     const metric = (name: string) => ({ key: name, name, port: 80, path: '/m' });
     handlers!.onMessage({
       period_ms: 5_000,

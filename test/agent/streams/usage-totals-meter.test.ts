@@ -3,7 +3,7 @@ import { UsageTotalsMeter } from '../../../agent/streams/usage-totals-meter.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 
 describe('the usage of all tasks of a node', () => {
-  it('is reported by service, with the processor from the first report on, and not while there are no tasks', async () => {
+  it('is reported per service, with CPU usage even in the first report, and only while there are tasks', async () => {
     const clock = new VirtualClock();
     const measure = async () => ({ cpuNanos: clock.monotonicMs() * 5e5, memoryBytes: 100 });
     let states = ['RUNNING', 'RUNNING', 'SHUTDOWN'];

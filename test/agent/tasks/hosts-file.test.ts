@@ -19,8 +19,8 @@ function fileOf(container: Container, networks = [ingress, front], attachment = 
   return hostsFile({ spec: { container }, networks }, attachment, 'web.example');
 }
 
-describe('tasks/hosts-file', () => {
-  it('lists the extra hosts and then the task’s addresses, except that on the ingress network', () => {
+describe('a task’s hosts file', () => {
+  it('lists the extra hosts and then the task’s addresses, except its ingress address', () => {
     const lines = Buffer.from(fileOf({ hosts: ['192.0.2.1 a b'] })!.data)
       .toString()
       .split('\n');
@@ -38,14 +38,14 @@ describe('tasks/hosts-file', () => {
     assert.equal(fileOf({ read_only: true })?.isWritable, false);
   });
 
-  it('leaves the file to the engine unless the task is on the ingress network and another overlay', () => {
+  it('is written by the engine unless the task is on both the ingress network and another overlay network', () => {
     assert.equal(fileOf({}, [front]), undefined);
     assert.equal(fileOf({}, [ingress]), undefined);
     assert.equal(fileOf({}, [ingress, front], attached()), undefined);
     assert.equal(fileOf({}, [ingress, front], { kind: 'mode', mode: 'host' }), undefined);
   });
 
-  it('is left out when the service mounts its own, or uses host-gateway', () => {
+  it('is not written when the service mounts its own hosts file or uses host-gateway', () => {
     assert.equal(fileOf({ mounts: [{ target: '/etc/hosts' }] }), undefined);
     assert.equal(fileOf({ configs: [{ file: { name: 'etc/hosts' } }] }), undefined);
     assert.equal(fileOf({ hosts: ['host-gateway host.docker.internal'] }), undefined);

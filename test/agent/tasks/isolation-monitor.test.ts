@@ -6,7 +6,7 @@ import { VirtualClock } from '../../simulation/effects/clock.ts';
 
 const labels = { [isolationLabel]: 'after:20s' };
 
-/** A monitor with a task that has a limit and one without, and when each was stopped. */
+/** Returns a monitor that watches two tasks, only one of which has an isolation limit. Records when each task is stopped. */
 function watched(given: Record<string, string> = labels) {
   const clock = new VirtualClock();
   const stopped: [string, number][] = [];
@@ -18,8 +18,8 @@ function watched(given: Record<string, string> = labels) {
 
 const pass = (clock: VirtualClock, durationMs: number) => clock.run(durationMs);
 
-describe('isolation', () => {
-  it('stops a task with a limit when its time is over, once, and no other', async () => {
+describe('the isolation monitor', () => {
+  it('stops a task exactly once when its isolation limit has passed, and never stops a task without a limit', async () => {
     const { clock, stopped, watch } = watched();
     watch.recordContact(0, 1_000);
     await pass(clock, 19_999);
@@ -28,7 +28,7 @@ describe('isolation', () => {
     assert.deepEqual(stopped, [['t1', 20_000]]);
   });
 
-  it('counts from the time when the answered request was sent', async () => {
+  it('measures the isolation from the time when the last answered request was sent', async () => {
     const { clock, stopped, watch } = watched();
     for (let sentAtMs = 0; sentAtMs < 100_000; sentAtMs += 1_000) {
       await pass(clock, 1_000);
@@ -53,8 +53,8 @@ describe('isolation', () => {
     assert.deepEqual(stopped, [['t1', 5_000]]);
   });
 
-  describe('of a restarted daemon', () => {
-    /** When the task was stopped, if the last contact was at 0 and the daemon restarted `deadMs` later. */
+  describe('the isolation monitor of a restarted daemon', () => {
+    /** Returns when the task was stopped, given that the last contact was at time 0 and the daemon restarted `deadMs` later. */
     async function stoppedAfter(deadMs: number): Promise<number | undefined> {
       const clock = new VirtualClock();
       await pass(clock, deadMs);
@@ -66,14 +66,14 @@ describe('isolation', () => {
       return stopped[0];
     }
 
-    it('continues the time, with a few seconds to reach the managers within their margin', async () => {
+    it('continues the countdown, but allows a few extra seconds to reach the managers, within their safety margin', async () => {
       assert.equal(await stoppedAfter(500), 20_000);
       assert.equal(await stoppedAfter(17_000), 22_000);
       assert.equal(await stoppedAfter(22_000), 24_000);
       assert.equal(await stoppedAfter(60_000), 60_000);
     });
 
-    it('starts again after another boot of the machine', async () => {
+    it('restarts the countdown after a reboot of the machine', async () => {
       const { clock, stopped, watch } = watched();
       watch.resume({ atMs: 77_000, periodMs: 1_000 });
       await pass(clock, 60_000);
@@ -81,7 +81,7 @@ describe('isolation', () => {
     });
   });
 
-  it('ignores removed tasks, and does nothing after it was stopped', async () => {
+  it('ignores removed tasks, and does nothing once the monitor is stopped', async () => {
     const { clock, stopped, watch } = watched();
     watch.forget('t1');
     await pass(clock, 100_000);
@@ -91,7 +91,7 @@ describe('isolation', () => {
     assert.deepEqual(stopped, []);
   });
 
-  it('ends before the managers start another task, whatever the times', async () => {
+  it('stops a task before the managers start its replacement, for any timing', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.record({
@@ -100,10 +100,7 @@ describe('isolation', () => {
           graceMs: fc.integer({ min: 0, max: 60_000 }),
           /** How long the last answered request took to arrive. */
           underwayMs: fc.integer({ min: 0, max: 3_000 }),
-          /**
-           * The daemon ends at this time and is back after the other, within the agent's time and most of the
-           * margin.
-           */
+          /** When the daemon comes back after a restart, as a fraction of the isolation limit plus most of the margin. */
           restart: fc.option(fc.double({ min: 0, max: 1, noNaN: true })),
         }),
         async ({ limitMs, periodMs, graceMs, underwayMs, restart }) => {

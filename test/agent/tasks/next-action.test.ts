@@ -34,7 +34,7 @@ const advance = (state: TaskState, message: string, err?: string): Action => ({
   ...(err === undefined ? {} : { err }),
 });
 
-describe('transition', () => {
+describe('the next action of a task', () => {
   const table: [string, TaskState, DesiredTask, ContainerView, Action][] = [
     ['a new task is accepted', 'assigned', 'running', 'absent', advance('accepted', 'accepted')],
     ['then prepared', 'accepted', 'running', 'absent', advance('preparing', 'preparing')],
@@ -70,7 +70,7 @@ describe('transition', () => {
       advance(
         'shutdown',
         'shutdown',
-        'the node had lost its managers: stopped to prevent a duplicate task (shoal.partition.stop-on-isolation)',
+        'the node lost contact with the managers, so the task was stopped to prevent a duplicate (shoal.partition.stop-on-isolation)',
       ),
     ],
     ['as far as anybody can tell', 'running', 'isolated', 'unknown', { kind: 'rest' }],
@@ -155,7 +155,7 @@ describe('transition', () => {
     it(name, () => assert.deepEqual(nextAction(status(state), wanted, view), expected));
   }
 
-  it('never returns to an earlier state, and always ends in rest', () => {
+  it('never returns to an earlier state, and always ends with nothing left to do', () => {
     const view = fc.oneof(
       fc.constant<ContainerView>('absent'),
       fc.constant<ContainerView>('unknown'),

@@ -37,7 +37,7 @@ const withFiles = (over: Record<string, unknown> = {}) =>
   });
 
 describe('files of secrets and configs', () => {
-  it('have Docker’s paths, with their owner and mode', () => {
+  it('have the same paths as in Docker, and the requested owner and mode', () => {
     const files = planFiles(withFiles(), host, payloads);
     assert.deepEqual(
       files.map(({ data, ...file }) => ({ ...file, text: Buffer.from(data).toString() })),
@@ -50,7 +50,7 @@ describe('files of secrets and configs', () => {
     assert.equal(planFiles(absolute, host, payloads)[0]!.target, '/etc/key');
   });
 
-  it('keep every byte of a template that is not UTF-8, and of what it inserts', () => {
+  it('keep every byte of a non-UTF-8 template and of the contents that it inserts', () => {
     const contents: [string, Buffer, Buffer][] = [
       ['a code page', Buffer.from('gr\xfcn {{secret "key"}} {{env "E"}}', 'latin1'), Buffer.from('süß')],
       [
@@ -99,7 +99,7 @@ describe('files of secrets and configs', () => {
     }
   });
 
-  it('that a container may write are on disk, where it can’t fill the host’s /run', async () => {
+  it('are kept on disk when they are writable, so that a container can’t fill the host’s /run', async () => {
     const memory = mkdtempSync('/dev/shm/shoal-files-');
     const disk = mkdtempSync(join(tmpdir(), 'shoal-files-'));
     const files = new TmpfsTaskFiles(memory, disk);
@@ -185,7 +185,7 @@ describe('rotation of secrets and configs', () => {
     assert.deepEqual([state, err], ['RUNNING', 'its files could not be updated: no space left on device']);
   });
 
-  it('is done after a restart when the new version came in between', async () => {
+  it('happens after a restart when the new version arrived while the daemon was down', async () => {
     const node = await startNode();
     node.managers.assign(rotated('signal:SIGHUP', 's1'), secret('s1', 'old'));
     await node.untilState('t1', 'RUNNING');
@@ -195,7 +195,7 @@ describe('rotation of secrets and configs', () => {
     assert.equal(Buffer.from(node.files.files.get('t1')![0]!.data).toString(), 'new');
   });
 
-  it('leaves the engine’s own files to an engine with SELinux, which would deny a container ours', async function () {
+  it('uses the engine’s /etc/hosts under SELinux, because SELinux would deny the container access to the agent’s file', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const folder = mkdtempSync('/dev/shm/shoal-selinux-');
     const hosts = { target: '/etc/hosts', data: Buffer.from(''), uid: 0, gid: 0, mode: 0o644 };
@@ -235,7 +235,7 @@ describe('task store on disk', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  it('keeps the newest state of each task and deletes removed ones', async () => {
+  it('keeps the newest state of each task and deletes removed tasks', async () => {
     const taskStore = new FileTaskStore(join(folder, 'agent'), silentLog);
     await taskStore.load();
     const status = { state: 'preparing', message: 'preparing', err: '', atMs: 1 } as const;

@@ -1,9 +1,9 @@
-/** What the agent reports about the image of a task. */
+/** Tests what the agent reports about the image of a task. */
 import assert from 'node:assert/strict';
 import type { Engine, PullOccasion } from '../../../agent/engine/engine.ts';
 import { startNode, type TestNode, wireTask } from '../node.ts';
 
-/** From now on the engine names the image of each container. */
+/** Makes the engine report the image of each container. */
 function withImages({ engine }: TestNode): void {
   const [inspect, list] = [engine.inspect.bind(engine), engine.list.bind(engine)];
   const images: Partial<Engine> = {
@@ -15,7 +15,7 @@ function withImages({ engine }: TestNode): void {
 }
 
 describe('agent: the image of a task', () => {
-  it('has its digests in the first report that the task runs, unless the task names a digest', async () => {
+  it('has its digests in the first "running" report, unless the task already names a digest', async () => {
     const node = await startNode();
     withImages(node);
     node.managers.assign(wireTask('t1'));
@@ -27,7 +27,7 @@ describe('agent: the image of a task', () => {
     assert.equal(node.managers.last('t2')?.image_digests, undefined);
   });
 
-  it('gets its digests after an upgrade of the daemon, also for a task that has ended, and keeps the time', async () => {
+  it('has its digests reported after a daemon upgrade, even for an exited task, and the status timestamp stays the same', async () => {
     const node = await startNode();
     for (const id of ['t1', 't2']) node.managers.assign(wireTask(id));
     for (const id of ['t1', 't2']) await node.untilState(id, 'RUNNING');
@@ -41,7 +41,7 @@ describe('agent: the image of a task', () => {
     assert.deepEqual(node.managers.last('t1')?.timestamp, timestamp);
   });
 
-  it('is pulled for the task’s revision, and keeps the warning of that pull after a restart', async () => {
+  it('is pulled for the task’s revision, and the pull’s warning survives a restart', async () => {
     const node = await startNode();
     const engine: Engine = node.engine;
     const occasions: (PullOccasion | undefined)[] = [];

@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
-import { backupHandlers } from '../../../agent/volumes/backup/backup.ts';
-import { BackupQueue } from '../../../agent/volumes/backup/backup-queue.ts';
+import { BackupQueue, backupHandlers } from '../../../agent/volumes/backup/backup.ts';
 import type { VolumeContext } from '../../../agent/volumes/handler-types.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { BackupRequest } from '../../../proto/volumes/backup-requests.ts';
 
-describe('a backup whose directory is on a share that hangs', () => {
+describe('a backup whose directory is on a hung file share', () => {
   const never = () => new Promise<never>(() => {});
   let timers: Set<() => void>;
   const clock: Clock = {
@@ -24,7 +23,7 @@ describe('a backup whose directory is on a share that hangs', () => {
     timers = new Set();
   });
 
-  it('fails before its turn, and does not delay the backup of another volume', async () => {
+  it('fails before it is queued, and does not delay the backup of another volume', async () => {
     const volumes = { inspect: async (name: string) => (name === 'hung' ? never() : undefined) };
     const { backup } = backupHandlers({
       volumes,
@@ -41,7 +40,7 @@ describe('a backup whose directory is on a share that hangs', () => {
     await assert.rejects(hung, /the directory of volume hung did not answer within 45 s/);
   });
 
-  it('keeps the next backup waiting only for a limited time when it hangs during its turn', async () => {
+  it('delays the next backup only for a limited time when the share hangs during the backup', async () => {
     const queue = new BackupQueue(clock);
     let hasStarted = false;
     void queue.run(never);

@@ -18,7 +18,7 @@ import { DirectoryEngine, runningContainer } from './transfer/directory-engine.t
 const name = 'shop_data.at-00000000';
 const marker = { ID: asId<VolumeId>('v1'), Generation: 2 };
 
-describe('directories of the host as volumes', () => {
+describe('a host directory that is used as a volume', () => {
   let folder: string;
   let project: string;
   let path: string;
@@ -31,7 +31,7 @@ describe('directories of the host as volumes', () => {
     fs.writeFileSync(join(path, 'old'), '');
   }
 
-  /** A daemon that has just started. */
+  /** Simulates a daemon that has just started. */
   function daemon() {
     const [clock, host] = [realClock(), { sharesFiles: async () => true }];
     const directories = new HostDirectories({ dataDir: `${project}.state`, clock, log: silentLog, host });
@@ -61,7 +61,7 @@ describe('directories of the host as volumes', () => {
 
   afterEach(() => fs.rmSync(folder, { recursive: true }));
 
-  it('gives up on a directory whose share hangs, and still writes markers', async function () {
+  it('times out when the directory is on a hung file share, and markers can still be written', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const share = new TestRepository();
     try {
@@ -78,7 +78,7 @@ describe('directories of the host as volumes', () => {
     }
   });
 
-  it('has the new data and keeps the old when the replacement is repeated after a crash at any rename', async () => {
+  it('ends up with the new data and a copy of the old data when a replacement is repeated after a crash at any rename', async () => {
     const { rename } = fs.promises;
     let crashes = 0;
     for (let hasCrashed = true; hasCrashed; crashes += 1) {
@@ -109,7 +109,7 @@ describe('directories of the host as volumes', () => {
     assert.equal(crashes, 6);
   });
 
-  it('takes a mount point for missing while its disk is not mounted, until the user starts without data', async function () {
+  it('counts as missing while its disk is not mounted, until the user chooses to start without data', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const isPresent = async () => (await daemon().directories.inspect(name))?.directory !== undefined;
     async function mountAndUnmount(): Promise<void> {
@@ -131,17 +131,17 @@ describe('directories of the host as volumes', () => {
     assert.ok(await isPresent());
   });
 
-  it('reports no directory while it is missing, and forgets an old copy that the user has deleted', async () => {
+  it('is not reported while it is missing, and neither is an old copy that the user has deleted', async () => {
     await add();
     await stage();
     const node = daemon();
     const { volumes, directories, clock } = node;
     await activate(node, name, 'staging', marker);
-    // The engine's volume of that name only leads to the directory.
+    // The engine's volume of that name only points to the directory.
     await volumes.create(name, {});
     const paths = async (of = volumes) => (await of.list()).map(({ hostPath }) => hostPath).sort();
     const [, old] = await paths();
-    // Only the interval of the watch is shortened. A short time limit would end each examination on a busy machine.
+    // Only the watch interval is shortened. A short timeout would abort every check on a busy machine.
     mock.method(clock, 'after', (ms: number, action: () => void) =>
       realClock().after(ms === 10_000 ? 10 : ms, action),
     );
@@ -160,7 +160,7 @@ describe('directories of the host as volumes', () => {
     assert.deepEqual([(await volumes.list())[0]?.marker, await paths(daemon().volumes)], [marker, [path]]);
   });
 
-  it('changes nothing while a container runs on it, or when the staged data was deleted', async () => {
+  it('is not replaced while a container runs on it, or when the staged data was deleted', async () => {
     await add();
     await stage();
     engine.containers = () => [runningContainer('shell')];
@@ -171,7 +171,7 @@ describe('directories of the host as volumes', () => {
     assert.deepEqual(files(), ['data', 'data/old']);
   });
 
-  it('replaces unknown data only when it is forced, and then the target of a link', async () => {
+  it('needs --force to replace unknown data, and the replacement follows a symlink to its target', async () => {
     path = `${project}.link`;
     fs.symlinkSync(join(project, 'data'), path);
     await assert.rejects(stage(), /holds other data. With --force/);
@@ -180,7 +180,7 @@ describe('directories of the host as volumes', () => {
     assert.deepEqual([files(), fs.readdirSync(path)], [replaced, ['new']]);
   });
 
-  it('refuses to replace a file, or the directory around the daemon’s own', async () => {
+  it('is refused when the path is a file or contains the daemon’s own directory', async () => {
     path = join(path, 'old');
     await assert.rejects(add(), /is not a directory/);
     await assert.rejects(stage(true), /is not a directory/);
@@ -188,7 +188,7 @@ describe('directories of the host as volumes', () => {
     await assert.rejects(stage(true), /belongs to the system/);
   });
 
-  it('deletes staged data, but never the directory', async () => {
+  it('is never deleted, but data that was staged for it is deleted', async () => {
     await add();
     await stage();
     const node = daemon();
@@ -198,7 +198,7 @@ describe('directories of the host as volumes', () => {
     assert.deepEqual([files(), await daemon().volumes.list()], [['data', 'data/old'], []]);
   });
 
-  it('is assigned only with data, or with --empty only without', async () => {
+  it('can be assigned only when it contains data, or with --empty when it is empty', async () => {
     await assert.rejects(add({ contents: 'none' }), /holds data/);
     path = join(project, 'new/data');
     await assert.rejects(add({ contents: 'data' }), /is missing or empty/);
@@ -206,7 +206,7 @@ describe('directories of the host as volumes', () => {
     assert.equal((await daemon().volumes.inspect(name))?.directory, path);
   });
 
-  it('counts the containers that mount a part of it or write around it, but not those that watch the host', async () => {
+  it('counts as in use when a container mounts a part of it or a writable parent, unless the container monitors the host', async () => {
     await add();
     const shows = (await daemon().directories.mountTest(name))!;
     const sources = [join(path, 'logs'), project, `${path}2`, '/'];

@@ -1,4 +1,4 @@
-/** The load of a dump, with directories as volumes. The container's commands run on this machine, in the staging volume. */
+/** Tests loading a dump, with directories as volumes. The container's commands run on this machine, in the staging volume. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,7 +23,7 @@ describe('loading a dump', () => {
   let volumes: DirectoryEngine;
   let started: TaskAssignment | undefined;
   let server: object;
-  /** The results of the next probes; all later ones pass. */
+  /** The results of the next probes. All later probes pass. */
   let probes: number[];
   let events: string[];
 
@@ -109,13 +109,13 @@ describe('loading a dump', () => {
   });
   afterEach(() => rmSync(volumes.root, { recursive: true }));
 
-  it('begins with an empty volume when an earlier attempt has loaded a part', async () => {
+  it('starts with an empty volume when an earlier attempt has loaded part of the dump', async () => {
     writeFileSync(volumes.path('new-data', 'table'), 'ro');
     await load('cat >>table');
     assert.equal(readFileSync(volumes.path('new-data', 'table'), 'utf8'), 'rows');
   });
 
-  it('waits for the port when a temporary server passes the health check', async () => {
+  it('waits for the server’s port when a temporary server already passes the health check', async () => {
     probes = [0, 1, 1];
     await load('cat >table');
     assert.equal(events.join(' '), 'health port health health port health port load stop');
@@ -142,7 +142,7 @@ describe('loading a dump', () => {
     );
   });
 
-  it('fails when the command fails, or ends before the dump does', async () => {
+  it('fails when the command fails, or exits before it has read the whole dump', async () => {
     await assert.rejects(load('cat >table; exit 3'), /load command exited with status 3/);
     writeFileSync(volumes.path('download', 'dump'), Buffer.alloc(2 ** 24));
     await assert.rejects(load('head -c 1 >table'), /ended before it had read the whole dump/);
@@ -159,7 +159,7 @@ describe('loading a dump', () => {
     await assert.rejects(load('cat >table', ['data', 'uploads']), /wrote nothing to volume uploads.*--alone/);
   });
 
-  it('does not follow a link in the place of the dump', async () => {
+  it('does not follow a symlink in place of the dump file', async () => {
     writeFileSync(join(volumes.root, 'other'), 'other');
     rmSync(volumes.path('download', 'dump'));
     symlinkSync(join(volumes.root, 'other'), volumes.path('download', 'dump'));

@@ -31,8 +31,9 @@ describe('the local copy of a volume, with 16 MiB free for 20 MB of data', () =>
     return stageWithPause(context as unknown as Parameters<typeof stageWithPause>[0], [copy], ['db'], 1_000);
   }
 
-  it('needs a fifth more for ten files', () => assert.rejects(copyOf(10), /volume db needs 25 MB/));
+  it('needs 20 % extra space when the data is in ten files', () =>
+    assert.rejects(copyOf(10), /volume db needs 25 MB/));
 
-  it('needs twice as much for one file, which the second pass writes beside its first copy', () =>
+  it('needs twice the space when the data is a single file, because the second pass writes a new copy beside the first', () =>
     assert.rejects(copyOf(1), /volume db needs 41 MB/));
 });

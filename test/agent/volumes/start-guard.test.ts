@@ -53,7 +53,7 @@ const markerOn = (node: TestNode) => node.engine.volumes.stored.get('data')?.mar
 const running = (node: TestNode) =>
   node.engine.states().flatMap(({ phase, name }) => (phase === 'running' ? name : []));
 
-/** A container that no task of this node has. */
+/** Starts a container that belongs to no task of this node. */
 async function foreign(node: TestNode, name: string, labels: Record<string, string>, ReadOnly = false) {
   const config = { HostConfig: { Mounts: [{ Type: 'volume', Source: 'data', ReadOnly }] } };
   const made = await node.clock.runFor(node.engine.create({ name, labels, image: 'db:1', config }), 1_000);
@@ -91,7 +91,7 @@ describe('agent: the check of a task’s volumes', () => {
     });
   }
 
-  it('gives a new volume the mount’s labels and quota, and keeps the records from the container', async () => {
+  it('gives a new volume the mount’s labels and quota, and does not put the volume records on the container', async () => {
     const node = await startNode();
     await run(node, task('t1', { record: {} }));
     assert.deepEqual(node.engine.volumes.stored.get('data')?.labels, { a: 'b' });
@@ -99,7 +99,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.equal(node.engine.states()[0]?.labels[taskVolumesLabel], undefined);
   });
 
-  it('rejects a task whose volume was replaced after a start of which the managers don’t know yet', async () => {
+  it('rejects a task whose volume was replaced after an earlier start, even before the managers know of that start', async () => {
     const node = await startNode();
     await run(node, task('t1', { record: {} }));
     await run(node, task('t1', { record: {}, desired_state: 'SHUTDOWN' }), 'SHUTDOWN');
@@ -108,7 +108,7 @@ describe('agent: the check of a task’s volumes', () => {
     await run(node, task('t3', { record: { generation: 3 } }));
   });
 
-  it('checks again before the start, with what the managers sent last', async () => {
+  it('checks again just before the start, using the managers’ latest records', async () => {
     const node = await nodeWith(marker(2));
     await run(node, task('t1', { record: {}, desired_state: 'READY' }), 'READY');
     await run(node, task('t1', { record: { refusal: 'volume data is on node h2 now' } }), 'REJECTED');
@@ -119,7 +119,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.equal(node.engine.calls.start, 0);
   });
 
-  it('leaves a new volume unused until a task has started, and creates none without the image', async () => {
+  it('keeps a new volume marked as unused until a task has started, and creates no volume when the image is missing', async () => {
     const node = await startNode();
     await run(node, task('t1', { record: {}, image: 'missing:1' }), 'REJECTED');
     assert.equal(node.engine.volumes.stored.size, 0);
@@ -131,7 +131,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.deepEqual(markerOn(node), marker(2));
   });
 
-  it('takes an unused volume for one with data once a task without a record or another container may write', async () => {
+  it('removes a volume’s "unused" marker once another container or a task without a volume record may write to the volume', async () => {
     const node = await nodeWith(marker(0));
     await run(node, task('t1', { readonly: true }));
     await foreign(node, 'reader', {}, true);
@@ -144,7 +144,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.equal(markerOn(node), undefined);
   });
 
-  it('says what a task waits for while a slow engine makes the first start on its volume', async () => {
+  it('reports what a task is waiting for while a slow engine performs the first start on its volume', async () => {
     const node = await startNode({ startMs: [7_000, 7_000] });
     for (const slot of ['1', '2']) node.managers.assign(task(`t${slot}`, { record: {}, slot }));
     await node.untilState('t2', 'STARTING');
@@ -153,7 +153,7 @@ describe('agent: the check of a task’s volumes', () => {
       assert.equal(node.managers.last(taskId)?.message, 'waiting for the engine to start its container');
   });
 
-  it('checks only that the volume exists where it can’t see the engine’s directories', async () => {
+  it('checks only that the volume exists when the agent can’t see the engine’s directories', async () => {
     const node = await startNode();
     node.engine.volumes.areVisible = false;
     await run(node, task('t1', { record: { expected: 'volume' } }), 'REJECTED');
@@ -163,7 +163,7 @@ describe('agent: the check of a task’s volumes', () => {
   });
 });
 
-describe('agent: one writer on a volume', () => {
+describe('agent: a single writer per volume', () => {
   async function waits(node: TestNode, wire: WireTask, container: string): Promise<void> {
     node.managers.assign(wire);
     await node.clock.run(10_000);
@@ -193,7 +193,7 @@ describe('agent: one writer on a volume', () => {
     });
   }
 
-  it('waits for the same slot of an earlier service before it is told to stop it, and can be stopped meanwhile', async () => {
+  it('waits for a former service’s task in the same slot even before its shutdown, and the waiting task can be stopped', async () => {
     const node = await startNode();
     await run(node, task('old'));
     await waits(node, task('new', { service_id: 'service2' }), 'web.1.old');
@@ -201,13 +201,13 @@ describe('agent: one writer on a volume', () => {
     assert.equal(node.engine.calls.start, 1);
   });
 
-  it('starts only one of two such tasks that arrive together', async () => {
+  it('starts only one of two tasks for the same slot that arrive together', async () => {
     const node = await startNode({ startMs: [500, 500] });
     node.managers.assign(task('old'));
     await waits(node, task('new', { service_id: 'service2' }), 'web.1.old');
   });
 
-  it('waits for the same slot of another cluster on the engine, and leaves that container as it is', async () => {
+  it('waits for another cluster’s container in the same slot, and leaves that container alone', async () => {
     const node = await startNode();
     const other = await foreign(node, 'web.1.swarm', {
       'com.docker.swarm.task.name': 'web.1.swarm',
@@ -221,7 +221,7 @@ describe('agent: one writer on a volume', () => {
     await node.clock.runFor(node.engine.start(other), 1_000);
   });
 
-  it('waits for a leftover that is being removed after a restart of the daemon', async () => {
+  it('waits for a leftover container that is being removed after a restart of the daemon', async () => {
     const node = await startNode();
     const old = await run(node, task('old'));
     node.engine.remove = async () => {};
@@ -258,7 +258,7 @@ describe('agent: one writer on a volume', () => {
     });
   }
 
-  it('makes the start of an ended writer fail', async () => {
+  it('prevents the container of a finished task from starting again', async () => {
     const node = await startNode();
     const old = await run(node, task('old'));
     node.engine.exit(old, 1);
@@ -266,7 +266,7 @@ describe('agent: one writer on a volume', () => {
     await assert.rejects(node.clock.runFor(node.engine.start(old), 1_000), /has ended/);
   });
 
-  it('does so before the next writer starts, when the task ended without that', async () => {
+  it('blocks an old container’s restart before the next writer starts, if that step was missed when the old task finished', async () => {
     const node = await startNode();
     const old = await run(node, task('old', labelled({ 'shoal.volume.overlap': 'true' })));
     node.engine.exit(old, 1);
@@ -275,7 +275,7 @@ describe('agent: one writer on a volume', () => {
     await assert.rejects(node.clock.runFor(node.engine.start(old), 1_000), /has ended/);
   });
 
-  it('stops the container of any ended task that somebody starts, also after a restart of the daemon', async () => {
+  it('stops a finished task’s container when someone starts the container, even after a restart of the daemon', async () => {
     const node = await startNode();
     const container = await run(node, wireTask('t1'));
     node.engine.exit(container, 1);

@@ -22,7 +22,7 @@ describe('the directory of a volume', () => {
 
   afterEach(() => fs.rm(volume, { recursive: true, force: true }));
 
-  it('counts hard links once and holes not on the disk, and follows no link', async () => {
+  it('has a measured size that counts hard links once, excludes holes from the disk space, and ignores symlink targets', async () => {
     await fs.writeFile(join(volume, 'outside'), Buffer.alloc(50_000));
     await fs.symlink(volume, join(data, 'link'));
     await fs.mkdir(join(data, 'two\nlines'));
@@ -36,14 +36,14 @@ describe('the directory of a volume', () => {
     assert.ok(diskBytes < 50_000);
   });
 
-  it('stops measuring when that is aborted', async () => {
+  it('is no longer measured once the signal aborts', async () => {
     const abort = new AbortController();
     const measuring = measureDirectory(data, abort.signal);
     abort.abort(new Error('cancelled'));
     await assert.rejects(measuring, /cancelled/);
   });
 
-  it('keeps the marker out of the data, and takes a damaged one for none', async () => {
+  it('keeps the marker outside the data, and treats a damaged marker as absent', async () => {
     const marker = { ID: asId<VolumeId>('v1'), Generation: 0 };
     assert.equal(await writeMarker(data, marker), true);
     assert.deepEqual([await readMarker(data), await fs.readdir(data)], [marker, []]);
@@ -53,7 +53,7 @@ describe('the directory of a volume', () => {
     }
   });
 
-  it('is neither read nor written where this process can’t see it', async () => {
+  it('is neither read nor written when this process can’t see it', async () => {
     const hidden = join(volume, 'elsewhere', '_data');
     assert.deepEqual(await Promise.all([data, hidden, volume, ''].map(isDataDirectory)), [
       true,

@@ -1,6 +1,6 @@
 /**
- * The dashboard with 10,000 tasks on 1,000 nodes, through `shoal dashboard` in Chromium, while 100 tasks change each
- * second. Times end with the frame that shows the result.
+ * Measures `shoal dashboard` in Chromium with 10,000 tasks on 1,000 nodes, while 100 tasks change each second. Each measurement
+ * ends with the frame that shows the result.
  */
 
 import type { Page } from 'playwright-core';
@@ -37,9 +37,9 @@ async function measure({ runs = 5, progress }: BenchOptions): Promise<Metric[]> 
   const times = { 'first-view': [] as number[], change: [] as number[], 'task-list': [] as number[] };
   try {
     for (let run = 0; run < runs; run++) {
-      // Each page has a new profile, with nothing cached.
+      // Each page gets a new browser profile, so that nothing is cached.
       const page = await newPage(browser);
-      // Chromium is busy with a new window for about a second.
+      // Waits because Chromium stays busy for about a second after opening a window.
       await page.waitForTimeout(2_000);
       const link = await server.newLink();
       times['first-view'].push(
@@ -78,11 +78,11 @@ async function measure({ runs = 5, progress }: BenchOptions): Promise<Metric[]> 
   return [...pages, { name: 'idle-problem-list', unit: '% of a core', ours: [idleShare], peer: [], limit }];
 }
 
-/** The whole process's use of the processor while the list is kept current, and read as for a webhook. */
+/** Returns the process's CPU usage while it keeps the problem list current and reads the list as a webhook would. */
 async function shareOfProblemList({ problems, clock, log }: TestHost): Promise<number> {
   const durationMs = sized(60_000, 100);
   problems.list();
-  // The garbage of building the cluster is collected first.
+  // Lets V8 collect the garbage from building the cluster first.
   await delay(clock, durationMs / 4);
   problems.keepCurrent(log);
   const reader = setInterval(() => problems.list(), 2_000);
@@ -94,7 +94,7 @@ async function shareOfProblemList({ problems, clock, log }: TestHost): Promise<n
   return (100 * (user + system)) / (1_000 * durationMs);
 }
 
-/** From the start of `action` until an element of `selector` has been drawn. */
+/** Returns the time from the start of `action` until an element that matches `selector` has been drawn. */
 async function timeUntil(page: Page, selector: string, action: () => unknown): Promise<number> {
   const startMs = Date.now();
   await action();

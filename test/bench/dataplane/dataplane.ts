@@ -1,9 +1,9 @@
 /**
- * The data plane between two hosts, which are network namespaces without an engine. Measures throughput and latency
- * through a virtual address and a published port, compared with a direct connection (the limit is nine tenths of it)
- * and with docker-proxy. Also measures how long it takes to program 1,000 services of 10 endpoints each, and a change
- * of one of them. Swarm's ingress needs IPVS; without that in the kernel the bench says that it is not measured.
- * DNS look-ups are measured in a lab with real engines (dns-lookups.ts).
+ * Measures the data plane between two hosts, which are network namespaces without an engine. Throughput and latency through a
+ * virtual address and a published port are compared with a direct connection (the limit is nine tenths of its result) and with
+ * docker-proxy. The bench also measures how long it takes to program 1,000 services of 10 endpoints each, and to change one
+ * service. Swarm's ingress needs IPVS, and is reported as not measured on kernels without IPVS. DNS lookups are measured in a lab
+ * with real engines (dns-lookups.ts).
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -74,7 +74,7 @@ class Namespace {
 
   start(...command: string[]): ChildProcess {
     const [program = '', ...rest] = [...this.#namespace.enter, ...command];
-    // docker-proxy reports to the fourth file descriptor that it listens.
+    // docker-proxy signals on the fourth file descriptor that it is listening.
     const child = spawn(program, rest, { stdio: ['ignore', 'pipe', 'inherit', 'pipe'] });
     this.#started.push(child);
     return child;
@@ -86,7 +86,7 @@ class Namespace {
   }
 }
 
-/** A data plane in a namespace. It makes the bridges that an engine would make. */
+/** A data plane in a namespace. It creates the bridges that an engine would create. */
 class Plane {
   readonly plane: DataPlane;
   #revision = 0;
@@ -136,8 +136,8 @@ class Plane {
   }
 
   /**
-   * Waits until the kernel has everything. Rules are confirmed before the bridge is created, and the plan has no steps for
-   * a bridge that does not exist yet, so an empty plan alone proves nothing.
+   * Waits until the kernel is fully programmed. An empty plan alone doesn't prove that: rules are confirmed before the bridge is
+   * created, and the plan has no steps for a bridge that does not exist yet.
    */
   async settled(): Promise<void> {
     await waitClosely('the bridge to exist and the plan to be done', boundMs, async () => {
@@ -159,7 +159,7 @@ function networkOf(own: string, peer: string): NonNullable<EndpointsUpdate['netw
     name: 'front',
     vxlan_id: network.vxlanId,
     subnets: ['10.60.0.0/16'],
-    // The DNS server belongs to this process, which is not in the namespaces.
+    // The gateways are loopback addresses, because the DNS server runs in this process, outside of the namespaces.
     gateways: [own === '192.0.2.1' ? '127.0.0.81/8' : '127.0.0.82/8'],
     mtu: 1450,
     ingress: true,

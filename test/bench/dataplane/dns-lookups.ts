@@ -1,6 +1,6 @@
 /**
- * How long a program in a task waits for the name of a service: glibc's getaddrinfo asks the server in the task's
- * /etc/resolv.conf. Ours and Docker Swarm run on the same engine, and are measured in turn.
+ * Measures how long a program in a task takes to resolve a service's name with glibc's getaddrinfo, which queries the server in
+ * the task's /etc/resolv.conf. Shoal and Docker Swarm run on the same engine, and are measured alternately.
  */
 import { realImage } from '../../lab/images/real-images.ts';
 import { type LabHost, waitClosely } from '../../lab/lab.ts';
@@ -36,14 +36,14 @@ export async function dnsLookups({ runs = defaultRuns, withPeer, progress }: Ben
   return { name: 'dns-lookup', unit: 'µs', ...samples, limit: { kind: 'ratio', atMost: 1.5 } };
 }
 
-/** Starts a service, and returns a function for the median microseconds that its task needs to look up that service. */
+/** Starts a service. The returned function measures the median time, in microseconds, that its task needs to resolve the service. */
 async function startClient(host: LabHost, side: Side): Promise<() => Promise<number>> {
   const run = (...words: string[]) => (side === 'ours' ? host.shoal(...words) : host.engine(...words));
   const name = `client-${side}`;
   await run('network', 'create', '-d', 'overlay', `net-${side}`);
   await run(
     ...['service', 'create', '--detach', '--no-resolve-image', '--name', name, '--network', `net-${side}`],
-    // A virtual address of Docker Swarm needs IPVS, which not every kernel has.
+    // Uses DNS round robin, because Docker Swarm's virtual addresses need IPVS, which not every kernel has.
     ...['--endpoint-mode', 'dnsrr', image, 'sleep', '1000000'],
   );
   const container = await waitClosely(`the task of ${name}`, boundMs, async () => {

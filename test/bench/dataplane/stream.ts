@@ -17,7 +17,7 @@ export interface StreamResult {
 }
 
 const atATime = 8;
-/** Each transfer has its own connection, because the kernel may make a connection slow for as long as it exists. */
+/** The number of bulk transfers. Each has its own connection, because the kernel may keep a connection slow for its lifetime. */
 const bulks = 12;
 const bulkBytes = 32 * 1024 * 1024;
 const chunk = Buffer.alloc(256 * 1024, 'x');
@@ -60,8 +60,7 @@ async function ask(address: string, port: number, durationMs: number): Promise<v
       while (performance.now() - began < durationMs) {
         const socket = await open(address, port);
         await question(socket);
-        // A regular close keeps the port in use for a minute. After some seconds no port would be free, and that
-        // would be measured.
+        // Resets the connection: a regular close blocks the port for a minute, so ports would run out and distort the result.
         socket.resetAndDestroy();
         connections += 1;
       }
@@ -100,7 +99,7 @@ function bulk(address: string, port: number): Promise<number> {
       socket.destroy();
       return false;
     };
-    // One buffer for all reads: allocating new ones may take longer than the transfer, and the time varies.
+    // All reads share one buffer, because allocating buffers may take longer than the transfer, and that time varies.
     const socket = connect({ host: address, port, onread: { buffer: Buffer.alloc(chunk.length), callback } });
     socket.on('error', reject);
     socket.on('connect', () => {

@@ -1,7 +1,7 @@
 /**
- * Deploys images from a host outside of the cluster, over ssh and on links of 1 Gbit/s. The peer is what users do with a
- * registry: `docker push` to Debian's docker-registry, and the same update of a service on the same cluster.
- * A second comparison has the same change in a Compose project, with its build.
+ * Deploys images from a host outside of the cluster, over ssh and on links of 1 Gbit/s. The baseline is the usual workflow with a
+ * registry: `docker push` to Debian's docker-registry, and the same service update on the same cluster. A second comparison makes
+ * the same change in a Compose project, and includes the build.
  */
 import { copyFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,12 +23,12 @@ import { limitLinks, markedDown, secondsOf, watchMemory } from '../transfers.ts'
 const baseBytes = sized(200e6, 2e6);
 const changedBytes = 1e6;
 const largeBytes = sized(2e9, 5e6);
-/** The last node is a worker. All nodes but the first run the service, so both managers and a worker get the image. */
+/** The last node is a worker. The service runs on all nodes but the first, so the image goes to managers and to a worker. */
 const nodeCount = sized(4, 2);
 const defaultRuns = 9;
 const boundMs = 900_000;
 
-/** The bytes are random, so that nothing can be compressed. Each side has a base of its own, in files of 100 kB. */
+/** The image has random bytes, so that it can't be compressed. Shoal and the baseline each have a base layer of 100 kB files. */
 const dockerfile = `FROM busybox:lab
 ARG SIDE
 RUN mkdir /base; for at in $(seq ${baseBytes / 1e5}); do head -c 100000 /dev/urandom >/base/$at; done
@@ -48,7 +48,7 @@ function projectOf(side: Side, version: string): object {
   return { services: { web } };
 }
 
-/** Loaded into `shoal`: when the program exits, this adds its peak of resident memory in MB to a file. */
+/** A script that `shoal` preloads. When the program exits, the script appends its peak resident memory in MB to a file. */
 const peakRecorder = `process.on('exit', () => {
   require('node:fs').appendFileSync(__dirname + '/peak-memory', process.resourceUsage().maxRSS * 1024 / 1e6 + '\\n');
 });`;
@@ -68,7 +68,7 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
     const sides: Side[] = withPeer ? ['peer', 'ours'] : ['ours'];
     const samples = { ours: [] as Sample[], peer: [] as Sample[] };
     const projectSeconds = { ours: [] as number[], peer: [] as number[] };
-    // Run 0 also sends the base. The side that begins changes with each run.
+    // Run 0 also sends the base layer. Shoal and the baseline take turns at going first.
     const turns = Array.from({ length: (runs ?? defaultRuns) + 1 }, (_, run) =>
       (run % 2 === 0 ? sides : [...sides].reverse()).map((side) => ({ run, side })),
     ).flat();
@@ -94,13 +94,13 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
     });
     const first = (side: Side) => samples[side].slice(0, 1).map(({ seconds }) => seconds);
     return [
-      { ...changes('change-time', 's', ({ seconds }) => seconds), limit: { kind: 'ratio', atMost: 1.2 } },
+      { ...changes('change-time', 's', ({ seconds }) => seconds), target: { kind: 'ratio', atMost: 1.2 } },
       changes('change-push-time', 's', ({ pushSeconds }) => pushSeconds),
       {
         ...changes('change-received', 'MB', ({ received }) => received),
         limit: { kind: 'worst', atMost: 2 },
       },
-      { name: 'project-time', unit: 's', ...projectSeconds, limit: { kind: 'ratio', atMost: 1.2 } },
+      { name: 'project-time', unit: 's', ...projectSeconds, target: { kind: 'ratio', atMost: 1.2 } },
       { name: 'first-time', unit: 's', ours: first('ours'), peer: first('peer') },
       ownMetric('large-time', 's', [large.seconds]),
       ownMetric('large-daemon-growth', 'MB', large.daemons, 100),
@@ -114,7 +114,7 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
 }
 
 interface Sample {
-  /** From the start of the push until the new image runs on the nodes. */
+  /** Time from the start of the push until the new image runs on the nodes. */
   readonly seconds: number;
   readonly pushSeconds: number;
   /** The MB that arrived on each node's interface, with packet headers and all other traffic of the cluster. */
@@ -165,7 +165,7 @@ class DeployingCluster {
     return this.#laptop.run('.', 'shoal', '-H', this.#sshHost, ...words);
   }
 
-  /** Returns the image's name. The build is the same for both sides, and is not measured. */
+  /** Builds the image and returns its name. The build is the same for Shoal and the baseline, and is not measured. */
   async build(side: Side, version: string, bytes: number): Promise<string> {
     const name = `${side === 'peer' ? `${registryAddress}/` : ''}app:${version}`;
     const values = [`SIDE=${side}`, `VERSION=${version}`, `BYTES=${bytes}`];
@@ -178,7 +178,7 @@ class DeployingCluster {
       name,
       '.',
     );
-    // No run has to wait for the disk because of an earlier step.
+    // Flushes the disk, so that no run waits for the writes of an earlier step.
     await this.#laptop.run('.', 'sync', '-f', '.');
     return name;
   }
@@ -200,7 +200,7 @@ class DeployingCluster {
     return { seconds: pushSeconds + updateSeconds, pushSeconds, received };
   }
 
-  /** The seconds from a change in the project until its new image runs on the nodes. */
+  /** Changes the project, and returns the seconds until the new image runs on the nodes. */
   async deployProject(side: Side, version: string): Promise<number> {
     const service = `${side}_web`;
     const old = await serviceOf(this.#manager, service).then(
@@ -221,7 +221,10 @@ class DeployingCluster {
     return (endedMs - startedMs) / 1000;
   }
 
-  /** The growth of each daemon, of the client, and of the `shoal` that ssh starts on the manager. The last two are relative to `image ls`. */
+  /**
+   * Deploys a large image. Returns the memory growth of each daemon, of the client, and of the `shoal` that ssh starts on the
+   * manager. The last two are relative to their peaks during `image ls`.
+   */
   async deployLarge(): Promise<{ seconds: number; daemons: number[]; client: number; relay: number }> {
     const name = await this.build('ours', 'large', largeBytes);
     const hosts = [this.#laptop.host, this.#manager];
@@ -251,7 +254,7 @@ class DeployingCluster {
     });
   }
 
-  /** A push ends when a majority of the managers has the blobs. What the others fetch later counts as received, too. */
+  /** Waits until all managers have the blobs. A push ends once a majority has them, but later fetches also count as received. */
   async #waitForCopies(): Promise<void> {
     await waitClosely('all managers to have all blobs', boundMs, async () => {
       const listed = await clientOf(this.#manager).get<ListedImage[]>('/swarm/images', { copies: 'true' });
@@ -267,7 +270,7 @@ class DeployingCluster {
   }
 }
 
-/** The highest peak of the `shoal` processes on the host since the last call, once all have exited. */
+/** Waits until the host's `shoal` processes have exited, and returns their highest peak memory since the last call. */
 async function takePeakMemory(host: LabHost): Promise<number> {
   const path = join(homeOn(host), 'peak-memory');
   await waitClosely(`shoal on ${host.name} to exit`, 30_000, async () => {

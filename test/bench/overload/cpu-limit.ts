@@ -1,4 +1,4 @@
-/** Limits a process and its children to a part of one processor, with a cgroup of its own (version 1 or 2). */
+/** Limits a process and its children to a fraction of one processor, with a separate cgroup (version 1 or 2). */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { waitClosely } from '../../lab/lab.ts';
@@ -7,7 +7,7 @@ const root = '/sys/fs/cgroup';
 const periodMicroseconds = 100_000;
 const emptyBoundMs = 5_000;
 
-/** The directory for cgroups with a limit of processor time; undefined without such a controller. */
+/** Returns the directory of the cgroup CPU controller; undefined if there is no such controller. */
 function hierarchy(): { readonly folder: string; readonly version: 1 | 2 } | undefined {
   const first = join(root, 'cpu');
   if (existsSync(join(first, 'cpu.cfs_quota_us'))) return { folder: first, version: 1 };
@@ -45,7 +45,7 @@ export class CpuLimit {
     else this.#write('cpu.max', `${quota ?? 'max'} ${periodMicroseconds}`);
   }
 
-  /** Removes the group. It becomes empty a moment after its last process has ended. */
+  /** Removes the group. It becomes empty a moment after its last process has exited. */
   async remove(): Promise<void> {
     await waitClosely('the cgroup to be empty', emptyBoundMs, () => {
       try {

@@ -1,4 +1,4 @@
-/** A manager and many agents in processes of their own, for the bench and the test of overload. */
+/** Runs a manager and many agents in separate processes, for the overload bench and the overload test. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, setPriority } from 'node:os';
@@ -11,10 +11,10 @@ import type { AgentsOrder, NodeOfBench } from './simulated-agents.ts';
 export type ManagerOrder =
   | { readonly kind: 'nodes'; readonly count: number }
   | { readonly kind: 'service'; readonly replicas: number }
-  /** `lost` are the nodes whose agents were killed. */
+  /** Requests the cluster's state. `lost` lists the nodes whose agents were killed. */
   | { readonly kind: 'state'; readonly lost: readonly string[] }
   | { readonly kind: 'block'; readonly ms: number }
-  /** Ends the manager and removes its files. */
+  /** Stops the manager and removes its files. */
   | { readonly kind: 'stop' };
 
 export interface ClusterState {
@@ -25,7 +25,7 @@ export interface ClusterState {
   readonly tasksCreated: number;
   /** The number of running tasks on nodes that were not lost. */
   readonly running: number;
-  /** The number of tasks on lost nodes that are meant to run. */
+  /** The number of tasks on lost nodes whose desired state is still running. */
   readonly onLost: number;
   /** The manager's processor time so far. */
   readonly processorMs: number;
@@ -33,19 +33,19 @@ export interface ClusterState {
 
 const program = fileURLToPath(new URL('./overload-program.js', import.meta.url));
 
-/** Starts a process for simulated agents, which takes an AgentsOrder. */
+/** Starts a process that runs simulated agents and accepts AgentsOrder messages. */
 export async function forkAgents(): Promise<ChildProcess> {
   const child = fork(program, ['agents'], { serialization: 'advanced' });
   await once(child, 'message');
   return child;
 }
 
-/** Each agent represents a host of its own, so agents should not wait for each other's processor time. */
+/** Raises the child's priority, because real agents run on separate hosts and would not compete for CPU time. */
 function raisePriority(child: ChildProcess): void {
   try {
     setPriority(child.pid!, constants.priority.PRIORITY_HIGH);
   } catch {
-    // Only root may do so, and a machine with free processors does not need it.
+    // Only root may raise a priority, and a machine with idle processors doesn't need it.
   }
 }
 
@@ -75,7 +75,7 @@ export class OverloadCluster {
     return this.#order({ kind: 'nodes', count });
   }
 
-  /** Starts the agents of all nodes at once, in this number of processes. */
+  /** Starts the agents of all nodes at once, spread over `processes` processes. */
   async startAgents(nodes: readonly NodeOfBench[], processes: number): Promise<void> {
     const { address } = await this.state();
     const size = Math.ceil(nodes.length / processes);
@@ -99,12 +99,12 @@ export class OverloadCluster {
     await this.#order({ kind: 'service', replicas });
   }
 
-  /** Blocks the manager's event loop for this time. */
+  /** Blocks the manager's event loop for `ms` milliseconds. */
   async block(ms: number): Promise<void> {
     await this.#order({ kind: 'block', ms });
   }
 
-  /** Kills this number of processes with agents. */
+  /** Kills the given number of agent processes. */
   async lose(processes: number): Promise<void> {
     for (const { child, nodes } of this.#agents.splice(0, processes)) {
       this.#lost.push(...nodes.map(({ nodeId }) => nodeId));
@@ -116,7 +116,7 @@ export class OverloadCluster {
     return this.#order({ kind: 'state', lost: this.#lost });
   }
 
-  /** Nodes that were marked down although their agents lived. */
+  /** Returns the nodes that were marked down although their agents were running. */
   async healthyMarkedDown(): Promise<string[]> {
     const lost = new Set(this.#lost);
     return [...(await this.state()).everDown.keys()].filter((nodeId) => !lost.has(nodeId));

@@ -104,7 +104,7 @@ class ManagerUnderLoad {
     };
   }
 
-  /** Blocks the event loop, as a long turn does. */
+  /** Blocks the event loop, like a long synchronous computation. */
   async #block(ms: number): Promise<void> {
     const end = performance.now() + ms;
     while (performance.now() < end);

@@ -1,6 +1,6 @@
 /**
- * What happens in a cluster whose manager has too little processor time, and in one that loses half of its nodes at
- * once. The agents have simulated engines, use gRPC and TLS, and start all at once.
+ * Measures a cluster whose manager has too little CPU time, and a cluster that loses half of its nodes at once. The agents have
+ * simulated engines, use gRPC and TLS, and start all at once.
  */
 import { waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';

@@ -18,7 +18,7 @@ export interface NodeOfBench {
 }
 
 export type AgentsOrder =
-  /** Starts the agents of nodes that have certificates, all at once. */
+  /** Starts agents for already enrolled nodes, all at once. */
   | { readonly kind: 'start'; readonly address: string; readonly nodes: readonly NodeOfBench[] }
   /** Enrols new nodes and starts their agents. Returns their ids. */
   | {
@@ -86,7 +86,7 @@ export class SimulatedAgents {
   }
 }
 
-/** Makes the calls of `swarm join`. */
+/** Makes the same calls as `swarm join`. */
 async function enrol(address: string, token: string): Promise<NodeOfBench> {
   const context = { clock: realClock, version: packageVersion() };
   const request = await makeRequest();

@@ -1,11 +1,11 @@
-/** Objects like those of a large cluster. Pure. */
+/** Pure functions that generate objects typical of a large cluster. */
 import type { Config, Task } from '../../../proto/objects/objects.ts';
 
 const time = '2026-11-22T00:00:00.000Z';
 const services = 1_000;
 const nodes = 500;
 
-/** As long as real ids, and as different from each other. */
+/** Returns an id with the length and variety of real ids. */
 function idOf(kind: string, at: number): string {
   const mixed = Math.imul(at + 1, 2_654_435_761) >>> 0;
   return `${kind}${mixed.toString(36).padStart(7, '0')}${String(at).padStart(17, '0')}`;
@@ -21,7 +21,7 @@ export function configOf(at: number): Config {
   } as unknown as Config;
 }
 
-/** A task of one of 1,000 services, on one of 500 nodes, with its own address. */
+/** Returns a task with its own address. Tasks are spread over 1,000 services and 500 nodes. */
 export function taskOf(at: number): Task {
   const address = `10.${(at >> 16) & 255}.${(at >> 8) & 255}.${at & 255}/8`;
   const Status = {

@@ -1,7 +1,7 @@
 /**
- * The part of etcd's Put that a load needs, over gRPC and HTTP/2 (RFC 9113). Both sides of the comparison get the
- * same client, which costs little processor time, and our members get a server that does so too. Keys and values are
- * bytes. A response counts as success when it has a message, which refusals don't have.
+ * A minimal implementation of etcd's Put over gRPC and HTTP/2 (RFC 9113), for generating load. Both sides of the comparison get
+ * the same client, which uses little CPU time, and Shoal's members get an equally cheap server. Keys and values are bytes. A
+ * response counts as a success when it has a message, because refusals have none.
  */
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
@@ -41,7 +41,7 @@ function numberBytes(number: number): Buffer {
   return bytes;
 }
 
-/** The first frames of each side: no HPACK table (setting 1 with 0 bytes), and the largest window for the connection. */
+/** The first frames that each side sends. They disable the HPACK table (setting 1 = 0) and maximize the connection's window. */
 const greeting = Buffer.concat([
   frame(frameTypes.settings, 0, 0, Buffer.from([0, 1, 0, 0, 0, 0])),
   frame(frameTypes.windowUpdate, 0, 0, numberBytes(largestWindowBytes - firstWindowBytes)),
@@ -69,7 +69,7 @@ const okTrailers = headerField('grpc-status', '0');
 const refusalHeaders = Buffer.concat([responseHeaders, headerField('grpc-status', '14')]);
 const emptyMessage = Buffer.alloc(messageHeadBytes);
 
-/** A PutRequest with the key as field 1 and the value as field 2, each shorter than 16,384 bytes. */
+/** Encodes a PutRequest with the key as field 1 and the value as field 2. Both must be shorter than 16,384 bytes. */
 export function putRequest(key: Uint8Array, value: Uint8Array): Buffer {
   return Buffer.concat([field(1, key), field(2, value)]);
 }
@@ -97,7 +97,7 @@ interface FrameHandlers {
   mayWrite(): void;
 }
 
-/** One side of a connection. Frames that are written in one turn are sent together. */
+/** One side of a connection. Frames that are written in one event loop turn are sent together. */
 class FrameSocket {
   readonly #socket: Socket;
   readonly #handlers: FrameHandlers;
@@ -178,7 +178,7 @@ interface PutUnderWay {
   hasMessage: boolean;
 }
 
-/** A connection to host:port. */
+/** A client that sends puts over one connection to host:port. */
 export class PutClient {
   readonly #socket: Socket;
   readonly #frames: FrameSocket;
@@ -223,7 +223,7 @@ export class PutClient {
       const stream = this.#lastStream;
       this.#underWay.set(stream, { resolve, reject, hasMessage: false });
       const body = Buffer.allocUnsafe(messageHeadBytes + request.length);
-      // A gRPC message: not compressed, then its length and its bytes.
+      // A gRPC message has a compression flag (0), then its length and its bytes.
       body[0] = 0;
       body.writeUInt32BE(request.length, 1);
       body.set(request, messageHeadBytes);

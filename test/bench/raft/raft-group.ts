@@ -1,4 +1,4 @@
-/** Groups of three members on this machine that accept puts: our own, and etcd's. They end with SIGKILL. */
+/** Starts three-member groups of Shoal and of etcd on this machine. The members accept puts, and are stopped with SIGKILL. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -19,15 +19,15 @@ export interface MemberHandle {
   /** The directory with the member's files. */
   readonly folder: string;
   readonly pid: number | undefined;
-  /** The index of the last entry that it has applied. */
+  /** Returns the index of the member's last applied entry. */
   applied(): Promise<number>;
   /** Kills the member with SIGKILL. */
   end(): Promise<void>;
-  /** Starts a member that has ended again, with its files and its address. */
+  /** Restarts a killed member with the same files and address. */
   restart(): Promise<void>;
 }
 
-/** Three members that accept puts at the address of each. */
+/** Three members, each of which accepts puts at its own address. */
 export interface Group {
   readonly handles: readonly MemberHandle[];
   /** The leader's address for puts. */
@@ -36,7 +36,6 @@ export interface Group {
   processorMs(): number;
   /** Kills the leader with SIGKILL, and returns another member's address for puts. */
   killLeader(): Promise<{ readonly killedMs: number; readonly address: string }>;
-  /** The member that leads. */
   leader(): Promise<MemberHandle>;
   end(): Promise<void>;
 }
@@ -44,15 +43,13 @@ export interface Group {
 function processorMsOf(pids: readonly (number | undefined)[]): number {
   let sumMs = 0;
   for (const pid of pids) {
-    // The fields follow the program's name, which may contain spaces and brackets. utime and stime are the 12th and
-    // 13th after it.
+    // Skips the program's name, which may contain spaces and brackets. utime and stime are the 12th and 13th fields after it.
     const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1)!.split(' ');
     sumMs += (Number(fields[11]) + Number(fields[12])) * procTickMs;
   }
   return sumMs;
 }
 
-/** One of our members. */
 class OurMemberHandle implements MemberHandle {
   process = new MemberProcess();
   address = '';
@@ -144,7 +141,6 @@ export function hasEtcd(): boolean {
   }
 }
 
-/** One of etcd's members. */
 class EtcdMemberHandle implements MemberHandle {
   readonly folder: string;
   readonly client: string;
@@ -163,7 +159,7 @@ class EtcdMemberHandle implements MemberHandle {
   }
 
   async applied(): Promise<number> {
-    // It doesn't respond while it starts.
+    // etcd doesn't respond while it starts.
     const answer = await etcdStatus(this.client).catch(() => undefined);
     return Number(answer?.raftAppliedIndex ?? 0);
   }
@@ -181,7 +177,7 @@ class EtcdMemberHandle implements MemberHandle {
   }
 }
 
-/** `flags` are added to the command line of each member. */
+/** Starts a group of etcd members, and adds `flags` to each member's command line. */
 export async function etcdGroup(folder: string, flags: readonly string[] = []): Promise<Group> {
   const ports = await freePorts(memberCount * 2);
   const peerUrl = (index: number) => `http://127.0.0.1:${ports[index]}`;
@@ -250,7 +246,7 @@ async function etcdLeader(handles: readonly EtcdMemberHandle[]): Promise<EtcdMem
   return undefined;
 }
 
-/** Free ports of 127.0.0.1. Another process could take one before it is used. */
+/** Returns free ports of 127.0.0.1. Another process could take a port before the caller uses it. */
 async function freePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
   await Promise.all(servers.map((server) => once(server, 'listening')));

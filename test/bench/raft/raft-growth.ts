@@ -1,7 +1,7 @@
 /**
- * How three members behave over a long time. One of them is down for many entries and catches up, from the log or
- * from a snapshot, while a client puts. Then many puts follow each other, to measure memory and disk space. The peer
- * is etcd, which compacts its history every 1,000 revisions.
+ * Measures how three members behave over a long time. One member is down for many entries and catches up, from the log or from a
+ * snapshot, while a client sends puts. Then many more puts are sent, to measure memory and disk space. The peer is etcd, which
+ * compacts its history every 1,000 revisions.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -66,7 +66,7 @@ async function measureGrowth({ runs, withPeer, progress }: BenchOptions): Promis
         progress(`run ${run}, ${side}: ${name} ${Number(value.toPrecision(4))} ${limits[name]![0]}`);
       };
       const isOurs = side === 'ours';
-      // One log that is longer than the missed entries, and one that is shorter.
+      // Two log settings: the log keeps either more or fewer entries than the follower misses.
       const long = { snapshotEntries: 3 * entriesAway, keepEntries: 2 * entriesAway };
       const short = ['--snapshot-count', String(Math.ceil(entriesAway / 10))];
       const untouched = ['--snapshot-count', String(3 * entriesAway)];
@@ -108,7 +108,7 @@ async function inGroup(
 
 type Note = (name: string, value: number) => void;
 
-/** Stops a follower, lets it miss entries and starts it again while one client puts. */
+/** Stops a follower, lets it miss entries, and restarts it while one client sends puts. */
 async function away(group: Group, note: Note): Promise<void> {
   const client = new PutClient(group.address);
   try {
@@ -174,7 +174,7 @@ function request(number: number): Buffer {
   return putRequest(Buffer.from(`key-${number % keyCount}`), randomBytes(valueBytes));
 }
 
-/** Makes `count` puts with many clients, and returns the longest in ms. */
+/** Sends `count` puts from many clients, and returns the highest latency in ms. */
 async function puts(client: PutClient, count: number): Promise<number> {
   let [begun, longest] = [0, 0];
   const loop = async (): Promise<void> => {
@@ -202,7 +202,7 @@ async function putAgain(client: PutClient, bytes: Buffer): Promise<void> {
   }
 }
 
-/** The times of one client's puts as long as `goesOn` returns true, in ms and sorted. */
+/** Sends puts from one client while `goesOn` returns true. Returns their sorted latencies in ms. */
 async function latencies(client: PutClient, goesOn: () => boolean): Promise<number[]> {
   const all: number[] = [];
   do {
@@ -217,7 +217,6 @@ function at(sorted: readonly number[], share: number): number {
   return sorted[Math.floor(sorted.length * share)]!;
 }
 
-/** The member's resident memory. */
 function residentBytes({ pid }: MemberHandle): number {
   const [, kilobytes] = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8')) ?? [];
   return Number(kilobytes) * 2 ** 10;

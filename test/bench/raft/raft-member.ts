@@ -1,6 +1,6 @@
 /**
- * One of our Raft members in a process of its own, with the real log on disk, gRPC and TLS between members, and
- * etcd's Put for clients. Its parent sends it orders over Node's message channel. It ends when the parent does.
+ * Runs a Raft member of Shoal in its own process, with the real log on disk, gRPC and TLS between members, and etcd's Put for
+ * clients. The parent sends orders over Node's message channel. The member exits when the parent does.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -34,7 +34,7 @@ export interface LogSettings {
 }
 
 type Order =
-  /** `members` are the group's present members; empty for the first member. */
+  /** Starts the member. `members` lists the group's current members, and is empty for the first member. */
   | {
       kind: 'start';
       raftId: number;
@@ -55,19 +55,19 @@ type Reply =
   | { kind: 'counted'; counted: ReadonlyMap<string, Counted> }
   | { kind: 'failed'; reason: string };
 
-/** The puts with numbered keys `name#1`, `name#2` and so on: the highest number, and lower ones that are missing. */
+/** Summary of the puts with numbered keys (`name#1`, `name#2`, …): the highest number, and the lower numbers that are missing. */
 export interface Counted {
   readonly last: number;
   readonly missing: ReadonlySet<number>;
 }
 
-/** Starts a program with the daemon's priority, threads and memory, and a message channel. */
+/** Forks a program with a message channel, and with shoald's settings for priority, threads and memory. */
 export function forkAsDaemon(program: string, ...parameters: string[]): ChildProcess {
   const execPath = join(repositoryRoot, 'deploy/run-daemon');
   return fork(program, parameters, { serialization: 'advanced', execPath });
 }
 
-/** A member, as its parent uses it. */
+/** The parent's handle for a member process. */
 export class MemberProcess {
   readonly #child: ChildProcess;
 
@@ -83,7 +83,7 @@ export class MemberProcess {
     return reply;
   }
 
-  /** Adds `member` to the group that this one leads. Resolves when it has a vote. */
+  /** Adds `member` to the group that this member leads. Resolves when the new member is a voter. */
   async admit(member: Member): Promise<void> {
     const reply = await this.#ask({ kind: 'admit', member });
     if (reply.kind !== 'admitted') throw new Error(`a member was not admitted: ${JSON.stringify(reply)}`);
@@ -93,12 +93,12 @@ export class MemberProcess {
     return this.#child.pid;
   }
 
-  /** Whether it considers itself leader; false after it has ended. */
+  /** Whether the member considers itself the leader; false after it has exited. */
   async leads(): Promise<boolean> {
     return this.#child.connected && (await this.role()).leads;
   }
 
-  /** Its role, term and leader. */
+  /** Returns the member's role, term and leader. */
   async role() {
     const reply = await this.#ask({ kind: 'who-leads' });
     if (reply.kind !== 'role') throw new Error(`a member does not say who leads: ${JSON.stringify(reply)}`);
@@ -112,7 +112,7 @@ export class MemberProcess {
     return reply.counted;
   }
 
-  /** Kills it with SIGKILL, and does not wait for its end. */
+  /** Kills the member with SIGKILL, without waiting for it to exit. */
   kill(): void {
     this.#child.kill('SIGKILL');
   }
@@ -129,7 +129,7 @@ export class MemberProcess {
   }
 }
 
-/** Stores the last put of every key. Of numbered keys it keeps only which ones there were; see Counted. */
+/** Stores the last put of every key. For numbered keys, it only records which numbers it has seen; see Counted. */
 class Puts implements StateMachine {
   #values = new Map<string, Buffer>();
   counted = new Map<string, { last: number; missing: Set<number> }>();
@@ -163,7 +163,7 @@ class Puts implements StateMachine {
   }
 }
 
-/** Called by the child: carries out the parent's orders until the channel closes. */
+/** Runs in the child: executes the parent's orders until the channel closes. */
 export function runMember(): void {
   let node: RaftNode | undefined;
   const puts = new Puts();

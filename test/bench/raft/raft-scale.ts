@@ -1,6 +1,6 @@
 /**
- * A manager's log on disk with a million objects. Measures a start from snapshot and log, the making of a snapshot,
- * and a snapshot that is sent to a joining member, while one client puts.
+ * Measures a manager's on-disk log with a million objects, while one client sends puts: starting from snapshot and log, taking a
+ * snapshot, and sending a snapshot to a joining member.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,10 +14,7 @@ import { clusterId } from './raft-member.ts';
 import { StoreMemberProcess } from './store-member.ts';
 
 const objects = Number(process.env.SHOAL_BENCH_OBJECTS ?? sized(1_000_000, 2_000));
-/**
- * The number of log entries after the snapshot when the member starts: by default, a snapshot is made after this
- * number.
- */
+/** The number of log entries after the snapshot when the member starts. It equals the default interval between snapshots. */
 const entriesInLog = sized(10_000, 200);
 const clients = 64;
 const snapshotsUnderLoad = sized(3, 1);
@@ -120,7 +117,7 @@ async function measureOnce(
     noteWatched(note, 'snapshot-made', made);
     await puts(client, entriesInLog);
   }
-  // Several snapshots, because V8 still collects the garbage of earlier ones for some time.
+  // Takes several snapshots, because V8 keeps collecting the garbage of earlier snapshots for some time.
   for (let count = 0; count < snapshotsUnderLoad; count += 1) {
     const busy = await duringLoad(client, first.snapshot());
     note('snapshot-under-load', busy.ms / 1000);
@@ -156,7 +153,7 @@ function noteWatched(note: Note, name: string, watched: LoopMeasurement): void {
   note(`${name}-longest-turn-blocked`, watched.turnBlockedMs);
 }
 
-/** One client puts until `work` settles. Its latencies are noted under `name`. */
+/** Sends puts from one client until `work` settles, and records the latencies under `name`. */
 async function during<T>(
   client: PutClient,
   note: Note,
@@ -182,7 +179,7 @@ async function during<T>(
   return result;
 }
 
-/** All clients put until `work` settles. */
+/** Sends puts from all clients until `work` settles. */
 async function duringLoad<T>(client: PutClient, work: Promise<T>): Promise<T> {
   let isOver = false;
   const done = work.finally(() => {

@@ -1,8 +1,8 @@
 /**
- * Puts of 256 bytes to three members on this machine: ours (encrypted log, TLS between members) and etcd (neither),
- * both with heartbeats of 100 ms and elections from 1 s on. The same client sends to the leader of each. Both groups
- * run all the time and get their load in turns of a second, because the speed of a shared machine changes by a
- * quarter from one half minute to the next.
+ * Measures puts of 256 bytes to three members on this machine, for Shoal (encrypted log, TLS between members) and etcd (neither).
+ * Both have heartbeats of 100 ms and election timeouts of at least 1 s, and the same client sends to each leader. Both groups run
+ * all the time and are loaded alternately for one second each, because the speed of a shared machine varies by a quarter within a
+ * minute.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,10 +15,10 @@ import { etcdGroup, type Group, hasEtcd, ourGroup } from './raft-group.ts';
 
 const valueBytes = 256;
 const keyCount = 1_000;
-/** The number of turns of each group in a phase, and their length. */
+/** How many turns each group gets in a phase, and how long a turn lasts. */
 const turns = sized(4, 1);
 const turnMs = sized(1_000, 500);
-/** Node compiles code after it has run for a while. Both groups are measured after that. */
+/** Node compiles code only after it has run for a while, so both groups are warmed up before they are measured. */
 const warmUpMs = sized(8_000, 400);
 const defaultRuns = 3;
 const failoverBoundMs = 30_000;
@@ -36,9 +36,9 @@ interface Sample {
   readonly latencyMsP99: number;
   readonly with16: number;
   readonly with128: number;
-  /** Of all three members, with 128 clients. */
+  /** CPU time per put, summed over all three members, with 128 clients. */
   readonly processorMsPerPut: number;
-  /** From the leader's death to the next acknowledged put at another member. */
+  /** Time from killing the leader until another member acknowledges a put. */
   readonly afterKillMs: number;
 }
 
@@ -121,9 +121,9 @@ async function samplesOf(sides: readonly Side[]): Promise<ReadonlyMap<Side['name
   return samples;
 }
 
-/** The results of one load, over all turns. */
+/** The results of one load level, collected over all turns. */
 interface Phase {
-  /** One for each acknowledged put. */
+  /** The latency of each acknowledged put. */
   latenciesMs: number[];
   processorMs: number;
 }
@@ -132,7 +132,7 @@ async function inTurn(sides: readonly Side[], clients: number): Promise<Readonly
   const phases = new Map(sides.map(({ name }) => [name, { latenciesMs: [], processorMs: 0 } as Phase]));
   for (let turn = 0; turn < turns; turn += 1) {
     for (const { name, group, client } of sides) {
-      // Not measured: lets the other group finish its work, and fills the processors' caches.
+      // This load is not measured. It lets the other group finish its work, and fills the CPU caches.
       await load(client, clients, turnMs / 4);
       const phase = phases.get(name)!;
       const beforeMs = group.processorMs();
@@ -143,7 +143,7 @@ async function inTurn(sides: readonly Side[], clients: number): Promise<Readonly
   return phases;
 }
 
-/** Attempts start at regular intervals without waiting for earlier ones, which may hang. */
+/** Kills the leader and times the next successful put. Attempts start at fixed intervals, because earlier attempts may hang. */
 async function afterKill(group: Group): Promise<number> {
   const { killedMs, address } = await group.killLeader();
   const client = new PutClient(address);
@@ -166,7 +166,7 @@ async function afterKill(group: Group): Promise<number> {
   }
 }
 
-/** Puts with `clients` loops for `durationMs`. Returns the milliseconds of each put that ended in that time. */
+/** Sends puts from `clients` loops for `durationMs`. Returns the latency in ms of each put that completed in that time. */
 export async function load(client: PutClient, clients: number, durationMs: number): Promise<number[]> {
   const latencies: number[] = [];
   const end = performance.now() + durationMs;

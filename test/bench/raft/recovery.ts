@@ -1,8 +1,8 @@
 /**
- * A manager with 1,000,000 objects, half of them configs and half tasks with addresses. Measures how many seconds it
- * takes to restore a snapshot of them, as at a restart or on a follower, and the longest stalls of the event loop
- * while a snapshot is restored and made. Stalls are measured as elapsed time, which includes other processes on a
- * busy machine, and as processor time. Encryption, disk and network are not part of it.
+ * Measures a manager with 1,000,000 objects, half configs and half tasks with addresses: how many seconds it takes to restore a
+ * snapshot, as at a restart or on a follower, and the longest stalls of the event loop while a snapshot is restored or taken.
+ * Stalls are measured as elapsed time, which includes other processes on a busy machine, and as processor time. Encryption, disk
+ * and network are not included.
  */
 import { realClock } from '../../../cli/runtime.ts';
 import { BufferAssembler } from '../../../manager/event-loop/time-slicing.ts';

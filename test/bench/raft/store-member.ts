@@ -1,7 +1,7 @@
 /**
- * A member with a manager's store as its state, in a process of its own. It can be filled with objects, made to take
- * a snapshot, and measured for stalls. Each put changes a task. Its parent sends it orders over Node's message
- * channel. It ends when the parent does.
+ * Runs a Raft member in its own process, with a manager's store as its state. The parent can fill it with objects, make it take a
+ * snapshot, and measure its stalls, by sending orders over Node's message channel. Each put changes a task. The member exits when
+ * the parent does.
  */
 import type { ChildProcess } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -38,7 +38,7 @@ export interface StoreMemberState {
   readonly processorMs: number;
 }
 
-/** The member, as its parent uses it. One order at a time. */
+/** The parent's handle for the member process. It accepts one order at a time. */
 export class StoreMemberProcess {
   readonly #child: ChildProcess;
 
@@ -47,7 +47,7 @@ export class StoreMemberProcess {
     this.#child = forkAsDaemon(program);
   }
 
-  /** Starts the member. Resolves when it leads and has applied its whole log; a member that joins resolves at once. */
+  /** Starts the member. Resolves when it is the leader and has applied its whole log, or at once for a joining member. */
   start(order: StartOrder): Promise<StoreMemberState> {
     return this.#ask({ kind: 'start', order });
   }
@@ -62,7 +62,7 @@ export class StoreMemberProcess {
     return this.#ask({ kind: 'snapshot' });
   }
 
-  /** Measures the event loop from now on until watched(). */
+  /** Starts measuring the event loop. The measurement ends when watched() is called. */
   async watch(): Promise<void> {
     await this.#ask({ kind: 'watch' });
   }
@@ -71,12 +71,12 @@ export class StoreMemberProcess {
     return this.#ask({ kind: 'watched' });
   }
 
-  /** Adds `member` to the group that this one leads. Resolves when it has a vote. */
+  /** Adds `member` to the group that this member leads. Resolves when the new member is a voter. */
   async admit(member: Member): Promise<void> {
     await this.#ask({ kind: 'admit', member });
   }
 
-  /** Kills it with SIGKILL. */
+  /** Kills the member with SIGKILL. */
   async end(): Promise<void> {
     await endProcess(this.#child);
   }
@@ -86,7 +86,7 @@ export class StoreMemberProcess {
   }
 }
 
-/** A store that notes at which entry a snapshot was begun. */
+/** A store that records the entry at which a snapshot began. */
 class ObservedStore extends Store {
   snapshotIndex = 0;
 
@@ -171,7 +171,7 @@ async function newestSnapshotIndex(disk: Disk): Promise<number> {
   return Number(newest?.split('-')[1] ?? 0);
 }
 
-/** The change of an agent's status report: one of the first thousand tasks gets another status. */
+/** Returns a change like an agent's status report: one of the first thousand tasks gets a new status. */
 function touched(count: number): Change {
   const { ID: id, Status } = taskOf(count % 1_000);
   return { op: 'merge', kind: 'task', id, fields: { Status: { ...Status, Message: `report ${count}` } } };
@@ -205,7 +205,7 @@ async function admit(node: RaftNode, member: Member): Promise<void> {
   );
 }
 
-/** Called by the child: carries out the parent's orders until the channel closes. */
+/** Runs in the child: executes the parent's orders until the channel closes. */
 export function runStoreMember(): void {
   const member = new StoreMember();
   serveOrders((order: Order) => member.carryOut(order));

@@ -1,6 +1,6 @@
 /**
- * Asks each node for a host name again and again, over kept HTTPS connections: `answers-program HOST CA-FILE ADDRESS…`.
- * It prints one `Answer` a line, and ends with its standard input.
+ * `answers-program HOST CA-FILE ADDRESS…` repeatedly requests a host name from each node, over keep-alive HTTPS connections. It
+ * prints one `Answer` per line, and exits when its standard input closes.
  */
 import { readFileSync } from 'node:fs';
 import { Agent, get } from 'node:https';
@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface Answer {
   readonly address: string;
-  /** The time since 1970. */
+  /** Unix time in milliseconds. */
   readonly atMs: number;
   /** The host name of the task that answered; empty when the request failed. */
   readonly task: string;

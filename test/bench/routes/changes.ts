@@ -1,4 +1,4 @@
-/** How soon every node acts on a change of a task or a route, as a client on the switch sees it. */
+/** Measures how soon every node applies a change of a task or a route, as seen by a client on the lab's switch. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -13,7 +13,7 @@ const program = fileURLToPath(new URL('answers-program.js', import.meta.url));
 /** The answers for one host name so far. */
 interface Watch {
   readonly answers: readonly Answer[];
-  /** Waits until each node has given such an answer, and returns when the last node gave its first one. */
+  /** Waits until each node has given a matching answer, and returns the time of the slowest node's first match. */
   readonly untilAll: (what: string, matches: (answer: Answer) => boolean) => Promise<number>;
 }
 
@@ -46,8 +46,8 @@ async function watching<T>(
 }
 
 /**
- * Scales `web` from one task to two and back. `addedMs`: from the node's report that the new task runs until it has answered through
- * every node. `removedMs`: from the request to scale down until the last answer of the removed task through any node.
+ * Scales `web` from one task to two and back. `addedMs` is the time from the report that the new task runs until it has answered
+ * through every node. `removedMs` is the time from the request to scale down until the removed task's last answer.
  */
 export function changeTask(
   cluster: RoutedCluster,
@@ -79,7 +79,7 @@ export function changeTask(
   });
 }
 
-/** Gives `web` these routes. Returns the ms from the request until every node has answered for the last one, which must be new. */
+/** Sets the routes of `web`. Returns the ms from the request until every node serves the last route, which must be new. */
 export function changeRoute(cluster: RoutedCluster, hosts: readonly string[]): Promise<number> {
   return watching(cluster, hosts.at(-1)!, async ({ untilAll }) => {
     const sentMs = await cluster.routeToWeb(hosts);

@@ -6,9 +6,10 @@ import type { Task } from '../../../proto/objects/objects.ts';
 import { condaPrograms } from '../../conda-programs.ts';
 import { clientOf } from '../../lab/cluster.ts';
 import { type BenchOptions, isTiny, sized } from '../bench-options.ts';
+import { usageOf } from '../host-usage.ts';
 import type { Side } from '../measured-cluster.ts';
 import type { Metric } from '../report.ts';
-import { type RoutedCluster, usageOf } from './routed-cluster.ts';
+import type { RoutedCluster } from './routed-cluster.ts';
 
 const traefik = join(condaPrograms, 'traefik');
 const proxies = {
@@ -26,7 +27,7 @@ interface Sample {
   readonly anonymous: number;
 }
 
-/** `host` is the route of the service `web`. */
+/** Measures both proxies under load. `host` is the host name that is routed to the service `web`. */
 export async function measureLoad(
   cluster: RoutedCluster,
   host: string,
@@ -38,7 +39,7 @@ export async function measureLoad(
   const traefikPid = hasPeer ? await startTraefik(cluster, host) : undefined;
   const sides: Side[] = hasPeer ? ['ours', 'peer'] : ['ours'];
   const samples = { ours: [] as Sample[], peer: [] as Sample[] };
-  // Run 0 warms up. The side that begins changes with each run.
+  // Run 0 is a warm-up. The two proxies take turns at going first.
   for (let run = isTiny ? 1 : 0; run <= runs; run += 1) {
     for (const side of run % 2 === 0 ? sides : [...sides].reverse()) {
       const sample = await load(cluster, host, side);
@@ -79,14 +80,14 @@ async function load(cluster: RoutedCluster, host: string, side: Side): Promise<S
   ]);
   const figure = (pattern: RegExp) => Number(pattern.exec(report)?.[1]);
   const requests = figure(/(\d+) requests in/);
-  // On a busy machine, the one second of the tiny size may not be enough for the handshakes.
+  // With --tiny, zero requests are accepted: on a busy machine, one second may not be enough for the TLS handshakes.
   if (/Socket errors|Non-2xx/.test(report) || !(requests > 0 || isTiny))
     throw new Error(`requests to ${program} failed:\n${report}`);
   const cpuMicros = (1000 * (usage().cpuMs - before.cpuMs)) / Math.max(1, requests);
   return { perSecond: figure(/Requests\/sec:\s*([\d.]+)/), cpuMicros, resident, anonymous };
 }
 
-/** Traefik runs with its defaults: no access log and no metrics. Like HAProxy, it sends to the tasks' addresses. Returns its pid. */
+/** Starts Traefik and returns its pid. By default it has no access log or metrics. Like HAProxy, it connects to tasks directly. */
 async function startTraefik(cluster: RoutedCluster, host: string): Promise<string> {
   const { first, certificateFile, keyFile } = cluster;
   const { port } = proxies.peer;

@@ -1,6 +1,6 @@
 /** A cluster in the lab with the nginx service `web`, whose routes have a wildcard certificate from a secret. */
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { formatRoutes, routeLabel } from '../../../proto/routes/route.ts';
 import { clientOf, formCluster } from '../../lab/cluster.ts';
@@ -11,7 +11,7 @@ import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
 export const boundMs = 120_000;
 export const hostName = (name: string | number) => `route-${name}.lab.test`;
 
-/** Each answer has 1 kB and begins with the container's host name. nginx logs nothing, and keeps its connections. */
+/** The nginx configuration: no logging, keep-alive, and 1 kB responses that begin with the container's host name. */
 const server = `server { listen 80; access_log off; keepalive_requests 100000000;
   location / { return 200 "$hostname ${'x'.repeat(1_000)}"; } }`;
 
@@ -29,7 +29,7 @@ export class RoutedCluster {
     this.keyFile = this.file('key.pem');
   }
 
-  /** A path that all hosts see, and that is removed with the lab. */
+  /** Returns a path that all hosts share. The file is removed with the lab. */
   file(name: string): string {
     return join('/var/lib', this.lab.name, name);
   }
@@ -44,7 +44,7 @@ export class RoutedCluster {
     await lab.allow(80, 443);
     await lab.script('image', 'nginx:lab', await realImage('nginx'));
     await formCluster(lab, lab.hosts.length);
-    // The load takes all CPU time of the machine that the hosts share.
+    // A long heartbeat keeps nodes from being marked down, because the load takes all CPU time that the hosts share.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     await this.onSwitch(
       ...'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=lab.test'.split(' '),
@@ -55,7 +55,7 @@ export class RoutedCluster {
     await first.shoalWithInput(server, 'config', 'create', 'server', '-');
   }
 
-  /** Returns when the tasks run. */
+  /** Creates the service `web`, and resolves when its tasks run. */
   async createWeb(host: string, replicas: number): Promise<void> {
     await create(
       this.first,
@@ -82,7 +82,7 @@ export class RoutedCluster {
     return this.#updateWeb((spec) => routesTo(spec, hosts));
   }
 
-  /** Returns when the request was sent, in ms since 1970. */
+  /** Updates `web`, and returns the Unix time in ms at which the request was sent. */
   async #updateWeb(change: (spec: ServiceSpec) => Partial<ServiceSpec>): Promise<number> {
     const { Spec, Version } = await serviceOf(this.first, 'web');
     const sentMs = Date.now();
@@ -105,41 +105,4 @@ export class RoutedCluster {
 function routesTo({ Labels }: ServiceSpec, hosts: readonly string[]): Pick<ServiceSpec, 'Labels'> {
   const routes = hosts.map((host) => ({ host, path: '', port: 80 }));
   return { Labels: { ...Labels, [routeLabel]: formatRoutes(routes) } };
-}
-
-export interface Usage {
-  readonly processes: number;
-  readonly cpuMs: number;
-  /** In MB. Pages that the processes share count for each of them. */
-  readonly resident: number;
-  /** In MB, without mapped files such as the program. */
-  readonly anonymous: number;
-}
-
-const tickMs = 10;
-
-/** What all processes of a program on the host use together. */
-export function usageOf(host: LabHost, program: string): Usage {
-  const namespace = readlinkSync(`/proc/${host.shoaldPids()[0]}/ns/pid`);
-  const processes = readdirSync('/proc').flatMap((pid) => {
-    try {
-      if (readlinkSync(`/proc/${pid}/ns/pid`) !== namespace) return [];
-      if (basename(readlinkSync(`/proc/${pid}/exe`)) !== program) return [];
-      const read = (name: string) => readFileSync(`/proc/${pid}/${name}`, 'utf8');
-      return [{ fields: read('stat').split(') ').at(-1)!.split(' '), status: read('status') }];
-    } catch {
-      // It is no process, or has ended.
-      return [];
-    }
-  });
-  const sum = (valueIn: (one: (typeof processes)[number]) => number) =>
-    processes.reduce((total, one) => total + valueIn(one), 0);
-  const megabytes = (field: string) =>
-    sum(({ status }) => Number(new RegExp(`${field}:\\s*(\\d+)`).exec(status)?.[1] ?? 0) / 1024);
-  return {
-    processes: processes.length,
-    cpuMs: sum(({ fields }) => (Number(fields[11]) + Number(fields[12])) * tickMs),
-    resident: megabytes('VmRSS'),
-    anonymous: megabytes('RssAnon'),
-  };
 }

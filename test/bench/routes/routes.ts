@@ -1,6 +1,6 @@
 /**
- * Routes on a cluster in the lab: HTTPS requests beside Traefik, the time that changes take with many routes, and whether
- * HAProxy runs without routes.
+ * Measures routes on a lab cluster: HTTPS throughput compared with Traefik, how long changes take with many routes, and whether
+ * HAProxy still runs when there are no routes.
  */
 import { existsSync } from 'node:fs';
 import type { Service } from '../../../proto/objects/objects.ts';
@@ -8,11 +8,12 @@ import { clientOf } from '../../lab/cluster.ts';
 import { labMissing, waitFor } from '../../lab/lab.ts';
 import { waitForRunning } from '../../lab/requests.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
+import { usageOf } from '../host-usage.ts';
 import { labUp } from '../measured-cluster.ts';
 import { type Metric, ownMetric } from '../report.ts';
 import { changeRoute, changeTask } from './changes.ts';
 import { measureLoad } from './load.ts';
-import { boundMs, hostName, RoutedCluster, usageOf } from './routed-cluster.ts';
+import { boundMs, hostName, RoutedCluster } from './routed-cluster.ts';
 
 const nodeCount = sized(3, 1);
 const serviceCount = sized(50, 2);
@@ -23,7 +24,7 @@ const taskLimitMs = 1_000;
 const allHosts = Array.from({ length: serviceCount * routesEach }, (_, at) => hostName(at));
 const hostsOf = (service: number) => allHosts.slice(service * routesEach, (service + 1) * routesEach);
 const urlOf = (host: string) => `https://${host}/`;
-/** One for each service, once the routes are spread. */
+/** One URL for each service, for use after the routes are spread over the services. */
 const someUrls = Array.from({ length: serviceCount }, (_, service) => urlOf(hostsOf(service).at(-1)!));
 
 export const routes: Bench = {
@@ -62,7 +63,7 @@ async function measure(options: BenchOptions): Promise<Metric[]> {
 
     const api = clientOf(cluster.first);
     for (const { ID } of await api.get<Service[]>('/services')) await api.delete(`/services/${ID}`);
-    // A process that stays is reported as a broken limit.
+    // A timeout is ignored here, because the bench reports a remaining HAProxy process as a broken limit.
     await waitFor('HAProxy to end', boundMs, () => processes().every((count) => count === 0)).catch(() => {});
     return [
       ...load,
@@ -75,7 +76,7 @@ async function measure(options: BenchOptions): Promise<Metric[]> {
   }
 }
 
-/** `hosts` are the routes of `web`. Each run replaces the last of them. */
+/** Measures how long changes take. `hosts` lists the routes of `web`, and each run replaces the last route. */
 async function measureChanges(
   cluster: RoutedCluster,
   layout: string,
@@ -83,7 +84,7 @@ async function measureChanges(
   { runs = defaultRuns, progress }: BenchOptions,
 ): Promise<Metric[]> {
   await cluster.waitUntilServed(someUrls);
-  // Nodes change their routes in alphabetical order, so this one is the slowest.
+  // Nodes update their routes in alphabetical order, so the last host name is the slowest.
   const watched = hosts.slice(0, -1).sort().at(-1)!;
   const samples = { added: [] as number[], removed: [] as number[], route: [] as number[] };
   for (let run = 1; run <= runs; run += 1) {

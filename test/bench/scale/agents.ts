@@ -1,7 +1,7 @@
 /**
- * A large cluster from its first node on: nodes join, get ten tasks each and rest; the leader is killed; a tenth of the
- * nodes is lost; one small service for each node doubles the tasks.
- * Managers are real daemons. Agents share processes and have simulated engines.
+ * Measures a large cluster in phases: nodes join, get ten tasks each and idle; the leader is killed; a tenth of the nodes is
+ * lost; one small service per node doubles the tasks. Managers are real daemons. Agents share processes and have simulated
+ * engines.
  */
 import type { ChildProcess } from 'node:child_process';
 import { getPriority, setPriority } from 'node:os';
@@ -24,9 +24,9 @@ const joinsAtOnce = 40;
 const servicesAtOnce = 50;
 const listings = 21;
 const lostShare = 0.1;
-/** V8 collects the garbage of a busy time during the first seconds at rest. */
+/** V8 collects the garbage of a busy phase during the first idle seconds. */
 const settleMs = sized(25_000, 0);
-/** Agents report the usage of their tasks once in this time. */
+/** Agents report the usage of their tasks once in this period. */
 const restMs = sized(60_000, 500);
 const boundMs = 600_000;
 
@@ -64,10 +64,10 @@ class Run {
   readonly #nodes: number;
   readonly #progress: BenchOptions['progress'];
   readonly #metrics: Metric[] = [];
-  /** The first process has the nodes that will be lost. */
+  /** The agent processes. The first process runs the nodes that the bench later kills. */
   readonly #processes: ChildProcess[] = [];
   #nodesToLose: readonly string[] = [];
-  /** Nodes that are rightly marked as down. */
+  /** Nodes whose agents were killed, and which should therefore be marked as down. */
   readonly #killed = new Set<string>();
   #leader: MeasuredDaemon;
 
@@ -83,7 +83,7 @@ class Run {
       await this.#join();
       await this.#timed('tasks-running', () => this.#deploy('large', 1));
       await delay(realClock, settleMs);
-      this.#record('leader-at-rest', '% of a core', (await percentOfCore([this.#leader], restMs))[0]!);
+      this.#record('leader-at-rest', '% of a core', await percentOfCore(this.#leader, restMs));
       this.#record('leader-memory', 'MB', this.#leader.memory().resident);
       if (this.#managers.length >= 3) await this.#killLeader();
       await this.#loseNodes();
@@ -100,13 +100,13 @@ class Run {
 
   async #join(): Promise<void> {
     const counts = [Math.ceil(this.#nodes * lostShare)];
-    // At least two more, so that the agents are not limited to one core.
+    // Uses at least two more processes, so that the agents are not limited to one core.
     const agentsPerProcess = Math.min(maxAgentsPerProcess, Math.ceil((this.#nodes - counts[0]!) / 2));
     for (let left = this.#nodes - counts[0]!; left > 0; left -= agentsPerProcess) {
       counts.push(Math.min(left, agentsPerProcess));
     }
     this.#processes.push(...(await Promise.all(counts.map(() => forkAgents()))));
-    // In a real cluster managers don't share their processors with thousands of agents.
+    // Lowers the agents' priority, because real managers don't share their processors with thousands of agents.
     for (const { pid } of this.#processes) setPriority(pid!, Math.min(19, getPriority() + 5));
     const { address } = this.#leader.process;
     const token = await this.#leader.joinToken('worker');
@@ -203,7 +203,7 @@ class Run {
 
   async #untilRunning(): Promise<void> {
     await waitClosely('all tasks to run', boundMs, async () => {
-      // Asking costs the leader time in proportion to the tasks.
+      // Polls larger clusters less often, because each poll costs the leader time in proportion to the number of tasks.
       await delay(realClock, this.#nodes / 10);
       const services = await this.#leader.api.get<{ ServiceStatus: ServiceStatus }[]>('/services', {
         status: 'true',
@@ -220,7 +220,7 @@ class Run {
     return new Set(this.#managers.flatMap((manager) => manager.markedDown()));
   }
 
-  /** Also records the leader's processor time, which depends less on how many cores the agents have. */
+  /** Times `action`, and also records the leader's CPU time, which depends less on how many cores the agents have. */
   async #timed(name: string, action: () => Promise<void>): Promise<void> {
     const [seconds, beforeMs] = [stopwatch(), this.#leader.processorMs()];
     await action();
@@ -234,7 +234,7 @@ class Run {
   }
 }
 
-/** Returns a function for the seconds since this call. */
+/** Starts a stopwatch. The returned function gives the elapsed seconds. */
 function stopwatch(): () => number {
   const startMs = performance.now();
   return () => (performance.now() - startMs) / 1000;

@@ -1,52 +1,115 @@
-/** What the daemons of a small cluster without tasks use of processor and memory. */
+/**
+ * Measures the CPU time and memory of a small cluster without tasks. Docker Swarm runs at the same time on other hosts
+ * of the same lab, so the ratios depend little on the machine's speed. A node of Shoal needs `dockerd` too, so both
+ * sides count it.
+ */
 import { realClock } from '../../../cli/runtime.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
+import { type LabHost, labMissing } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
-import { type Maximum, type Metric, ownMetric, repeated } from '../report.ts';
-import { type MeasuredDaemon, percentOfCore, withDaemons } from './measured-daemon.ts';
+import { usageOf } from '../host-usage.ts';
+import { labUp, MeasuredCluster, type Side } from '../measured-cluster.ts';
+import type { Limit, Metric } from '../report.ts';
 
-const counts = sized({ managers: 3, workers: 5 }, { managers: 2, workers: 1 });
-/** V8 returns the memory that the start needed only after some time at rest. */
-const settleMs = sized(30_000, 0);
-const measureMs = sized(30_000, 500);
+const { managers, workers } = sized({ managers: 3, workers: 2 }, { managers: 2, workers: 1 });
+/** V8 and Go release their startup memory only after some idle time. */
+const settleMs = sized(60_000, 0);
+/** The kernel counts CPU time in steps of 10 ms, and an idle worker needs several seconds for one step. */
+const measureMs = sized(120_000, 500);
+
+const roles = ['leader', 'follower', 'worker'] as const;
+type Role = (typeof roles)[number];
+
+/** The highest allowed ratios to Docker Swarm. */
+const limits: Record<Role, { percent: number; megabytes: number }> = {
+  leader: { percent: 2.6, megabytes: 2.7 },
+  follower: { percent: 2.6, megabytes: 2.7 },
+  worker: { percent: 1.3, megabytes: 2.8 },
+};
+
+/** The usage of one node during one run. */
+interface Sample {
+  readonly side: Side;
+  readonly role: Role;
+  readonly percent: number;
+  readonly megabytes: number;
+  readonly shoalPercent: number;
+  readonly shoalMegabytes: number;
+}
+
+type Figure = Exclude<keyof Sample, 'side' | 'role'>;
 
 export const idle: Bench = {
   name: 'idle',
-  description: `processor time and memory of ${counts.managers} managers and ${counts.workers} workers at rest`,
-  missing: () => undefined,
-  run: ({ runs = 1, progress }) =>
-    repeated(runs, () => withDaemons(counts, (daemons) => measure(daemons, progress))),
+  description: `CPU time and memory of ${managers} managers and ${workers} workers at rest; peer: Docker Swarm`,
+  missing: labMissing,
+  run: measure,
 };
 
-async function measure(
-  daemons: readonly MeasuredDaemon[],
-  progress: BenchOptions['progress'],
-): Promise<Metric[]> {
-  progress(`all nodes have joined; the result follows in ${(settleMs + measureMs) / 1000} s`);
-  await delay(realClock, settleMs);
-  const percents = await percentOfCore(daemons, measureMs);
-  const usages = daemons.map((daemon, at) => ({ percent: percents[at]!, ...daemon.memory() }));
-  const metricsOf = (
-    role: string,
-    some: typeof usages,
-    maximum?: { percent: Maximum; megabytes: Maximum },
-  ) => {
-    const samples = (field: keyof (typeof usages)[number]) => some.map((usage) => usage[field]);
-    return [
-      ownMetric(`${role}-processor`, '% of a core', samples('percent'), maximum?.percent),
-      ownMetric(`${role}-memory`, 'MB', samples('resident'), maximum?.megabytes),
-      ownMetric(`${role}-anonymous-memory`, 'MB', samples('anonymous')),
-    ];
+async function measure({ runs = 1, withPeer, progress }: BenchOptions): Promise<Metric[]> {
+  const sides: Side[] = withPeer ? ['ours', 'peer'] : ['ours'];
+  const size = managers + workers;
+  const lab = await labUp(sides.length * size);
+  try {
+    const clusters = sides.map(
+      (side, at) => new MeasuredCluster(side, lab, lab.hosts.slice(at * size, (at + 1) * size)),
+    );
+    for (const cluster of clusters) await cluster.form(managers);
+    progress(`all nodes have joined; the result follows in ${(settleMs + runs * measureMs) / 1000} s`);
+    await delay(realClock, settleMs);
+    const samples: Sample[] = [];
+    for (let run = 1; run <= runs; run += 1) {
+      samples.push(...(await Promise.all(clusters.map(measureCluster))).flat());
+    }
+    return roles.flatMap((role) => roleMetrics(role, samples));
+  } finally {
+    await lab.down();
+  }
+}
+
+async function measureCluster(cluster: MeasuredCluster): Promise<Sample[]> {
+  const { side, hosts } = cluster;
+  const leader = await cluster.leader(hosts[0]!);
+  return Promise.all(
+    hosts.map(async (host, at): Promise<Sample> => {
+      const [engine, shoal] = await Promise.all([
+        measureProgram(host, 'dockerd'),
+        measureProgram(host, 'node'),
+      ]);
+      return {
+        side,
+        role: host === leader ? 'leader' : at < managers ? 'follower' : 'worker',
+        percent: engine.percent + shoal.percent,
+        megabytes: engine.megabytes + shoal.megabytes,
+        shoalPercent: shoal.percent,
+        shoalMegabytes: shoal.megabytes,
+      };
+    }),
+  );
+}
+
+async function measureProgram(host: LabHost, program: string) {
+  const before = usageOf(host, program);
+  const startMs = performance.now();
+  await delay(realClock, measureMs);
+  const { cpuMs, resident } = usageOf(host, program);
+  return { percent: (100 * (cpuMs - before.cpuMs)) / (performance.now() - startMs), megabytes: resident };
+}
+
+function roleMetrics(role: Role, samples: readonly Sample[]): Metric[] {
+  const metric = (name: string, unit: string, ours: Figure, peer: Figure): Metric => {
+    const values = (side: Side, figure: Figure) =>
+      samples
+        .filter((sample) => sample.side === side && sample.role === role)
+        .map((sample) => sample[figure]);
+    return { name: `${role}-${name}`, unit, ours: values('ours', ours), peer: values('peer', peer) };
   };
+  const ratio = (atMost: number): Limit => ({ kind: 'ratio', atMost });
+  const { percent, megabytes } = limits[role];
   return [
-    ...metricsOf('leader', usages.slice(0, 1), {
-      percent: { limit: 1.6, target: 0.8 },
-      megabytes: { limit: 120, target: 80 },
-    }),
-    ...metricsOf('follower', usages.slice(1, counts.managers)),
-    ...metricsOf('worker', usages.slice(counts.managers), {
-      percent: { limit: 0.2, target: 0.1 },
-      megabytes: { limit: 115, target: 60 },
-    }),
+    { ...metric('processor', '% of a core', 'percent', 'percent'), limit: ratio(percent) },
+    { ...metric('memory', 'MB', 'megabytes', 'megabytes'), limit: ratio(megabytes) },
+    { ...metric('processor-without-engine', '% of a core', 'shoalPercent', 'percent'), target: ratio(1) },
+    { ...metric('memory-without-engine', 'MB', 'shoalMegabytes', 'megabytes'), target: ratio(1) },
   ];
 }

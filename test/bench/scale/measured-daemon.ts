@@ -1,4 +1,4 @@
-/** A shoald with a simulated engine, started as in production, and what it uses of processor and memory. */
+/** Starts shoald as in production, but with a simulated engine, and measures its CPU time and memory. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { ApiClient } from '../../../cli/client/api-client.ts';
@@ -39,7 +39,7 @@ export class MeasuredDaemon {
     return role === 'manager' ? JoinTokens.Manager : JoinTokens.Worker;
   }
 
-  /** The processor time of all its threads. /proc/PID/stat counts in steps of 10 ms, too coarse for a daemon at rest. */
+  /** Returns the CPU time of all threads of the daemon. /proc/PID/stat counts in steps of 10 ms, too coarse for an idle daemon. */
   processorMs(): number {
     const threads = `/proc/${this.process.pid}/task`;
     for (const thread of readdirSync(threads)) {
@@ -49,39 +49,35 @@ export class MeasuredDaemon {
           Number.parseInt(readFileSync(`${threads}/${thread}/schedstat`, 'utf8'), 10),
         );
       } catch {
-        // The thread has ended, and its last reading counts.
+        // The thread has exited, so its last reading is used.
       }
     }
     return [...this.#threadNanos.values()].reduce((sum, one) => sum + one, 0) / 1e6;
   }
 
-  /** Resident memory in MB: now, at its peak, and without mapped files such as Node's program. */
-  memory(): { resident: number; peak: number; anonymous: number } {
+  /** Returns the current and the peak resident memory in MB. */
+  memory(): { resident: number; peak: number } {
     const status = readFileSync(`/proc/${this.process.pid}/status`, 'utf8');
     const megabytes = (field: string) => Number(new RegExp(`${field}:\\s*(\\d+)`).exec(status)![1]) / 1024;
-    return { resident: megabytes('VmRSS'), peak: megabytes('VmHWM'), anonymous: megabytes('RssAnon') };
+    return { resident: megabytes('VmRSS'), peak: megabytes('VmHWM') };
   }
 
-  /** The nodes that it has marked as down. From its log, which also has those that came back. */
+  /** Returns the nodes that this daemon has marked as down. They are read from its log, so nodes that came back are included. */
   markedDown(): string[] {
     const lines = this.process.log.split('\n').slice(0, -1);
     return lines.filter((line) => line.includes('"node is down"')).map((line) => JSON.parse(line).node);
   }
 }
 
-/** The share of one core, in percent, that each daemon uses during the next `durationMs`. */
-export async function percentOfCore(
-  daemons: readonly MeasuredDaemon[],
-  durationMs: number,
-): Promise<number[]> {
-  const before = daemons.map((daemon) => daemon.processorMs());
+/** The share of one core, in percent, that the daemon uses during the next `durationMs`. */
+export async function percentOfCore(daemon: MeasuredDaemon, durationMs: number): Promise<number> {
+  const before = daemon.processorMs();
   const startMs = performance.now();
   await delay(realClock, durationMs);
-  const elapsedMs = performance.now() - startMs;
-  return daemons.map((daemon, at) => (100 * (daemon.processorMs() - before[at]!)) / elapsedMs);
+  return (100 * (daemon.processorMs() - before)) / (performance.now() - startMs);
 }
 
-/** Calls `measure` with a new cluster, which is removed afterwards, also at a signal. Its first daemon leads. */
+/** Calls `measure` with a new cluster, and removes the cluster afterwards or on a signal. The first daemon is the leader. */
 export async function withDaemons<T>(
   cluster: { readonly managers: number; readonly workers: number; readonly env?: Record<string, string> },
   measure: (daemons: readonly MeasuredDaemon[]) => Promise<T>,

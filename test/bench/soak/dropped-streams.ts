@@ -1,14 +1,14 @@
-/** Clients that ask a daemon for a stream and leave before its end. */
+/** Clients that request a stream from a daemon and disconnect early. */
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { connect } from 'node:net';
 import type { ApiClient } from '../../../cli/client/api-client.ts';
 
 export const moments = ['before', 'after'] as const;
-/** Whether the client leaves before or after the headers of the response. */
+/** Whether the client disconnects before or after the response headers. */
 export type Moment = (typeof moments)[number];
 
-/** What the requests refer to: a service, and one of its running tasks. */
+/** The service and the running task that the requests refer to. */
 export interface StreamTarget {
   readonly api: ApiClient;
   readonly service: string;
@@ -19,7 +19,7 @@ function head(request: string, ...headers: string[]): string {
   return [`${request} HTTP/1.1`, 'Host: shoal', ...headers, '', ''].join('\r\n');
 }
 
-/** Creates a command that runs until its input ends. Returns its path. */
+/** Creates an exec instance that runs until its input ends, and returns its API path. */
 async function createExec({ api, task }: StreamTarget): Promise<string> {
   const command = { Cmd: ['cat'], AttachStdin: true, AttachStdout: true };
   return `/exec/${(await api.post<{ Id: string }>(`/tasks/${task}/exec`, command)).Id}`;
@@ -48,7 +48,7 @@ export const streamRequests = {
 
 export type StreamKind = keyof typeof streamRequests;
 
-/** Sends `request` and closes the connection. Throws when it waited for the headers and they were those of an error. */
+/** Sends `request` and disconnects. When `moment` is after the response headers, it throws if they report an error. */
 export async function dropStream(socketPath: string, request: string, moment: Moment): Promise<void> {
   const connection = connect(socketPath);
   try {

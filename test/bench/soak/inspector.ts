@@ -17,7 +17,7 @@ export class Inspector {
 
   /** MB in use after a full garbage collection: V8's heap, and the buffers outside of it. */
   async memory(): Promise<{ heap: number; buffers: number }> {
-    // The second collection takes what finalizers of the first have released.
+    // The second collection frees what the first collection's finalizers have released.
     for (let round = 0; round < 2; round += 1) await this.#call('HeapProfiler.collectGarbage');
     const { result } = await this.#call('Runtime.evaluate', {
       expression: 'process.memoryUsage()',
@@ -27,7 +27,7 @@ export class Inspector {
     return { heap: heapUsed / 2 ** 20, buffers: arrayBuffers / 2 ** 20 };
   }
 
-  /** Writes a heap snapshot, which Chrome's developer tools can compare with another. */
+  /** Writes a heap snapshot, for comparison in Chrome's developer tools. */
   async saveHeap(path: string): Promise<void> {
     writeFileSync(path, '');
     await this.#call('HeapProfiler.takeHeapSnapshot', {}, (chunk) => appendFileSync(path, chunk));

@@ -1,6 +1,6 @@
 /**
- * Whether managers leak: stacks are deployed and removed thousands of times, while clients drop streams of logs, events
- * and commands. The cluster has its default settings. SHOAL_HEAP_SNAPSHOTS=DIRECTORY saves the heaps that are compared.
+ * Checks managers for leaks: stacks are deployed and removed thousands of times, while clients drop streams of logs, events and
+ * commands. The cluster has its default settings. SHOAL_HEAP_SNAPSHOTS=DIRECTORY saves the heaps that are compared.
  */
 import { join } from 'node:path';
 import { realClock } from '../../../cli/runtime.ts';
@@ -15,16 +15,16 @@ import { dropStream, moments, openFiles, type StreamKind, streamRequests } from 
 import { Inspector, inspectorEnv } from './inspector.ts';
 
 const deploys = sized(3_000, 24);
-/** Enough for every kind of stream on every manager, so that connections that are opened once and shared exist. */
+/** This many deploys use every kind of stream on every manager, so all shared connections are open before the measurement. */
 const warmUpDeploys = 18;
 const clients = 12;
-/** Each deploy drops one stream of each row. */
+/** Each deploy opens and abandons one stream from each row of this table. */
 const streamKinds: readonly (readonly StreamKind[])[] = [
   ['service logs', 'task logs'],
   ['events', 'overview'],
   ['exec output', 'hijacked exec', 'exec on a WebSocket'],
 ];
-/** A command that was created and never started keeps its connection for a minute. */
+/** This timeout exceeds a minute, because an exec that was created but never started keeps its connection that long. */
 const closeTimeoutMs = 90_000;
 
 type Managers = readonly MeasuredDaemon[];
@@ -48,7 +48,7 @@ async function measure(managers: Managers, progress: BenchOptions['progress']): 
   const half = async (name: string, first: number) => {
     await runDeploys(managers, first, deploys / 2, progress);
     const areClosed = async () => files().every((count, at) => count <= filesAtStart[at]!);
-    // Files that stay open break the limit below.
+    // A timeout is ignored here, because files that stay open are reported as a broken limit below.
     await waitFor('files to be closed', closeTimeoutMs, areClosed).catch(() => {});
     const open = files();
     const memory = await Promise.all(managers.map((manager) => memoryOf(manager, name)));
@@ -72,7 +72,7 @@ async function measure(managers: Managers, progress: BenchOptions['progress']): 
   ];
 }
 
-/** The managers run the tasks too, so that their agents are measured with them. */
+/** Lets the managers run tasks too, so that the measurement includes their agents. */
 async function activateNodes({ api }: MeasuredDaemon): Promise<void> {
   for (const { ID } of await api.get<ClusterNode[]>('/nodes')) {
     await retryOnConflict(async () => {
@@ -86,7 +86,7 @@ async function activateNodes({ api }: MeasuredDaemon): Promise<void> {
   }
 }
 
-/** The counts once they have not changed for a second. */
+/** Waits until the counts have been stable for a second, and returns them. */
 async function steady(read: () => number[]): Promise<number[]> {
   const before = read();
   await delay(realClock, 1_000);
@@ -101,7 +101,7 @@ async function memoryOf({ process: daemon }: MeasuredDaemon, name: string) {
   return memory;
 }
 
-/** Resolves when the tasks of all deploys are gone. */
+/** Runs the deploys, and resolves when all of their tasks are gone. */
 async function runDeploys(
   managers: Managers,
   first: number,
@@ -121,7 +121,7 @@ async function runDeploys(
   await waitFor('all tasks to be removed', 120_000, areGone);
 }
 
-/** Every stack has a new name, so that whatever is remembered by name or by id adds up. */
+/** Every stack has a new name, so that anything leaked per name or per id accumulates. */
 async function deployAndRemove(managers: Managers, number: number): Promise<void> {
   const { api, process: daemon } = managers[number % managers.length]!;
   const stack = `soak${number}`;

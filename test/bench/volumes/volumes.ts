@@ -1,6 +1,6 @@
 /**
- * Moves a volume between two workers, through their manager, on links of 1 Gbit/s. The peer is what users do without
- * Shoal: stop the service, copy with plain rsync (no TLS, no flush, no verification), and start it.
+ * Moves a volume between two workers, through their manager, on links of 1 Gbit/s. The baseline is what users do without Shoal:
+ * stop the service, copy with plain rsync (no TLS, no flush, no verification), and start the service.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,17 +14,17 @@ import { labUp } from '../measured-cluster.ts';
 import { type Metric, ownMetric } from '../report.ts';
 import { limitLinks, markedDown, secondsOf, watchMemory } from '../transfers.ts';
 
-/** Of 1 MB each, in directories of 100. */
+/** Number of 1 MB files, with 100 per directory. */
 const largeFiles = sized(2_000, 100);
-/** Of 1 KB each, in directories of 1,000. */
+/** Number of 1 KB files, with 1,000 per directory. */
 const smallFiles = sized(200_000, 2_000);
 const defaultRuns = 3;
 const rsyncPort = 873;
 const boundMs = 900_000;
 
 /**
- * The longest gap between the times in `beats` is the time without the service. It rewrites 1 % of the files when it is
- * told to stop, so that no pass before the last one can have copied them.
+ * The service's script. The longest gap between the timestamps in `beats` is the downtime. When the service is stopped, it
+ * rewrites 1 % of the files, so that only the last pass can copy them.
  */
 const service = `
   trap 'for file in /data/*/f00; do head -c 1000000 /dev/urandom > $file; done; exit 0' TERM
@@ -73,7 +73,7 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
       ownMetric('nodes-marked-down', 'nodes', [await markedDown(lab.host(1), since)], 0),
     ];
   } finally {
-    // Removing this many files can take longer than the lab's script may.
+    // Keeps the files here, because removing so many could exceed the timeout of the lab's script.
     await lab.script('down', '--keep');
     rmSync(join('/var/lib', lab.name), { recursive: true, force: true });
     await lab.down();
@@ -149,7 +149,7 @@ class MovingCluster {
     );
   }
 
-  /** The time that `work` returns, and for how long the service was down meanwhile. */
+  /** Returns the duration that `work` reports, and the service's downtime during `work`. */
   async withDowntime(work: () => Promise<number>): Promise<Sample> {
     const beats = () =>
       readFileSync(join(directoryOf(this.#workers[0], 'data'), 'beats'), 'utf8')
@@ -166,13 +166,13 @@ class MovingCluster {
     return { seconds, downtime: Math.max(...times.slice(1).map((time, at) => time - times[at]!)) };
   }
 
-  /** Returns the seconds until the operation has ended. */
+  /** Moves the volume, and returns how many seconds the move took. */
   async move(name: string): Promise<number> {
     const client = clientOf(this.#manager);
     const inspect = () => client.get<InspectedVolume>(`/swarm/volumes/${name}`);
     const seconds = await secondsOf(async () => {
       await client.post(`/swarm/volumes/${name}/move`, { Node: this.#workers[1].name });
-      // Seldom, so that the requests take little of the CPU time that is measured.
+      // Polls rarely, so that the requests add little to the measured CPU time.
       while ((await inspect()).Operation) await new Promise((resolve) => setTimeout(resolve, 200));
     });
     const { Outcome } = await inspect();
@@ -181,7 +181,7 @@ class MovingCluster {
     return seconds;
   }
 
-  /** Returns the seconds of rsync alone. The service starts on its old node, which takes as long as on another one. */
+  /** Runs the baseline and returns the seconds of rsync alone. The service restarts on its old node, which is as fast as any other. */
   async stopCopyStart(): Promise<number> {
     const [owner, other] = this.#workers;
     await this.#scale(0);
@@ -196,14 +196,14 @@ class MovingCluster {
     return seconds;
   }
 
-  /** Without the command line client, whose start would count as downtime. */
+  /** Calls the API directly, because the CLI's startup would count as downtime. */
   async #scale(Replicas: number): Promise<void> {
     const { Spec, Version } = await serviceOf(this.#manager, 'db');
     const spec = { ...Spec, Mode: { Replicated: { Replicas } } };
     await clientOf(this.#manager).post('/services/db/update', spec, { version: String(Version.Index) });
   }
 
-  /** Each run starts with the same free space and no unwritten data. */
+  /** Cleans up, so that each run starts with the same free space and no unwritten data. */
   async #cleanUp(): Promise<void> {
     const other = this.#workers[1];
     const names = await waitClosely('the former data to be an old copy', boundMs, async () => {

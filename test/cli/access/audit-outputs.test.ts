@@ -1,4 +1,4 @@
-/** The parts of the audit log that talk to the host: the uid of local clients, and syslog servers. */
+/** Tests the parts of the audit log that depend on the host: the uid of local clients, and syslog servers. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createSocket } from 'node:dgram';
@@ -41,13 +41,13 @@ describe('audit log: the uid of a local client', () => {
 
   const visit = () => once(connect(join(folder, 'socket')).resume(), 'close');
 
-  it('is found by one process for 100 clients that have left before the answer', async () => {
+  it('is looked up by a single process for 100 clients that disconnect before the response', async () => {
     await Promise.all(Array.from({ length: 100 }, visit));
     assert.deepEqual(await Promise.all(names), Array(100).fill(own));
     assert.equal(started().length, 1);
   });
 
-  it('is that of each client when users alternate', async function () {
+  it('is correct for each client when different users connect alternately', async function () {
     if (process.getuid!() !== 0) this.skip();
     chmodSync(folder, 0o711);
     chmodSync(join(folder, 'socket'), 0o666);
@@ -58,7 +58,7 @@ describe('audit log: the uid of a local client', () => {
     assert.deepEqual(await Promise.all(names), ['uid 4321', 'uid 0', 'uid 2000000000']);
   });
 
-  it('is found again after that process was killed', async () => {
+  it('is still found after the lookup process was killed', async () => {
     await visit();
     await names[0];
     process.kill(Number(started()[0]));
@@ -76,7 +76,7 @@ describe('audit log: the uid of a local client', () => {
   });
 });
 
-describe('audit log: a syslog server', () => {
+describe('audit log: output to a syslog server', () => {
   let port: number;
   let received: string;
   let logged: string[];
@@ -119,7 +119,7 @@ describe('audit log: a syslog server', () => {
   const arrival = (id: string) => waitFor(`record ${id}`, 10_000, () => ids().includes(id));
 
   for (const protocol of ['tcp', 'udp'] as const) {
-    it(`over ${protocol} gets every record in order, also the first after its restart`, async () => {
+    it(`delivers every record in order over ${protocol}, including the first after the server restarts`, async () => {
       const write = open(protocol);
       await servers[protocol]();
       write('e1');
@@ -132,7 +132,7 @@ describe('audit log: a syslog server', () => {
       assert.match(received, /^<86>1 \d{4}-\S+Z \S+ shoal-audit - - - \{"ID":"e1"\}/);
     });
 
-    it(`over ${protocol} that is down has its records in the daemon's log`, async () => {
+    it(`falls back to the daemon's log while the ${protocol} server is down`, async () => {
       const write = open(protocol);
       for (const id of ['e1', 'e2']) write(id);
       await waitFor('the errors', 10_000, () => logged.length >= 2);
@@ -143,7 +143,7 @@ describe('audit log: a syslog server', () => {
     });
   }
 
-  it("that resets the connection has the record in the daemon's log", async () => {
+  it('falls back to the daemon’s log when the server resets the connection', async () => {
     await servers.tcp((connection) => connection.once('data', () => connection.resetAndDestroy()));
     open('tcp')('e1');
     await waitFor('the error', 10_000, () => logged.length > 0);

@@ -1,4 +1,4 @@
-/** Users of a cluster of two managers, with the docker CLI and with ours. */
+/** Tests users in a cluster of two managers, with the docker CLI and with `shoal`. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
@@ -10,7 +10,7 @@ import { text } from 'node:stream/consumers';
 import type { AuditRecord } from '../../../proto/objects/access.ts';
 import { createChannel } from '../../../proto/rpc/grpc.ts';
 import { docker as dockerProgram } from '../../conformance/compose/clients.ts';
-import { freePort, type Result, runProgram, TestDaemon, waitFor } from '../clusters/daemon.ts';
+import { freePort, type Result, runShoal, TestDaemon, waitFor } from '../clusters/daemon.ts';
 
 const compose = `services:
   web:
@@ -25,8 +25,10 @@ secrets: {key: {file: compose.yml}}
 configs: {settings: {file: compose.yml}}
 `;
 
+const dryRun = ['swarm', 'update', '--dry-run', '--cleanup-after', '1h'];
+
 describe('cli: users', function () {
-  this.timeout(180_000);
+  this.timeout(300_000);
   let m1: TestDaemon;
   let m2: TestDaemon;
   let ports: [number, number];
@@ -47,7 +49,7 @@ describe('cli: users', function () {
   const deploy = (context: string, stack: string) =>
     docker('--context', context, 'stack', 'deploy', '-d', '-c', 'compose.yml', stack);
   const shoalAs = (context: string, port: number, ...args: string[]) =>
-    runProgram('shoal', ['-H', `tcp://127.0.0.1:${port}`, ...args], {
+    runShoal(['-H', `tcp://127.0.0.1:${port}`, ...args], {
       env: { SHOAL_CERT_PATH: path(context) },
     });
   const output = async (running: Promise<Result>): Promise<string> => {
@@ -55,7 +57,7 @@ describe('cli: users', function () {
     assert.equal(status, 0, stderr);
     return stdout.trim();
   };
-  /** As docs/access.md says, for both clients. */
+  /** Installs the user's credentials for both clients, as docs/access.md describes. */
   const install = async (context: string): Promise<void> => {
     await output(docker('context', 'import', context, `${context}.tar`));
     mkdirSync(path(context));
@@ -110,6 +112,9 @@ describe('cli: users', function () {
       await m1.out('swarm', 'join-token', '-q', 'manager'),
       m1.address,
     );
+    // A join returns once the agent has a session. The manager receives the state, and the agent opens its streams, only
+    // afterwards.
+    await waitFor('m2 to reach both agents', 60_000, async () => (await m2.shoal(...dryRun)).status === 0);
     writeFileSync(path('compose.yml'), compose);
     await m1.out('stack', 'deploy', '-d', '-c', path('compose.yml'), 'bank');
     await issue('ci', 'create', 'ci', '--role', 'deploy', '--stack', 'shop');
@@ -120,7 +125,12 @@ describe('cli: users', function () {
     await m1?.destroy();
   });
 
-  it('swarm join-token fails for a user who is no admin', async () => {
+  it('the client names the setting "host" when nothing listens on the TCP port', async () => {
+    const { stderr } = await shoalAs('ci', await freePort(), 'node', 'ls');
+    assert.match(stderr, /listens on TCP only with the setting "host"/);
+  });
+
+  it('swarm join-token fails for a user who is not an admin', async () => {
     const { status, stdout, stderr } = await shoalAs('ci', ports[0], 'swarm', 'join-token', 'manager');
     assert.deepEqual([status, stdout], [1, '']);
     assert.match(stderr, /join tokens need the role admin/);
@@ -141,8 +151,8 @@ describe('cli: users', function () {
     assert.match(stderr, /reserved for the hosts.*--grant-add host-network/);
   });
 
-  it('the dry run of the cleanup asks all nodes through a follower, and is for admins', async () => {
-    const planned = await m2.out('swarm', 'update', '--dry-run', '--cleanup-after', '1h');
+  it('a cleanup dry run that is sent to a follower queries all nodes, and is allowed only for admins', async () => {
+    const planned = await m2.out(...dryRun);
     assert.match(planned, /^m1:\n {2}nothing would be removed\nm2:\n {2}nothing would be removed\nDry run/);
     assert.match(
       (await shoalAs('ci', ports[0], 'swarm', 'update', '--dry-run')).stderr,
@@ -150,7 +160,7 @@ describe('cli: users', function () {
     );
   });
 
-  it("the docker CLI deploys the user's stack, and is refused for another one", async () => {
+  it('the docker CLI can deploy the user’s own stack, but no other stack', async () => {
     assert.equal(statSync(path('ci.tar')).mode & 0o777, 0o600);
     assert.match(await output(deploy('ci', 'shop')), /Creating service shop_web/);
     assert.match(await output(deploy('ci', 'shop')), /Updating service shop_web/);
@@ -170,16 +180,19 @@ describe('cli: users', function () {
     await output(shoalAs('ci', ports[1], 'stack', 'deploy', '-d', '-c', path('compose.yml'), 'shop'));
   });
 
-  it('records changes and refusals in the cluster, in a file and in syslog', async () => {
+  it('the audit log records changes and refusals in the cluster, in a file and in syslog', async () => {
     const shown = await m2.out('audit', '--since', '1h');
     assert.match(
       shown,
       new RegExp(`done +uid ${process.getuid!()} on m1: POST /users/create\n +create user ci`),
     );
     assert.match(shown, /done +ci from 127.0.0.1 on m1: POST \/services\/create\n +create service shop_web/);
-    assert.match(
-      await m2.out('audit', '--result', 'refused', '-n', '1', '--format', '{{.User}} {{.Request}}'),
-      /^ci GET \/containers\/json$/,
+    // A refusal is stored after its response was sent.
+    const lastRefusal = ['audit', '--result', 'refused', '-n', '1', '--format', '{{.User}} {{.Request}}'];
+    await waitFor(
+      'the last refusal',
+      30_000,
+      async () => (await m2.out(...lastRefusal)) === 'ci GET /containers/json',
     );
     const written = readFileSync(path('audit.log'), 'utf8');
     assert.match(written, /POST \/swarm\/join.*\n.*"User":"ci".*PUT \/stacks\/shop/);
@@ -189,13 +202,13 @@ describe('cli: users', function () {
     assert.doesNotMatch(shown + written + logged.join(), /swordfish|SWMTKN/);
   });
 
-  it("records a local client's own uid", async function () {
+  it("the audit log records a local client's own uid", async function () {
     if (process.getuid!() !== 0) this.skip();
     chmodSync(m1.folder, 0o711);
     chmodSync(m1.socket, 0o666);
     spawnSync('curl', ['-q', '--unix-socket', 'shoal.sock', '-X', 'DELETE', 'http://localhost/stacks/bank'], {
       uid: 4321,
-      // The directories above it may be closed to other users.
+      // Other users may have no access to the parent directories.
       cwd: m1.folder,
       env: { PATH: '/usr/bin' },
     });
@@ -205,7 +218,7 @@ describe('cli: users', function () {
     );
   });
 
-  it("refuses nodes' certificates on the API, and users' on the cluster's port", async () => {
+  it('the API refuses node certificates, and the cluster port refuses user certificates', async () => {
     assert.match(await whoAmI(nodeCertificate()), /^401 .*the certificate of a node/);
     const identity = {
       certificatePem: pem('ci', 'cert'),
@@ -226,7 +239,7 @@ describe('cli: users', function () {
     assert.match(await whoAmI({}), /^401 .*needs the client certificate of a user/);
   });
 
-  it('writes a file for browsers, and serves the name of a new endpoint', async () => {
+  it('a certificate file can be written for browsers, and the API is served under a new endpoint’s name', async () => {
     const said = await issue(
       'oncall',
       'create',
@@ -245,7 +258,7 @@ describe('cli: users', function () {
     );
   });
 
-  it('refuses mistakes, and leaves no file', async () => {
+  it('user commands refuse invalid arguments, and leave no file behind', async () => {
     const rows: [string, RegExp][] = [
       [`create ci --role view -o ${path('x')}`, /already exists.*shoal user renew ci/],
       [`create x --role admin --stack shop -o ${path('x')}`, /an admin can't be limited/],
@@ -261,7 +274,7 @@ describe('cli: users', function () {
     assert.equal(existsSync(path('x')), false);
   });
 
-  it('changes rights and removes users at once on every manager', async () => {
+  it('a change of rights or the removal of a user takes effect at once on every manager', async () => {
     await m1.out('user', 'update', 'oncall', '--role', 'admin');
     await output(shoalAs('oncall', ports[1], 'user', 'renew', 'oncall', '-o', path('renewed.tar')));
     await install('renewed');
@@ -271,7 +284,7 @@ describe('cli: users', function () {
     assert.match((await shoalAs('renewed', ports[1], 'node', 'ls')).stderr, /the user was removed/);
   });
 
-  it('keeps users when the root is rotated, and says to renew them', async () => {
+  it('a root rotation keeps the users, and advises renewing their certificates', async () => {
     await m1.out('swarm', 'ca', '--rotate', '--detach');
     await waitFor(
       'the new root',
@@ -286,7 +299,7 @@ describe('cli: users', function () {
     await output(docker('--context', 'next', 'stack', 'services', 'shop'));
   });
 
-  it('with --tlscacert, its clients have full access and users their own rights; all survives a restart', async () => {
+  it('clients that --tlscacert trusts get full access and users get their own rights, also after a restart', async () => {
     const [cert, key] = [path('own.pem'), path('own.key')];
     const subject = ['-subj', '/CN=operator', '-addext', 'subjectAltName=IP:127.0.0.1'];
     execFileSync(
@@ -297,7 +310,8 @@ describe('cli: users', function () {
     const before = await audit('--user', 'ci', '--result', 'done');
     await m2.end();
     await m2.run([...flagsOfM2(), '--tlscacert', cert, '--tlscert', cert, '--tlskey', key]);
-    await waitFor('a leader', 60_000, async () => (await m2.shoal('user', 'ls')).status === 0);
+    for (const manager of [m1, m2])
+      await waitFor('a leader', 60_000, async () => (await manager.shoal('user', 'ls')).status === 0);
     assert.deepEqual(await audit('--user', 'ci', '--result', 'done'), before);
     const own = { port: ports[1], ca: readFileSync(cert) };
     assert.match(

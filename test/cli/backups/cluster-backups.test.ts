@@ -1,10 +1,10 @@
-/** The backup target's settings and the cluster's own backups, with real daemons and restic. */
+/** Tests the backup target's settings and the cluster's own backups, with real daemons and restic. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isInstalled } from '../../conda-programs.ts';
 import { damagePacks } from '../../proto/backup/test-repository.ts';
-import { type Result, runProgram, TestDaemon, waitFor } from '../clusters/daemon.ts';
+import { type Result, runShoal, TestDaemon, waitFor } from '../clusters/daemon.ts';
 
 const keys = 'RESTIC_PASSWORD=restic-hunter2\nSHOAL_BACKUP_KEY=cluster-hunter2\n';
 
@@ -33,12 +33,12 @@ describe('backups of the cluster in a backup target', function () {
 
   after(() => Promise.all([first?.destroy(), second?.destroy()]));
 
-  it('checks the secret when the target is set, and names the keys to keep', async () => {
+  it('setting the target validates the backup secret, and names the keys that the user must keep', async () => {
     const set = () => first.shoal('swarm', 'update', '--backup-target', target, '--backup-secret', 'backup');
     await refused(first.shoal('backup', 'upload'), /no backup target: .*shoal swarm update --backup-target/);
     await refused(set(), /secret backup for backups does not exist/);
     await first.shoalWith('restic-hunter2', 'secret', 'create', 'backup', '-');
-    await refused(set(), /must have lines NAME=value/);
+    await refused(set(), /Each line must be NAME=value/);
     await first.out('secret', 'update', 'backup', envFile);
     assert.match(
       (await set()).stdout,
@@ -46,7 +46,7 @@ describe('backups of the cluster in a backup target', function () {
     );
   });
 
-  it('keeps the secret valid while it is in use', async () => {
+  it('the backup secret can’t be removed or made invalid while it is in use', async () => {
     const stack = `services: { a: { image: nginx, secrets: [b] } }\nsecrets: { b: { name: backup, file: ${envFile} } }`;
     await Promise.all([
       refused(first.shoalWith(stack, 'stack', 'deploy', '-c', '-', 'other'), /secret backup already exists/),
@@ -56,7 +56,7 @@ describe('backups of the cluster in a backup target', function () {
     ]);
   });
 
-  it('shows a failing schedule in doctor and the metrics until a run succeeds', async () => {
+  it('doctor and the metrics show a failing schedule until a run succeeds', async () => {
     await first.out('swarm', 'update', '--backup-schedule', '* * * * * *');
     await waitFor('the failure', 30_000, async () =>
       /^shoal_backup_overdue\{of="cluster".*\} 1$/m.test(await metrics()),
@@ -77,13 +77,13 @@ describe('backups of the cluster in a backup target', function () {
     assert.doesNotMatch(first.log, /hunter2/);
   });
 
-  it('finds damage with a scheduled check, and reports it until the advised repair has run', async () => {
+  it('damage that a scheduled check finds is reported until the advised repair has run', async () => {
     await refused(
       first.shoal('swarm', 'update', '--backup-check', 'often'),
-      /shoal.backup.check must be the five fields/,
+      /shoal.backup.check must be five cron fields/,
     );
     await first.out('swarm', 'update', '--backup-check', '* * * * * *');
-    // It waits for a scheduled run that is still in progress.
+    // The command waits for a scheduled run that is still in progress.
     assert.match(await first.out('backup', 'upload', '--check'), /The repository of the cluster is intact/);
     damagePacks(join(target, 'cluster'), 1500);
     await waitFor('a check without a backup', 60_000, async () =>
@@ -105,13 +105,13 @@ describe('backups of the cluster in a backup target', function () {
     assert.doesNotMatch((await first.shoal('doctor')).stdout, /backup/);
   });
 
-  it('fetches the backup without a cluster, and restores it with the same file of keys', async () => {
+  it('a backup can be fetched without a cluster, and restored with the same file of keys', async () => {
     await first.end();
     const file = join(second.folder, 'cluster.backup');
     const from = ['--target', target, '--env-file', envFile];
-    const listed = await runProgram('shoal', ['backup', 'snapshots', ...from]);
+    const listed = await runShoal(['backup', 'snapshots', ...from]);
     const [, id = ''] = /^([\da-f]{8}) .* first/m.exec(listed.stdout) ?? assert.fail(listed.stderr);
-    assert.equal((await runProgram('shoal', ['backup', 'fetch', file, '--snapshot', id, ...from])).status, 0);
+    assert.equal((await runShoal(['backup', 'fetch', file, '--snapshot', id, ...from])).status, 0);
     assert.ok(readFileSync(file).length > 1000);
     // Workers know the restic password.
     await refused(

@@ -6,11 +6,11 @@ import { join } from 'node:path';
 import { ApiClient, parseHost } from '../../../cli/client/api-client.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
-/** It keeps running when the daemon closes the connection. */
-const relayOf020 = `-e "const socket = require('net').connect({ path: process.env.SHOAL_HOST.slice(7), allowHalfOpen: true });
+/** A relay that keeps running when the daemon closes the connection. */
+const lateRelay = `-e "const socket = require('net').connect({ path: process.env.SHOAL_HOST.slice(7), allowHalfOpen: true });
 process.stdin.pipe(socket).pipe(process.stdout)"`;
 
-for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
+for (const way of ['a local socket', 'ssh', 'ssh with a relay that reports a closed connection late']) {
   describe(`client: the connection over ${way}`, function () {
     this.timeout(60_000);
     const { PATH } = process.env;
@@ -33,7 +33,7 @@ for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
       });
       daemon.on('connection', () => connections++);
       await new Promise<void>((resolve) => daemon.listen(socket, resolve));
-      process.env.PATH = new StandInSsh(folder, socket, way === 'ssh' ? undefined : relayOf020).path;
+      process.env.PATH = new StandInSsh(folder, socket, way === 'ssh' ? undefined : lateRelay).path;
       client = new ApiClient(
         parseHost(way.startsWith('ssh') ? standInHost : `unix://${socket}`, undefined)!,
         '',
@@ -46,7 +46,7 @@ for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
       rmSync(folder, { recursive: true });
     });
 
-    it('gives up a request at its time limit, and goes on with the next one', async () => {
+    it('aborts a request at its timeout, and still serves the next request', async () => {
       await client.get('/a');
       await assert.rejects(client.getWithin(100, '/stream', {}), { code: 'timeout' });
       assert.deepEqual(await client.getWithin(50_000, '/b', {}), {});
@@ -56,7 +56,7 @@ for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
       );
     });
 
-    it('is kept, and is replaced when the daemon has closed it', async () => {
+    it('is reused, and is replaced when the daemon has closed it', async () => {
       await client.get('/a');
       await client.post('/b', {});
       assert.equal(connections, 1);
@@ -67,14 +67,14 @@ for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
       assert.deepEqual(requests, ['GET /a', 'POST /b', 'GET /c', 'POST /d']);
     });
 
-    it('does not hold up requests while it carries a stream', async () => {
+    it('does not block other requests while a stream is open', async () => {
       const stream = await client.open('GET', '/stream');
       assert.deepEqual(await client.get('/a'), {});
       stream.destroy();
     });
 
-    // The older relay leaves the client waiting.
-    if (way.endsWith('0.2.0')) return;
+    // The relay that exits late would leave the client waiting.
+    if (way.endsWith('late')) return;
     it('does not repeat a write that got no response', async () => {
       await client.get('/a');
       await assert.rejects(client.post('/dropped', {}), { code: 'unavailable' });

@@ -22,13 +22,13 @@ describe('detach keys', () => {
       assert.throws(() => parseDetachKeys(bad), /invalid detach keys/);
   });
 
-  it('detach when they are typed in a row, however the chunks are cut', async () => {
+  it('detach when they are typed in sequence, however the input is split into chunks', async () => {
     assert.deepEqual(await filtered('', ['ab\x10', '\x11']), { passed: 'ab', detached: 1 });
     assert.deepEqual(await filtered('', ['\x10a\x10\x10\x11']), { passed: '\x10a\x10', detached: 1 });
     assert.deepEqual(await filtered('', ['\x11\x10']), { passed: '\x11\x10', detached: 0 });
   });
 
-  it('change no other input', () =>
+  it('leave all other input unchanged', () =>
     fc.assert(
       fc.asyncProperty(
         fc.array(fc.string({ maxLength: 4, unit: fc.constantFrom('p', 'q', 'x') })),

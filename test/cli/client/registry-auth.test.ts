@@ -26,7 +26,7 @@ describe('cli: credentials of registries', () => {
   };
   const auth = Buffer.from('ann:a:b').toString('base64');
 
-  it('are those of the image’s registry, and none without a login', () => {
+  it('come from the image’s registry, and are absent without a login', () => {
     assert.equal(headerOf('web:1'), undefined, 'there is no file');
     configure({ auths: { 'https://index.docker.io/v1/': { auth }, 'r.test:5000': { identitytoken: 't' } } });
     const hub = { username: 'ann', password: 'a:b', serveraddress: 'https://index.docker.io/v1/' };
@@ -45,7 +45,7 @@ describe('cli: credentials of registries', () => {
     }
   });
 
-  it('are found under a key that is a URL, and the exact key comes first', () => {
+  it('are found under a key in URL form, but an exact key takes precedence', () => {
     const ann = { username: 'ann', password: 'a:b', serveraddress: 'r.test' };
     for (const key of ['https://r.test/v2/', 'http://r.test', 'r.test/v1/']) {
       configure({ auths: { [key]: { auth } } });
@@ -56,7 +56,7 @@ describe('cli: credentials of registries', () => {
     assert.deepEqual(headerOf('r.test/web'), ann);
   });
 
-  it('come from DOCKER_AUTH_CONFIG first, and from the file for other registries', () => {
+  it('come from DOCKER_AUTH_CONFIG first, and from the config file for other registries', () => {
     environment.DOCKER_AUTH_CONFIG = JSON.stringify({ auths: { 'r.test': { auth } } });
     const ann = { username: 'ann', password: 'a:b', serveraddress: 'r.test' };
     assert.deepEqual(headerOf('r.test/web'), ann, 'there is no file');
@@ -66,7 +66,7 @@ describe('cli: credentials of registries', () => {
     assert.deepEqual(warnings, []);
   });
 
-  it('come from the file when DOCKER_AUTH_CONFIG is invalid, with a warning that does not quote it', () => {
+  it('come from the config file when DOCKER_AUTH_CONFIG is invalid, and the warning does not quote the variable’s value', () => {
     environment.DOCKER_AUTH_CONFIG = 'hush';
     configure({ auths: { 'r.test': { auth } } });
     assert.notEqual(headerOf('r.test/web'), undefined);
@@ -74,7 +74,7 @@ describe('cli: credentials of registries', () => {
     assert.doesNotMatch(warnings.join(), /hush/);
   });
 
-  it('cause one warning for each registry without a login', () => {
+  it('one warning is printed for each registry without a login', () => {
     const headerOfImage = headers();
     for (const image of ['r.test/web', 'r.test/db', 'nginx']) assert.deepEqual(headerOfImage(image), {});
     assert.equal(warnings.length, 2);
@@ -82,7 +82,7 @@ describe('cli: credentials of registries', () => {
     assert.match(warnings[1]!, /no login for Docker Hub .*"docker login"/);
   });
 
-  it('come from the helper that the file names, for one registry or for all', () => {
+  it('come from the credential helper that the config file names, for one registry or for all', () => {
     configure({ credsStore: 'all', credHelpers: { 'ecr.test': 'one' } });
     const say = (name: string) =>
       `[ "$1" = get ] && read url; printf '{"ServerURL":"%s","Username":"${name}","Secret":"of %s"}' "$url" "$url"`;
@@ -94,7 +94,7 @@ describe('cli: credentials of registries', () => {
     assert.deepEqual(headerOf('r.test/web:1'), other);
   });
 
-  it('are none if the helper has none; its errors name the helper', () => {
+  it('are absent when the credential helper has none, and errors of the helper include its name', () => {
     configure({ credsStore: 'keys' });
     assert.throws(
       () => headerOf('web'),

@@ -13,7 +13,7 @@ describe('the client, while a request has no response', () => {
   let server: Server;
   let client: ApiClient;
   let printed: string[];
-  /** Emits each request's response under the request's path. */
+  /** Emits an event for each request. The event's name is the request's path, and its argument is the response object. */
   const requests = new EventEmitter();
   const timers = new Set<() => void>();
   const clock: Clock = {
@@ -41,7 +41,7 @@ describe('the client, while a request has no response', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('says that it waits when a ping has no response either, and keeps waiting', async () => {
+  it('reports that it is waiting when a ping also gets no response, and keeps waiting', async () => {
     const result = client.get('/nodes');
     const response = await next('/nodes');
     fireTimers();
@@ -78,7 +78,7 @@ describe('the client, while a request has no response', () => {
     assert.equal(timers.size, 0);
     const failed = client.get('/nodes');
     (await next('/nodes')).destroy();
-    // The first attempt used the kept connection, so the read is sent again.
+    // The first attempt used the keep-alive connection, so the client retries the read.
     (await next('/nodes')).destroy();
     await assert.rejects(failed, /cannot connect/);
     assert.equal(timers.size, 0);

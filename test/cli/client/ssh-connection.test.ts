@@ -6,7 +6,7 @@ import { runProgram, TestDaemon } from '../clusters/daemon.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
 describe('client: a daemon on another machine, through ssh', () => {
-  it('reads its address, and takes nothing for an option of ssh', () => {
+  it('parses the address, and never lets ssh interpret part of it as an option', () => {
     const read = (text: string) => parseHost(text, undefined);
     assert.deepEqual(read('ssh://root@h1:2222'), { kind: 'ssh', destination: 'root@h1', port: '2222' });
     assert.deepEqual(read('ssh://h1'), { kind: 'ssh', destination: 'h1', port: undefined });
@@ -15,7 +15,7 @@ describe('client: a daemon on another machine, through ssh', () => {
       assert.equal(read(text), undefined, text);
   });
 
-  describe('with a program that plays ssh', function () {
+  describe('with a fake ssh program', function () {
     this.timeout(120_000);
     let daemon: TestDaemon;
     let ssh: StandInSsh;
@@ -33,7 +33,7 @@ describe('client: a daemon on another machine, through ssh', () => {
       return { ...result, logins: ssh.logins - before };
     }
 
-    it('logs in once for a command', async () => {
+    it('logs in only once per command', async () => {
       const file = join(daemon.folder, 'shop.yml');
       writeFileSync(file, 'services:\n  a: {image: nginx}\n');
       const commands: [words: string, output: RegExp][] = [
@@ -49,7 +49,7 @@ describe('client: a daemon on another machine, through ssh', () => {
       }
     });
 
-    it('ends with a command in a task', async () => {
+    it('the client exits when the command that it runs in a task exits', async () => {
       const { status, stdout, stderr } = await loginsOf(
         standInHost,
         'task',
@@ -61,7 +61,7 @@ describe('client: a daemon on another machine, through ssh', () => {
       assert.deepEqual([status, stdout], [0, 'hello\n'], stderr);
     });
 
-    it('prints what ssh says when there is no connection, and tries once for parallel requests', async () => {
+    it('prints ssh’s error when the connection fails, and makes only one attempt for parallel requests', async () => {
       const { stderr, logins } = await loginsOf('ssh://root@h2:2222', 'service', 'inspect', 'a', 'b', 'c');
       assert.match(stderr, /cannot connect to the Shoal daemon at root@h2: ssh: no route to host/);
       assert.equal(logins, 1);

@@ -1,19 +1,19 @@
-/** A program named ssh that counts its logins and runs the relay on this machine. */
+/** A fake ssh that counts its logins and runs the relay on this machine. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The only host that it reaches. */
+/** The only host that the fake ssh can reach. */
 export const standInHost = 'ssh://root@h1:2222';
 
 const shoal = fileURLToPath(new URL('../../../cli/shoal.js', import.meta.url));
 
 export class StandInSsh {
-  /** The value of PATH with which it is found. */
+  /** A value for PATH that finds the fake ssh. */
   readonly path: string;
   readonly #log: string;
 
-  /** `relay`: the arguments of Node for the program at the other end. */
+  /** `relay` contains the arguments with which Node runs the program on the remote side. */
   constructor(folder: string, socket: string, relay = `"${shoal}" __connect`) {
     this.path = `${folder}${delimiter}${process.env.PATH}`;
     this.#log = join(folder, 'logins');

@@ -1,4 +1,4 @@
-/** Autolock of a daemon: its whole disk is sealed, and opens with one key after an interruption at any point. */
+/** Tests autolock: a daemon's whole disk is encrypted, and a single key unlocks it even after an interruption at any point. */
 import assert from 'node:assert/strict';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -79,7 +79,7 @@ describe('a manager with autolock', function () {
     await leads();
   });
 
-  it('seals its own key when an earlier version had sealed its log alone', async () => {
+  it('encrypts the node’s key when an earlier version had encrypted only the log', async () => {
     const sealed = nodeKey();
     await lockWith(undefined);
     await waitFor(() => !sealedKey.test(nodeKey()), boundMs, 'it lies open');
@@ -96,7 +96,7 @@ describe('a manager with autolock', function () {
     assert.match(nodeKey(), sealedKey);
   });
 
-  it('opens with the new key after a power cut between its log’s keys and its own', async () => {
+  it('unlocks with the new key after a power cut between re-encrypting the log’s keys and the node’s key', async () => {
     await hosts.stop(port);
     const [oldNodeKey, old] = [nodeKey(), key];
     daemon = await hosts.start(port);
@@ -106,7 +106,7 @@ describe('a manager with autolock', function () {
     await lockWith(key);
     await waitFor(() => nodeKey() !== oldNodeKey, boundMs, 'its own key is sealed anew');
     await hosts.stop(port);
-    // The state of the disk when the log's keys were sealed again, and the new file was not renamed yet.
+    // Recreates the disk's state after the log's keys were re-encrypted, but before the new file was renamed.
     cpSync(nodeKeyFile(), `${nodeKeyFile()}.next`);
     writeFileSync(nodeKeyFile(), oldNodeKey, { mode: 0o600 });
     daemon = await hosts.start(port);
@@ -116,7 +116,7 @@ describe('a manager with autolock', function () {
     await leads();
   });
 
-  it('starts without a key after autolock was turned off, also when that was interrupted', async () => {
+  it('starts without a key after autolock was turned off, even when turning it off was interrupted', async () => {
     const [sealed, dataKeys] = [nodeKey(), readFileSync(dataKeysFile())];
     await lockWith(undefined);
     await waitFor(() => !sealedKey.test(nodeKey()), boundMs, 'it lies open');
@@ -129,7 +129,7 @@ describe('a manager with autolock', function () {
     assert.deepEqual(hosts.failures, []);
   });
 
-  it('may leave without its key', async () => {
+  it('can leave the swarm without the unlock key', async () => {
     await lockWith(key);
     await waitFor(() => sealedKey.test(nodeKey()), boundMs, 'it is sealed');
     await restart();

@@ -1,4 +1,4 @@
-/** `shoal backup create --force` on a machine whose flushes fail. */
+/** Tests `shoal backup create --force` on a machine where flushing to disk fails. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -51,7 +51,7 @@ describe('cli: a backup that replaces a file', function () {
     await openBackup(readFileSync(file), key!);
   });
 
-  it('keeps the old file when the disk fails before that', async () => {
+  it('keeps the old file when the disk fails before the file is replaced', async () => {
     const { status, key, stderr } = await replace('File', 'EIO');
     assert.deepEqual([status, key, readFileSync(file, 'utf8')], [1, undefined, 'old']);
     assert.match(stderr, /cluster was not changed: EIO/);

@@ -1,4 +1,4 @@
-/** Backups of clusters in different states, and the clusters restored from them, with daemons on real ports and disks. */
+/** Tests backups of clusters in different states, and their restores, with daemons on real ports and disks. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -16,7 +16,7 @@ import { newId } from '../../../proto/objects/ids.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../agent/wait.ts';
-import { freePort, runProgram } from './daemon.ts';
+import { freePort, runShoal } from './daemon.ts';
 import { clusterOf, Hosts } from './hosts.ts';
 
 const boundMs = 60_000;
@@ -69,7 +69,7 @@ describe('a backup', function () {
       .list('config')
       .map(({ Spec }) => Spec.Name);
   const taken = async (daemon: Daemon): Promise<Buffer> => buffer(await clusterOf(daemon).backup(key));
-  /** On a fresh host at another address. */
+  /** Restores the backup on a fresh host at another address. */
   const restored = async (file: Buffer, under = key) => {
     const host = await started();
     await host.daemon.restore({
@@ -91,7 +91,7 @@ describe('a backup', function () {
     if (role === 'Manager') await waitFor(() => status() === 'reachable', boundMs, 'it has its vote');
     return host;
   };
-  /** What the restore's `swarm join` does on a worker that has lost its managers. */
+  /** Simulates the `swarm join` command that a restore prints, on a worker that has lost its managers. */
   const toldOf = (worker: { daemon: Daemon }, manager: { daemon: Daemon; address: string }) =>
     worker.daemon.join({ RemoteAddrs: [manager.address], JoinToken: tokens(manager.daemon).Worker });
   const rotate = async (daemon: Daemon) => {
@@ -112,7 +112,7 @@ describe('a backup', function () {
     return manager;
   };
 
-  it('of a follower holds what was acknowledged before; what goes on from it can be recovered by force', async () => {
+  it('taken on a follower has all acknowledged changes, and the restored cluster can be recovered by force', async () => {
     const manager = await makeCluster();
     const follower = await joined(manager, 'Manager');
     const worker = await joined(manager, 'Worker');
@@ -138,7 +138,7 @@ describe('a backup', function () {
     await isReady(second.daemon, nodeId);
   });
 
-  it('of a cluster with autolock opens with the unlock key of its time, and so does the manager that it makes', async () => {
+  it('of an autolocked cluster needs the unlock key from the time of the backup, as does the restored manager', async () => {
     const manager = await makeCluster({ AutoLockManagers: true });
     await addConfig(manager.daemon, 'kept');
     const { UnlockKey } = storeOf(manager.daemon).cluster()!.Private;
@@ -185,12 +185,12 @@ describe('a backup', function () {
     assert.deepEqual(configs(restarted), ['kept']);
   });
 
-  it('taken while the root is replaced goes on with that, and the workers follow', async () => {
+  it('taken during a root rotation resumes the rotation when restored, and the workers get the new root', async () => {
     const manager = await makeCluster();
     const away = await joined(manager, 'Manager');
     const worker = await joined(manager, 'Worker');
     const nodeId = idOf(worker.daemon);
-    // The rotation waits for a manager that is away, without a limit.
+    // The rotation waits indefinitely for a manager that is down.
     const before = storeOf(manager.daemon).cluster()!.TLSInfo;
     const awayId = idOf(away.daemon);
     const third = await joined(manager, 'Manager');
@@ -206,7 +206,7 @@ describe('a backup', function () {
     const first = await restored(file);
     await waitFor(() => !isRotating(first.daemon), boundMs, 'the root is replaced');
     assert.notEqual(storeOf(first.daemon).cluster()!.TLSInfo.TrustRoot, before.TrustRoot);
-    // It still trusts the previous root, under which the present certificates are valid too.
+    // The worker still trusts the previous root, which also validates the current certificates.
     await toldOf(worker, first);
     await isReady(first.daemon, nodeId);
     const trusts = () => storeOf(first.daemon).get('node', nodeId)?.Description.TLSInfo.TrustRoot;
@@ -215,7 +215,7 @@ describe('a backup', function () {
     await joined(first, 'Manager');
   });
 
-  it('from before a replacement of the root: who followed that is told to join anew, and can', async () => {
+  it('taken before a root rotation makes workers that have the new root join again after the restore', async () => {
     const manager = await makeCluster();
     const worker = await joined(manager, 'Worker');
     const nodeId = idOf(worker.daemon);
@@ -230,7 +230,7 @@ describe('a backup', function () {
     const first = await restored(file);
     await assert.rejects(
       toldOf(worker, first),
-      /already part of a swarm.*restore of a backup with an older root.*swarm leave --force/,
+      /already part of a swarm.*after a backup with an older root was restored.*swarm leave --force/,
     );
     assert.equal(idOf(worker.daemon), nodeId, 'it is what it was');
     await worker.daemon.leave(true);
@@ -254,9 +254,9 @@ describe('a backup', function () {
       writeFileSync(keyFile, key, { mode: 0o400 });
     });
 
-    it('is rehearsed without a file written, a port opened or anyone asked', async () => {
+    it('is verified without writing a file, opening a port or making a connection', async () => {
       const forbidden = join(folder, 'no-network.mjs');
-      // Every use of the network needs one of these two: listening on a port, or connecting.
+      // Any use of the network needs either listening on a port or connecting.
       writeFileSync(
         forbidden,
         `import dgram from 'node:dgram';
@@ -293,7 +293,7 @@ dgram.Socket.prototype.send = refuse;
       await assert.rejects(tries("require('node:http').createServer().listen(0)"), /network was used/);
     });
 
-    it('that is cut short, changed or something else is refused in words, and no daemon is asked', async () => {
+    it('is refused with a clear message, without contacting a daemon, when it is truncated, modified or not a backup', async () => {
       const bytes = readFileSync(file);
       const changed = Buffer.from(bytes);
       changed[bytes.length >> 1]! ^= 4;
@@ -309,7 +309,7 @@ dgram.Socket.prototype.send = refuse;
         writeFileSync(bad, content);
         for (const verb of ['verify', 'restore']) {
           const args = ['-H', 'unix:///nowhere/shoal.sock', 'backup', verb, bad, '--key-file', keyFile];
-          const { status, stdout, stderr } = await runProgram('shoal', args);
+          const { status, stdout, stderr } = await runShoal(args);
           assert.deepEqual([status, stdout], [1, ''], `${verb} ${at}`);
           assert.match(stderr, words, `${verb} ${at}`);
           assert.doesNotMatch(stderr, /\n +at /, 'no trace of a stack');
@@ -317,13 +317,13 @@ dgram.Socket.prototype.send = refuse;
       }
     });
 
-    it('needs its key, and says so', async () => {
+    it('fails without its key, and says that the key is needed', async () => {
       for (const verb of ['verify', 'restore']) {
         const args = ['-H', 'unix:///nowhere/shoal.sock', 'backup', verb, file];
-        const missing = await runProgram('shoal', args);
+        const missing = await runShoal(args);
         assert.deepEqual([missing.status, missing.stdout], [1, '']);
         assert.match(missing.stderr, /the key of the backup is needed: pass it with --key-file/);
-        const wrong = await runProgram('shoal', args, { input: 'SHOALBACKUP-1-wrong\n' });
+        const wrong = await runShoal(args, { input: 'SHOALBACKUP-1-wrong\n' });
         assert.equal(wrong.status, 1);
         assert.match(wrong.stderr, /does not open the backup: it is encrypted with the key that was given/);
       }

@@ -1,4 +1,4 @@
-/** Daemons whose wall clocks were a year off for a while: when these are correct again, the cluster works without help. */
+/** Tests daemons whose wall clocks were a year off for a while. Once the clocks are correct, the cluster recovers by itself. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -47,7 +47,7 @@ describe('cli: clocks that were a year off', function () {
     for (const { name } of daemons) setClock(name, offsets[name] ?? '+0s');
     await Promise.all(daemons.map((daemon) => daemon.run()));
   };
-  /** Waits until a new service runs on these nodes, which shows that they have sessions and that no timestamp prevents it. */
+  /** Waits until a new service runs on these nodes, which shows that the nodes have sessions and that no timestamp blocks them. */
   const works = async (service: string, ...nodes: string[]): Promise<void> => {
     const [manager] = daemons;
     const create = ['service', 'create', '--detach', '--mode', 'global', '--name', service, 'app:1'];
@@ -66,7 +66,7 @@ describe('cli: clocks that were a year off', function () {
     });
   };
 
-  /** Waits until `node ls`, `service why` and the metrics of the first manager report how far clocks differ, or no difference. */
+  /** Waits until `node ls`, `service why` and the first manager's metrics report the expected clock difference, or none. */
   const tells = async (service: string, difference: RegExp | undefined): Promise<void> => {
     const [manager] = daemons;
     const expected =
@@ -88,7 +88,7 @@ describe('cli: clocks that were a year off', function () {
     ['ahead', '+365d'],
     ['behind', '-365d'],
   ] as const) {
-    it(`one manager and its worker go on after both were a year ${direction}`, async () => {
+    it(`one manager and its worker keep working after both clocks were a year ${direction}`, async () => {
       const [manager, worker] = [await start('n1'), await start('n2')];
       await manager.out('swarm', 'init');
       await enter(worker, 'worker');
@@ -100,7 +100,7 @@ describe('cli: clocks that were a year off', function () {
     });
   }
 
-  it('a cluster that was made while the clock was a year ahead is joined once it is right', async () => {
+  it('a node can join a cluster that was created a year ahead, once the clock is correct', async () => {
     const [manager, worker] = [await start('n1', '+365d'), await start('n2')];
     await manager.out('swarm', 'init');
     await works('next-year', 'n1');
@@ -112,7 +112,7 @@ describe('cli: clocks that were a year off', function () {
     await works('after', 'n1', 'n2');
   });
 
-  it('three managers and a worker go on after one manager, then all, were a year ahead', async () => {
+  it('three managers and a worker keep working after one clock, then all clocks, were a year ahead', async () => {
     for (const name of ['n1', 'n2', 'n3', 'n4']) await start(name);
     const [first, second, third, worker] = daemons;
     await first!.out('swarm', 'init');

@@ -1,4 +1,4 @@
-/** The commands of the client, against real daemons with simulated containers. */
+/** Tests the client's commands against real daemons with simulated containers. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { TestDaemon, waitFor } from './daemon.ts';
 
 const boundMs = 40_000;
 
-describe('cli: a cluster of two', function () {
+describe('cli: a cluster of two nodes', function () {
   this.timeout(120_000);
   let first: TestDaemon;
   let second: TestDaemon;
@@ -29,14 +29,14 @@ describe('cli: a cluster of two', function () {
       (row) => row.Node === node && row.CurrentState?.startsWith('Running'),
     ).length;
 
-  it('before it exists, commands say how to create it', async () => {
+  it('commands explain how to create a cluster when there is none', async () => {
     const { status, stderr } = await first.shoal('node', 'ls');
     assert.equal(status, 1);
     assert.match(stderr, /not a swarm manager\. Use "shoal swarm init"/);
     assert.match(await first.out('info'), /Swarm: inactive/);
   });
 
-  it('init prints how to join, and a second one is refused', async () => {
+  it('init prints how to join, and a second init is refused', async () => {
     const text = await first.out('swarm', 'init');
     assert.match(text, /^Swarm initialized: current node \(\w{25}\) is now a manager\./);
     assert.match(text, new RegExp(`shoal swarm join --token SWMTKN-1-\\w{50}-\\w{25} ${first.address}`));
@@ -46,7 +46,7 @@ describe('cli: a cluster of two', function () {
     assert.match(again.stderr, /already part of a swarm\. Use "shoal swarm leave"/);
   });
 
-  it('after a rotation only the new token is accepted', async () => {
+  it('only the new join token is accepted after a token rotation', async () => {
     const old = await first.out('swarm', 'join-token', '-q', 'worker');
     const fresh = await first.out('swarm', 'join-token', '--rotate', '-q', 'worker');
     assert.notEqual(old, fresh);
@@ -62,7 +62,7 @@ describe('cli: a cluster of two', function () {
     assert.match(onWorker.stderr, /Worker nodes can't be used/);
   });
 
-  it('lists nodes with docker’s columns, by templates, and in the readable form', async () => {
+  it('nodes are listed with docker’s columns, with templates, and in human-readable form', async () => {
     const table = await first.out('node', 'ls');
     assert.match(
       table,
@@ -124,7 +124,7 @@ describe('cli: a cluster of two', function () {
     assert.match(removed.stderr, /service nobody not found/);
   });
 
-  it('a global service has as many tasks as eligible nodes; completed tasks are not waited for', async () => {
+  it('a global service has one task per eligible node, and commands don’t wait for completed tasks', async () => {
     const all = await first.shoal('service', 'create', '--name', 'all', '--mode', 'global', 'busybox');
     assert.match(all.stderr, /overall progress: 2 out of 2 tasks/);
     const one = await first.shoal(
@@ -155,7 +155,7 @@ describe('cli: a cluster of two', function () {
     await first.out('service', 'rm', 'all', 'one', 'job');
   });
 
-  it('waiting ends with the reason when a service can’t converge', async () => {
+  it('a command stops waiting and prints the reason when a service can’t converge', async () => {
     const given = await first.shoal(
       'service',
       'create',
@@ -207,7 +207,7 @@ describe('cli: a cluster of two', function () {
     await first.out('service', 'rm', 'bad', 'up');
   });
 
-  it('tasks that can’t be placed are waited for, with the reason; Ctrl-C leaves the service running', async () => {
+  it('a command waits for unplaceable tasks and prints the reason, and Ctrl-C leaves the service running', async () => {
     const { status, stdout, stderr } = await first.shoalUntil(
       /no suitable node/,
       ...['service', 'create', '--name', 'far', '--constraint', 'node.labels.moon==yes', 'busybox'],
@@ -278,7 +278,7 @@ describe('cli: a cluster of two', function () {
     );
   });
 
-  it('a stack is deployed once; the same file changes nothing', async () => {
+  it('deploying the same stack file a second time changes nothing', async () => {
     const path = join(first.folder, 'compose.yml');
     writeFileSync(
       path,
@@ -337,7 +337,7 @@ describe('cli: a cluster of two', function () {
     assert.equal((await first.shoal('swarm', 'unlock-key')).status, 1);
   });
 
-  it('the last manager leaves by force only', async () => {
+  it('the last manager can leave only with --force', async () => {
     const refused = await first.shoal('swarm', 'leave');
     assert.equal(refused.status, 1);
     assert.match(refused.stderr, /last manager erases all current state.*--force/);

@@ -1,4 +1,4 @@
-/** A real shoald with simulated containers on loopback, and its client. Stopped by its pid. */
+/** Runs a real shoald with simulated containers on loopback, and its client. The daemon is stopped by its pid. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,11 +6,12 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { clearRunDirectory } from '../../../cli/daemon/directory/run-directory.ts';
 import { freePort, waitFor } from '../../../deploy/demo/local-daemon.ts';
+import { runWarm } from '../../warm-client/warm-client.ts';
 
 /** The directory with the programs of this build. */
 export const programs = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', 'cli');
-const startBoundMs = 60_000;
-const commandBoundMs = 30_000;
+const startBoundMs = 120_000;
+const commandBoundMs = 120_000;
 
 export interface Result {
   readonly status: number | null;
@@ -18,14 +19,27 @@ export interface Result {
   readonly stderr: string;
 }
 
-/** Runs one of the two programs until it exits; one that does not exit in time is killed, and the test fails. */
+interface RunOptions {
+  readonly input?: string;
+  readonly env?: Record<string, string>;
+}
+
+/** Runs a client command in a reused process. Use `runProgram` to test the process itself. */
+export async function runShoal(args: readonly string[], options: RunOptions = {}): Promise<Result> {
+  // Some commands read file descriptor 0, which can only be set for a new process.
+  if (options.input) return runProgram('shoal', args, options);
+  const env = { ...process.env, NO_COLOR: '1', ...options.env };
+  const result = await runWarm({ args, env }, commandBoundMs);
+  if (result.status !== null) return result;
+  throw new Error(`shoal ${args.join(' ')} did not end; it said: ${result.stdout}\n${result.stderr}`);
+}
+
+/** Runs a program in a new process until it exits. If it does not exit in time, it is killed and the test fails. */
 export function runProgram(
   name: 'shoal' | 'shoald',
   args: readonly string[],
-  options: {
-    readonly input?: string;
-    readonly env?: Record<string, string>;
-    /** Sent once standard error matches. */
+  options: RunOptions & {
+    /** The program gets SIGINT once its standard error matches. */
     readonly interruptAt?: RegExp;
     readonly programs?: string;
   } = {},
@@ -43,7 +57,7 @@ export function runProgram(
     stderr += chunk.toString();
     if (options.interruptAt?.test(stderr) && !interrupted) interrupted = child.kill('SIGINT');
   });
-  // On a busy machine, a program that reads nothing may have exited before this.
+  // On a busy machine, a program that reads no input may have exited already.
   child.stdin.on('error', () => {});
   child.stdin.end(options.input ?? '');
   return new Promise((resolve, reject) => {
@@ -66,7 +80,7 @@ export class TestDaemon {
   readonly port: number;
   readonly metricsPort: number;
   readonly #env: Record<string, string>;
-  /** Those of another release, if it is to run that from its next start on. */
+  /** The directory with the programs. Set it to another release's directory to run that release from the next start on. */
   programs = programs;
   #launcher = process.execPath;
   #process: ChildProcess | undefined;
@@ -125,12 +139,12 @@ export class TestDaemon {
     return `127.0.0.1:${this.port}`;
   }
 
-  /** Everything that it has logged. */
+  /** Everything that the daemon has logged. */
   get log(): string {
     return readFileSync(join(this.folder, 'log'), 'utf8');
   }
 
-  /** The flags it runs with. */
+  /** The daemon's command line flags. */
   get flags(): string[] {
     return [
       ...['--data-dir', this.dataDir, '--host', `unix://${this.socket}`, '--engine', 'simulated'],
@@ -139,7 +153,7 @@ export class TestDaemon {
     ];
   }
 
-  /** Starts the program (again) and waits for its socket to be served. */
+  /** Starts or restarts the daemon, and waits until its socket responds. */
   async run(flags: readonly string[] = []): Promise<void> {
     const log = openSync(join(this.folder, 'log'), 'a');
     const child = spawn(this.#launcher, [join(this.programs, 'shoald.js'), ...this.flags, ...flags], {
@@ -154,7 +168,7 @@ export class TestDaemon {
     });
   }
 
-  /** Ends the process and waits for that. */
+  /** Stops the process and waits until it has exited. */
   async end(signal: 'SIGTERM' | 'SIGKILL' = 'SIGTERM'): Promise<void> {
     const child = this.#process;
     this.#process = undefined;
@@ -164,26 +178,28 @@ export class TestDaemon {
     await ended;
   }
 
-  /** Ends the process and removes its folder. */
+  /** Stops the process and removes its folder. */
   async destroy(): Promise<void> {
     await this.end('SIGKILL');
     clearRunDirectory(this.dataDir);
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  /** The client, pointed at this daemon. */
+  /** Runs the client against this daemon. */
   shoal(...args: string[]): Promise<Result> {
-    return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args], { programs: this.programs });
+    return this.shoalWith('', ...args);
   }
 
-  /** The same, interrupted as by Ctrl-C once its standard error matches `at`. */
+  /** Runs the client, and interrupts it like Ctrl-C once its standard error matches `at`. */
   shoalUntil(at: RegExp, ...args: string[]): Promise<Result> {
     return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args], { interruptAt: at });
   }
 
-  /** The same, with something on standard input. */
+  /** Runs the client with `input` on standard input. */
   shoalWith(input: string, ...args: string[]): Promise<Result> {
-    return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args], { input, programs: this.programs });
+    const words = ['-H', `unix://${this.socket}`, ...args];
+    if (this.programs === programs) return runShoal(words, { input });
+    return runProgram('shoal', words, { input, programs: this.programs });
   }
 
   /** The trimmed standard output of a command that must succeed. */

@@ -1,11 +1,11 @@
-/** Clients that leave a stream early cost the managers nothing afterwards. */
+/** Tests that managers leak nothing when clients disconnect from a stream early. */
 import assert from 'node:assert/strict';
 import { ApiClient } from '../../../cli/client/api-client.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { dropStream, moments, openFiles, streamRequests } from '../../bench/soak/dropped-streams.ts';
 import { TestDaemon, waitFor } from './daemon.ts';
 
-describe('cli: streams whose clients leave', function () {
+describe('cli: streams whose clients disconnect', function () {
   this.timeout(120_000);
   const daemons: TestDaemon[] = [];
   let task: string;
@@ -34,11 +34,11 @@ describe('cli: streams whose clients leave', function () {
   for (const [kind, requestFor] of Object.entries(streamRequests)) {
     // Deriving the key of a backup takes a tenth of a second.
     const clients = kind === 'backup' ? 4 : 40;
-    it(`${kind}: no file stays open when ${clients} clients leave before or after the headers`, async () => {
+    it(`${kind}: no file stays open when ${clients} clients disconnect before or after the headers`, async () => {
       const before = counts();
       for (const daemon of daemons) {
         const target = { api: apiOf(daemon), service: 'web', task };
-        // The clients that wait for their headers come last, so the others have been handled by then.
+        // The clients that wait for headers come last, so the daemon has handled the other clients when they finish.
         for (const moment of moments) {
           for (let client = 0; client < clients; client += 1)
             await dropStream(daemon.socket, await requestFor(target), moment);

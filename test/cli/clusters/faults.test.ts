@@ -12,10 +12,10 @@ const planted = {
 describe('an unexpected error in shoald', function () {
   this.timeout(120_000);
   for (const [kind, code] of Object.entries(planted)) {
-    it(`ends it with a message and status 1: an unhandled ${kind}`, async () => {
+    it(`exits with a message and status 1 on an unhandled ${kind}`, async () => {
       const folder = mkdtempSync(join(tmpdir(), 'shoal-fault-'));
       const socket = join(folder, 'socket');
-      // Once it is up.
+      // The error is raised only after the daemon has started.
       const isUp = `process.getBuiltinModule('node:fs').existsSync(${JSON.stringify(socket)})`;
       const fault = `const timer = setInterval(() => { if (${isUp}) { clearInterval(timer); ${code} } }, 50)`;
       try {

@@ -1,4 +1,4 @@
-/** Daemons of this process on ports of this machine, with simulated engines, over real TLS and disks. */
+/** Runs daemons inside this process, with simulated engines and real ports, TLS and disks. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

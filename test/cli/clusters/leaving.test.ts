@@ -1,4 +1,7 @@
-/** A manager leaves its swarm: only by force, because it may have the last copy of the state, and it can return. */
+/**
+ * Tests a manager that leaves its swarm. Leaving needs --force, because the manager may have the last copy of the state, and can
+ * be undone.
+ */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
@@ -59,7 +62,7 @@ describe('a manager that leaves', function () {
     await manager.destroy();
   });
 
-  it('whose port another process uses keeps its log, unless it is forced', async () => {
+  it('keeps its log when another process uses its port, unless --force is given', async () => {
     await restartWith(occupyPort);
     const words = await refused('swarm', 'leave');
     assert.match(words, /another process uses this port/);
@@ -69,7 +72,7 @@ describe('a manager that leaves', function () {
     await isWhole();
   });
 
-  it('whose data keys are damaged keeps its log, unless it is forced', async () => {
+  it('keeps its log when its data keys are damaged, unless --force is given', async () => {
     const file = path('raft', 'data-keys');
     const before = readFileSync(file);
     await restartWith(() => {
@@ -81,7 +84,7 @@ describe('a manager that leaves', function () {
     await isWhole();
   });
 
-  it('by force prints how to return to the swarm, which works', async () => {
+  it('prints working instructions for returning to the swarm when it leaves with --force', async () => {
     for (const isHindered of [false, true]) {
       if (isHindered) await restartWith(occupyPort);
       const { status, stdout, stderr } = await manager.shoal('swarm', 'leave', '--force');
@@ -93,7 +96,7 @@ describe('a manager that leaves', function () {
       assert.ok(command, stderr);
       assert.match(
         await refused('swarm', 'leave', '--undo', 'other'),
-        /there is no state "other" to return to/,
+        /there is no saved state "other" to return to/,
       );
       assert.equal(await manager.out(...command.split(' ')), 'This node is back in its swarm.');
       await isWhole();
@@ -102,7 +105,7 @@ describe('a manager that leaves', function () {
     assert.deepEqual(readdirSync(path('left')), []);
   });
 
-  it('by force after a failed start leaves no containers to the next swarm', async () => {
+  it('carries no containers over to the next swarm when it leaves with --force after a failed start', async () => {
     const containers = () => readFileSync(path('simulated-engine.json'), 'utf8');
     await restartWith(occupyPort);
     await manager.out('swarm', 'leave', '--force');
@@ -116,11 +119,14 @@ describe('a manager that leaves', function () {
     await isWhole();
   });
 
-  it('without one of its files reports which is missing, where, and what to do', async () => {
+  it('reports the name, the location and a remedy when one of its files is missing', async () => {
     const cases: [string, RegExp][] = [
       ['raft', /\/data\/raft contains no Raft log.*restore that directory/],
       ['node.json', /\/data\/node\.json is missing: write \{"listenAddress"/],
-      ['certificates', /\/data\/certificates contains no certificate of this node: restore that directory/],
+      [
+        'certificates',
+        /\/data\/certificates contains no certificate of this node: restore the certificate directory/,
+      ],
     ];
     let putBack = (): void => {};
     for (const [part, words] of cases) {
@@ -173,7 +179,7 @@ describe('a manager that leaves', function () {
     await isWhole();
   });
 
-  it('with autolock leaves nothing unencrypted, and can be unlocked after its return', async () => {
+  it('leaves no unencrypted data when autolock is on, and can be unlocked after returning to the swarm', async () => {
     const key = /SWMKEY-1-\S+/.exec(await manager.out('swarm', 'update', '--autolock=true'))?.[0] ?? '';
     const nodeKey = (...names: string[]) =>
       readFileSync(path(...names, 'certificates', 'swarm-node.key'), 'utf8');

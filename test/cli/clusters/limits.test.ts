@@ -1,10 +1,10 @@
-/** Numbers that are too large: each is refused with a message that says what to do. */
+/** Tests that numbers that are too large are refused with a message that says what to do. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { TestDaemon } from './daemon.ts';
 
-describe('cli: numbers that are too large', function () {
+describe('cli: large numbers', function () {
   this.timeout(120_000);
   let daemon: TestDaemon;
 
@@ -39,7 +39,7 @@ describe('cli: numbers that are too large', function () {
     });
   }
 
-  it('in a compose file are reported with their line, by a deploy and by its plan', async () => {
+  it('that exceed a limit are reported with their line in the compose file, by a deploy and by its plan', async () => {
     const file = join(daemon.folder, 'shop.yml');
     writeFileSync(file, 'services:\n  web:\n    image: nginx\n    deploy: {replicas: 1000000000}\n');
     for (const verb of ['deploy', 'plan']) {
@@ -49,7 +49,7 @@ describe('cli: numbers that are too large', function () {
     }
   });
 
-  it('that 0.1.0 accepted are accepted, and tasks start with them', async () => {
+  it('are accepted if Shoal 0.1.0 accepted them, and the tasks start', async () => {
     const flags = '--task-history-limit 5000 --max-snapshots 5000 --dispatcher-heartbeat 8760h';
     await daemon.out('swarm', 'update', ...flags.split(' '));
     const read = '{{.Swarm.Cluster.Spec.Orchestration.TaskHistoryRetentionLimit}}';
@@ -59,7 +59,7 @@ describe('cli: numbers that are too large', function () {
     await daemon.out('service', 'create', '--name', 'later', 'nginx');
   });
 
-  it('that docker accepts are accepted: a year, and a large range of ports', async () => {
+  it('are accepted if docker accepts them, such as a year or a large port range', async () => {
     await daemon.out('swarm', 'update', '--cert-expiry', '8760h');
     const flags = ['--restart-window', '8760h', '--publish', '10000-19999:10000-19999/udp'];
     await daemon.out('service', 'create', '-d', '--name', 'phone', ...flags, 'nginx');

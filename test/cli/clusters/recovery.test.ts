@@ -1,10 +1,12 @@
-/** A manager whose start failed: no request destroys the state on its disk, and it can still recover the cluster. */
+/** Tests a manager whose start failed: no request destroys the state on its disk, and it can still recover the cluster. */
 import assert from 'node:assert/strict';
-import { cpSync, renameSync } from 'node:fs';
+import { cpSync, readFileSync, renameSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import type { Daemon } from '../../../cli/daemon/daemon.ts';
+import { realClock, realRandom } from '../../../cli/runtime.ts';
 import type { ClusterId, NodeId } from '../../../proto/objects/ids.ts';
+import { newUnlockKey } from '../../../proto/pki/credentials.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { freePort } from './daemon.ts';
@@ -21,8 +23,15 @@ describe('a manager that failed to start', function () {
   let nodeId: NodeId;
   let inTheWay: Server | undefined;
 
-  const leads = (one: Daemon) =>
-    waitFor(() => one.membership().kind === 'manager' && clusterOf(one).isLeader(), boundMs, 'it leads');
+  /** A manager can lead before its store has applied the log, so this waits for both. */
+  const leads = async (one: Daemon) => {
+    await waitFor(
+      () => one.membership().kind === 'manager' && clusterOf(one).isLeader(),
+      boundMs,
+      'it leads',
+    );
+    await clusterOf(one).readBarrier();
+  };
   const occupy = (taken: number) =>
     new Promise<void>((resolve, reject) => {
       inTheWay = createServer().once('error', reject).listen(taken, '127.0.0.1', resolve);
@@ -33,7 +42,7 @@ describe('a manager that failed to start', function () {
       else resolve();
       inTheWay = undefined;
     });
-  /** Checks that it is the same node of the same cluster, with its stored objects. */
+  /** Checks that the daemon is still the same node of the same cluster, and has its stored objects. */
   const assertSame = (one: Daemon) => {
     const { store } = clusterOf(one);
     assert.deepEqual([store.cluster()!.ID, clusterOf(one).nodeId], [clusterId, nodeId]);
@@ -61,7 +70,7 @@ describe('a manager that failed to start', function () {
     const JoinToken = clusterOf(daemon).store.cluster()!.JoinTokens.Manager;
     await joined.join({ RemoteAddrs: [`127.0.0.1:${port}`], JoinToken });
     await waitFor(() => clusterOf(daemon).managerAddresses().length === 2, boundMs, 'two managers');
-    // For good: only this one is left.
+    // The other manager never returns, so only one manager is left.
     await hosts.stop(other);
     await hosts.stop(port);
   });
@@ -71,7 +80,7 @@ describe('a manager that failed to start', function () {
     await hosts.close();
   });
 
-  it('reports the reason, and refuses to create, restore or join a cluster over its state', async () => {
+  it('reports the reason, and refuses to overwrite its state by creating, restoring or joining a cluster', async () => {
     await occupy(port);
     daemon = await hosts.start(port);
     const membership = daemon.membership();
@@ -118,7 +127,7 @@ describe('a manager that failed to start', function () {
     assert.deepEqual(hosts.failures, []);
   });
 
-  it('keeps its log when its certificate is lost, whatever the request', async () => {
+  it('keeps its Raft log when its certificate is lost, whichever request it receives', async () => {
     await hosts.stop(elsewhere);
     const certificates = join(hosts.dataDir(elsewhere), 'certificates');
     renameSync(certificates, `${certificates}.lost`);
@@ -137,13 +146,13 @@ describe('a manager that failed to start', function () {
     assertSame(again);
   });
 
-  it('recovers the cluster after it had left by force and the others were lost', async () => {
+  it('recovers the cluster after it had left with --force and the other managers were lost', async () => {
     const first = hosts.running.get(elsewhere)!;
     const left = await freePort();
     const second = await hosts.start(left);
     const JoinToken = clusterOf(first).store.cluster()!.JoinTokens.Manager;
     await second.join({ RemoteAddrs: [`127.0.0.1:${elsewhere}`], JoinToken });
-    await waitFor(() => clusterOf(second).store.list('config').length === 1, boundMs, 'it has the state');
+    await clusterOf(second).readBarrier();
     const { note = '' } = await second.leave(true);
     assert.match(note, new RegExp(`on another manager \\(127\\.0\\.0\\.1:${elsewhere}\\)`));
     assert.ok(!note.includes('--undo'), 'others have the state');
@@ -153,5 +162,30 @@ describe('a manager that failed to start', function () {
     await leads(second);
     const { store } = clusterOf(second);
     assert.deepEqual([store.cluster()!.ID, store.list('config').length], [clusterId, 1]);
+  });
+
+  it('recovers by force right after an unlock, although its store does not have the unlock key yet', async () => {
+    const own = await freePort();
+    const before = await hosts.start(own);
+    await before.init({});
+    const UnlockKey = newUnlockKey(realRandom);
+    const { ID, Spec, Private } = clusterOf(before).store.cluster()!;
+    const fields = {
+      Spec: { ...Spec, EncryptionConfig: { AutoLockManagers: true } },
+      Private: { ...Private, UnlockKey },
+    };
+    await clusterOf(before).propose([{ op: 'merge', kind: 'cluster', id: ID, fields }]);
+    const keyFile = join(hosts.dataDir(own), 'certificates', 'swarm-node.key');
+    await waitFor(() => readFileSync(keyFile, 'utf8').includes('ENCRYPTED'), boundMs, 'a sealed key');
+    await hosts.stop(own);
+
+    let isBusy = true;
+    const soon = (action: () => void) => void realClock.after(isBusy ? 1_000 : 0, action);
+    const busy = await hosts.start(own, { ...realClock, soon });
+    await busy.unlock(UnlockKey);
+    isBusy = false;
+    await busy.init({ ForceNewCluster: true });
+    await leads(busy);
+    assert.equal(clusterOf(busy).store.cluster()!.ID, ID);
   });
 });

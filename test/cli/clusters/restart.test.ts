@@ -9,7 +9,7 @@ import { clusterOf, Hosts } from './hosts.ts';
 
 const boundMs = 40_000;
 
-describe('daemons that stop in order', function () {
+describe('daemons that shut down gracefully', function () {
   this.timeout(120_000);
   const hosts = new Hosts();
   let [manager, worker] = [0, 0];
@@ -57,7 +57,7 @@ describe('a worker that is killed while it joins', function () {
 
   after(() => hosts.close());
 
-  it('finds its managers, although they had not sent their list yet', async () => {
+  it('finds its managers after the restart, although it had not received the manager list yet', async () => {
     const [manager, worker] = [await freePort(), await freePort()];
     const first = await hosts.start(manager);
     await first.init({});

@@ -1,5 +1,7 @@
-/** Daemons that were away until TLS refused their certificates, on real ports with real TLS. */
+/** Tests daemons that were offline so long that TLS refuses their certificates, on real ports with real TLS. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { beginRotation } from '../../../manager/ca/rotation.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -12,6 +14,8 @@ import { clusterOf, Hosts } from './hosts.ts';
 
 const boundMs = 40_000;
 const second = 1_000_000_000;
+const shortSeconds = 5;
+const hourSeconds = 3_600;
 
 describe('a node whose certificate TLS refuses', function () {
   this.timeout(240_000);
@@ -35,7 +39,9 @@ describe('a node whose certificate TLS refuses', function () {
   };
   const leader = async () => {
     await waitFor(() => leading() !== undefined, boundMs, 'someone leads');
-    return leading()!;
+    const cluster = leading()!;
+    await cluster.readBarrier();
+    return cluster;
   };
   const stateOf = (nodeId: NodeId) => leading()?.store.get('node', nodeId)?.Status.State;
   const isReady = (nodeId: NodeId) =>
@@ -48,10 +54,35 @@ describe('a node whose certificate TLS refuses', function () {
     await cluster.propose([{ op: 'merge', kind: 'cluster', id: object.ID, fields: { Spec } }]);
   };
   const live = (seconds: number) => setSpec({ CAConfig: { NodeCertExpiry: seconds * second } });
-  const stopUntilExpired = async (ports: readonly number[], seconds: number): Promise<void> => {
-    for (const port of ports) await hosts.stop(port);
-    const expiredMs = realClock.now() + seconds * 1_000 + 500;
-    await waitFor(() => realClock.now() > expiredMs, boundMs, 'all have expired');
+  const expiryMs = (port: number) => {
+    const path = join(hosts.dataDir(port), 'certificates', 'swarm-node.crt');
+    return readNodeCertificate(readFileSync(path, 'utf8')).notAfterMs;
+  };
+  const isShortLived = (port: number) => expiryMs(port) < realClock.now() + shortSeconds * 1_000;
+  /**
+   * Stops nodes once they have certificates that expire in seconds. All other certificates last an hour, because on a busy
+   * machine a short-lived certificate can expire while a node joins, and a join is not retried.
+   */
+  const stopBeforeExpiry = async (...ports: number[]): Promise<void> => {
+    await live(shortSeconds);
+    for (const port of ports) {
+      const membership = hosts.running.get(port)!.membership();
+      const { nodeId } =
+        membership.kind === 'manager' ? membership.cluster : (membership as { nodeId: NodeId });
+      const cluster = await leader();
+      const { Private } = cluster.store.get('node', nodeId)!;
+      const fields = {
+        Private: { ...Private, Certificate: { ...Private.Certificate!, State: 'rotate' as const } },
+      };
+      if (!isShortLived(port)) await cluster.propose([{ op: 'merge', kind: 'node', id: nodeId, fields }]);
+      await waitFor(() => isShortLived(port), boundMs, 'a short-lived certificate');
+      await hosts.stop(port);
+    }
+    if (hosts.running.size > 0) await live(hourSeconds);
+  };
+  const expiredFor = (ms: number, ...ports: number[]): Promise<void> => {
+    const endMs = Math.max(...ports.map(expiryMs)) + ms;
+    return waitFor(() => realClock.now() > endMs, boundMs, 'the expiry');
   };
   const beginReplacing = async (): Promise<void> => {
     const cluster = await leader();
@@ -65,27 +96,32 @@ describe('a node whose certificate TLS refuses', function () {
     return done()!;
   };
 
-  it('issues itself a new one as a manager, and gets one from a manager as a worker', async () => {
+  it('issues itself a new certificate if it is a manager, and gets a certificate from a manager if it is a worker', async () => {
     const daemon = await hosts.start(first);
-    await daemon.init({ Spec: { CAConfig: { NodeCertExpiry: 3 * second } } });
+    await daemon.init({ Spec: { CAConfig: { NodeCertExpiry: hourSeconds * second } } });
     const token = (await leader()).store.cluster()!.JoinTokens.Worker;
     const joined = await hosts.start(worker);
     await joined.join({ RemoteAddrs: [`127.0.0.1:${first}`], JoinToken: token });
     workerId = (joined.membership() as { nodeId: NodeId }).nodeId;
-    await stopUntilExpired([worker, first], 3);
+    await stopBeforeExpiry(worker, first);
+    await expiredFor(500, worker, first);
 
     // The worker starts first, and waits for managers.
     await hosts.start(worker);
     assert.equal(hosts.running.get(worker)!.membership().kind, 'worker');
     const back = await hosts.start(first);
     const { nodeId } = clusterOf(back);
+    await live(hourSeconds);
+    const areValid = () => [first, worker].every((port) => expiryMs(port) > realClock.now() + 1_000_000);
+    await waitFor(areValid, boundMs, 'certificates that last');
     await isReady(nodeId);
     await isReady(workerId);
   });
 
-  it('must join again when it comes too late', async () => {
+  it('must join again when it returns too late', async () => {
+    await stopBeforeExpiry(worker);
     await setSpec({ Labels: { [returnWithinLabel]: '1s' } });
-    await stopUntilExpired([worker], 3 + 1);
+    await expiredFor(2_000, worker);
     const late = await hosts.start(worker);
     await waitFor(() => late.membership().kind === 'error', boundMs, 'the refusal');
     const membership = late.membership();
@@ -102,16 +138,7 @@ describe('a node whose certificate TLS refuses', function () {
     await isReady(workerId);
   });
 
-  it('gets a new one after two rotations of the root without it', async () => {
-    await live(3_600);
-    const lastsMs = () =>
-      readNodeCertificate(leading()!.store.get('node', workerId)!.Private.Certificate!.Pem).notAfterMs;
-    await waitFor(
-      () => lastsMs() > realClock.now() + 1_000_000,
-      boundMs,
-      'a certificate that does not expire',
-    );
-    await isReady(workerId);
+  it('gets a new certificate after missing two root rotations', async () => {
     await hosts.stop(worker);
     await isDown(workerId);
     const before = (await leader()).store.cluster()!;
@@ -125,8 +152,7 @@ describe('a node whose certificate TLS refuses', function () {
     assert.notEqual(JoinTokens.Worker, before.JoinTokens.Worker);
   });
 
-  it('a manager that was away until then is waited for, and comes back by itself', async () => {
-    await live(4);
+  it('rejoins by itself as a manager whose certificate expired while it was down', async () => {
     for (const port of [other, third]) {
       const token = (await leader()).store.cluster()!.JoinTokens.Manager;
       const daemon = await hosts.start(port);
@@ -138,15 +164,16 @@ describe('a node whose certificate TLS refuses', function () {
         ?.store.list('node')
         .filter((node) => node.ManagerStatus?.Reachability === 'reachable').length;
     await waitFor(() => reachable() === 3, boundMs, 'three managers');
-    await stopUntilExpired([other], 4);
+    await stopBeforeExpiry(other);
+    await expiredFor(500, other);
     await hosts.start(other);
     await isReady(otherId);
     await waitFor(() => reachable() === 3, boundMs, 'three managers');
   });
 
-  it('a replacement of the root waits for a manager that is away, and ends when it and a worker are back, both expired', async () => {
+  it('a root rotation waits for a manager that is down, and finishes when it and a worker return with expired certificates', async () => {
     const before = (await leader()).store.cluster()!.TLSInfo.TrustRoot;
-    for (const port of [other, worker]) await hosts.stop(port);
+    await stopBeforeExpiry(worker, other);
     await isDown(workerId);
     await beginReplacing();
     const issuer = (await leader()).store.cluster()!.TLSInfo.CertIssuerPublicKey;
@@ -155,7 +182,7 @@ describe('a node whose certificate TLS refuses', function () {
         ?.store.list('node')
         .filter((node) => node.Description.TLSInfo.CertIssuerPublicKey === issuer).length;
     await waitFor(() => followed() === 2, boundMs, 'those that are there have followed');
-    await stopUntilExpired([], 4);
+    await expiredFor(500, worker, other);
     assert.equal((await leader()).store.cluster()!.RootRotationInProgress, true);
     for (const port of [worker, other]) await hosts.start(port);
     await waitFor(
@@ -172,9 +199,8 @@ describe('a node whose certificate TLS refuses', function () {
     }
   });
 
-  it('a manager that was made a worker meanwhile comes back as one, though its root was replaced', async () => {
-    await live(3_600);
-    await hosts.stop(other);
+  it('returns as a worker when it was demoted while down, even after a root rotation', async () => {
+    await stopBeforeExpiry(other);
     const cluster = await leader();
     const node = cluster.store.get('node', otherId)!;
     await cluster.propose([

@@ -18,7 +18,7 @@ describe('completion', () => {
     assert.deepEqual(wordsAfter('swarm join-token '), ['worker', 'manager']);
   });
 
-  it('offers the names of objects where one is asked', () => {
+  it('offers object names where an argument expects an object', () => {
     for (const [line, kind] of [
       ['service update --image a ', 'services'],
       ['service ps web ', 'services'],
@@ -33,7 +33,7 @@ describe('completion', () => {
     }
   });
 
-  it('leaves paths, new names and the words of other programs to the shell', () => {
+  it('leaves paths, new names and other programs’ arguments to the shell', () => {
     for (const line of ['stack deploy -c ', 'secret create ', 'task exec web.1 -- ', 'service update web ']) {
       assert.deepEqual(at(line), { kind: 'none' }, line);
     }

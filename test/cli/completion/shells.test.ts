@@ -27,7 +27,7 @@ describe('completion in shells', function () {
     return execFileSync(program, words, { cwd: folder, env, input, encoding: 'utf8', timeout: 60_000 });
   }
 
-  /** Types the line and Tab in a terminal, then makes the shell print the line's last word in place of running it. */
+  /** Types the line and Tab in a terminal, then makes the shell print the line's last word instead of running the line. */
   const byTab = (shell: string, setUp: string) => (line: string) => {
     const toStartOfLine = '\x01';
     const keys = `${setUp}\n${line}\t${toStartOfLine}: \necho "last"=$_; exit\n`;

@@ -1,4 +1,4 @@
-/** The verbs of `shoal compose`, with the real Compose and a daemon with simulated containers. */
+/** Tests the subcommands of `shoal compose`, with the real Compose and a daemon with simulated containers. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
 
 import assert from 'node:assert/strict';
@@ -57,7 +57,7 @@ describe('shoal compose', function () {
       .length;
   }
 
-  it('deploys the plan of a directory with .env and an override, and keeps secrets out of the source', async () => {
+  it('deploys a directory with .env and an override file as planned, and keeps secrets out of the stored source', async () => {
     project = new ProjectFolder('My.Shop', {
       '.env': 'WORD="from env"\nTOKEN="hunter2\nA=b"\n',
       'key.txt': 'hunter3',
@@ -80,7 +80,7 @@ describe('shoal compose', function () {
     assert.equal(await out('up -d'), 'Nothing to change.');
   });
 
-  it('deploys a secret that only the label for certificates names', async () => {
+  it('deploys a secret that is referenced only by the certificate label', async () => {
     const { chain, key } = certificateFor(['a.example.com']);
     const labels = { 'shoal.route': 'a.example.com=80', 'shoal.route.certificate': 'tls' };
     project = new ProjectFolder('site', {
@@ -204,7 +204,7 @@ describe('shoal compose', function () {
     );
   });
 
-  it('removes with down -v only the volumes that Compose would remove, and only when confirmed', async () => {
+  it('down -v removes only the volumes that Compose would remove, and only after confirmation', async () => {
     project = new ProjectFolder('data', {
       'compose.yaml': {
         services: { db: { image: 'db', volumes: ['own:/a', 'theirs:/b', '/anonymous', './files:/c'] } },
@@ -226,7 +226,7 @@ describe('shoal compose', function () {
     );
     assert.equal(all.length, 4);
 
-    // The cluster has no record of a volume that only several replicas write to.
+    // The cluster has no record of a volume whose only writer is a service with several replicas.
     project.write('compose.yaml', {
       services: { web: { image: 'web', scale: 2, volumes: ['shared:/a'] } },
       volumes: { shared: {} },
@@ -237,7 +237,7 @@ describe('shoal compose', function () {
     assert.doesNotMatch(await daemon.out('volume', 'ls', '-q'), /slot:data_web/);
   });
 
-  it('gives a volume that only the image declares a name, pulls for that except in a plan, and removes it with down -v', async () => {
+  it('pulls an image (except in a plan) to find the volume that it declares, names that volume, and removes it with down -v', async () => {
     const services = {
       db: { image: 'stateful:1' },
       db_copy: { image: 'stateful:1' },
@@ -246,7 +246,10 @@ describe('shoal compose', function () {
     project = new ProjectFolder('declared', { 'compose.yaml': { services } });
     for (const _ of [1, 2])
       assert.match((await compose('up --dry-run')).stderr, /no node has stateful:1 yet, so the plan lacks/);
-    assert.match((await compose('up -d')).stderr, /db: \/data is a volume of its image.* declared_db.data.N/);
+    assert.match(
+      (await compose('up -d')).stderr,
+      /db: its image declares \/data as a volume.* declared_db.data.N/,
+    );
     const volumes = ['declared_db.data.1', 'declared_db_copy.data.1'];
     assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes);
     assert.equal(await out('up -d'), 'Nothing to change.');
@@ -258,7 +261,7 @@ describe('shoal compose', function () {
     assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes.slice(1));
   });
 
-  it('takes the volumes of an image that the cluster keeps from the manager', async () => {
+  it('queries the manager for the declared volumes of an image that the cluster stores', async () => {
     const { config, blobs } = testImage('layer');
     for (const [digest, bytes] of blobs)
       await client.put(`/swarm/images/blobs/${digest}`, bytes, { size: String(bytes.length) });

@@ -1,11 +1,11 @@
 /**
- * Plans each public project of the corpus as `shoal compose up --build --dry-run` does, and counts the refusals by cause. It takes
- * some minutes, so translation.test.ts runs it only on request:
+ * Plans each public project of the corpus as `shoal compose up --build --dry-run` does, and counts the refusals by cause. It
+ * takes some minutes, so translation.test.ts runs it only on request:
  *
- *     SHOAL_COMPOSE_CORPUS=1 npx mocha --exit dist/test/cli/compose/translation.test.js
+ * `SHOAL_COMPOSE_CORPUS=1 npx mocha --exit dist/test/cli/compose/translation.test.js`
  *
- * A project is a directory with a file that Compose finds by itself. No file is edited. What its user would supply is
- * made up: missing files, and external networks, volumes, secrets and configs.
+ * A project is a directory with a file that Compose finds by itself. No file is edited. Placeholders are created for what a user
+ * would supply: missing files, and external networks, volumes, secrets and configs.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,15 +14,15 @@ import { basename, dirname, extname, join } from 'node:path';
 import { ApiClient } from '../../../cli/client/api-client.ts';
 import { prepareStack } from '../../../cli/commands/compose/preparation.ts';
 import { stackPath } from '../../../cli/commands/stack/deploy.ts';
+import { clusterName, type Project } from '../../../cli/compose/project/project.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { deployBody } from '../../../proto/api/stacks.ts';
-import { clusterName, type Project } from '../../../proto/compose/project/project.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { corpus, whyNoCorpus } from '../../corpus.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { composeFolder, composeProgram } from './plugin.ts';
 
-/** False when a file is missing outside of `root`, where nothing is written. */
+/** Creates the project's missing files. Returns false when a file is missing outside of `root`, where nothing is written. */
 function supplyFiles(project: Project, root: string): boolean {
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const files = data.flatMap(({ file }) => (typeof file === 'string' ? [file] : []));
@@ -38,7 +38,7 @@ function supplyFiles(project: Project, root: string): boolean {
   return true;
 }
 
-/** Returns the paths by which the new objects are removed. */
+/** Returns the API paths for removing the new objects. */
 async function supplyExternals(client: ApiClient, project: Project): Promise<string[]> {
   const paths: string[] = [];
   for (const kind of ['networks', 'secrets', 'configs', 'volumes'] as const) {
@@ -58,7 +58,7 @@ async function supplyExternals(client: ApiClient, project: Project): Promise<str
   return paths;
 }
 
-/** As `shoal compose up --build --dry-run`, but in this process, which takes half the time. */
+/** Does the same as `shoal compose up --build --dry-run`, but in this process, which takes half the time. */
 async function refusalOf(
   client: ApiClient,
   cwd: string,
@@ -91,7 +91,7 @@ function replaceEnvironment(env: NodeJS.ProcessEnv): void {
   Object.assign(process.env, env);
 }
 
-/** A line of a refusal without the names of its project. */
+/** Removes project-specific names from one line of a refusal, so that refusals can be counted by cause. */
 function causeOf(line: string): string {
   return line
     .replace(/^services\.\S+\.(\w+): /, '$1: ')
@@ -122,7 +122,7 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
     const refusal = await refusalOf(client, cwd, env);
     for (const path of created) await client.delete(path);
     // Compose fails on these paths too, and a simulated node has no disk to put them on.
-    if (refusal?.split('\n').every((line) => line.includes('exists on no node'))) {
+    if (refusal?.split('\n').every((line) => line.includes('does not exist on any node that can run'))) {
       count.unsupplied += 1;
       continue;
     }
@@ -147,7 +147,7 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
   return share;
 }
 
-/** Prints the refusals. Returns the share that gave a plan. */
+/** Prints the refusals. Returns the fraction of projects that could be planned. */
 export async function planCorpus(): Promise<number> {
   if (corpus === undefined) throw new Error(whyNoCorpus);
   const root = mkdtempSync(join(tmpdir(), 'shoal-corpus-'));

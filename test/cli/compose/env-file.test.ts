@@ -1,4 +1,4 @@
-/** `shoal stack` reads `--env-file` as Compose does, and says where `compose up` would act differently. */
+/** Tests that `shoal stack` reads `--env-file` as Compose does, and warns where `compose up` would act differently. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { runProgram } from '../clusters/daemon.ts';
+import { runShoal } from '../clusters/daemon.ts';
 import { composeProgram, needsCompose } from './plugin.ts';
 
 describe('shoal stack with a Compose project', () => {
@@ -23,7 +23,7 @@ describe('shoal stack with a Compose project', () => {
 
   function config(services: object, flags: string[] = [], env: Record<string, string> = {}) {
     const path = file('compose.yaml', JSON.stringify({ services }));
-    return runProgram('shoal', ['stack', 'config', '-c', path, ...flags], { env });
+    return runShoal(['stack', 'config', '-c', path, ...flags], { env });
   }
 
   describe('--env-file', () => {
@@ -53,14 +53,14 @@ describe('shoal stack with a Compose project', () => {
       );
     });
 
-    it('names the line of a mistake without its text', async () => {
+    it('reports the number of an invalid line without quoting the line', async () => {
       const path = file('bad.env', 'A=1\nPASSWORD="hunter2\n');
       const { status, stderr } = await config({ web: { image: 'web' } }, ['--env-file', path]);
       assert.deepEqual([status, stderr], [1, `Error: ${path}:2: write NAME=value, and close every quote\n`]);
     });
   });
 
-  it('names the variables of an unread .env that the file uses, also when it fails without them', async () => {
+  it('warns that .env is not read and names the variables that are affected, even when the deploy fails', async () => {
     const path = file('.env', 'DB_PASS=hunter2\nUPLOADS=/srv\nPASSED=1\nUNUSED=1\nEXPORTED=1\n');
     const environment = ['A=${DB_PASS:-changeme}', 'PASSED', 'B=$EXPORTED $$UNUSED'];
     const services = { db: { image: 'db', environment, volumes: ['${UPLOADS}:/data'] } };
@@ -73,7 +73,7 @@ describe('shoal stack with a Compose project', () => {
     assert.equal((await config(services, ['--env-file', path])).stderr, '');
   });
 
-  it('warns of what Compose would do differently, and not of what works', async () => {
+  it('warns only about features that Compose would handle differently', async () => {
     const completed = { condition: 'service_completed_successfully' };
     const { stderr } = await config({
       db: { image: 'db', container_name: 'shop-db', restart: 'always', expose: [5432] },

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { localPath } from '../../../cli/commands/compose/mounts/local-paths.ts';
 
-describe('compose: what the client has at a mounted path', () => {
+describe('compose: inspecting a mounted path on the client', () => {
   let root: string;
   beforeEach(() => {
     root = fs.mkdtempSync(join(tmpdir(), 'shoal-paths-'));
@@ -17,19 +17,19 @@ describe('compose: what the client has at a mounted path', () => {
   }
   const at = (name: string) => localPath(join(root, name), true);
 
-  it('takes a directory with only a placeholder for empty', async () => {
+  it('treats a directory with only a placeholder file as empty', async () => {
     write('data/.gitkeep', '');
     assert.deepEqual([(await at('data')).Kind, (await at('data/.gitkeep/x')).Kind], ['empty', 'missing']);
   });
 
-  it('takes neither an empty nor a binary file for text', async () => {
+  it('does not treat an empty or binary file as text', async () => {
     for (const [content, isText] of Object.entries({ 'größe: 1': true, '': false, 'a\0b': false })) {
       write('file', content);
       assert.equal((await at('file')).isText, isText, content);
     }
   });
 
-  it('lists no files of a directory that is large, has a database, or links to the outside', async () => {
+  it('lists no files when a directory is large, contains a database, or has links that point outside it', async () => {
     write('large/file', 'x'.repeat(1000 * 1024 + 1));
     for (let count = 0; count <= 100; count += 1) write(`many/${count}`, 'x');
     write('database/app.db', 'SQLite format 3\0');
@@ -41,7 +41,7 @@ describe('compose: what the client has at a mounted path', () => {
     assert.equal((await at('inside')).files?.length, 3);
   });
 
-  it('lists no private file that is too large for a secret, because every user can read a config', async () => {
+  it('does not list a private file that is too large for a secret, because every user could read it as a config', async () => {
     write('keys/file', 'x'.repeat(500 * 1024 + 1));
     fs.chmodSync(join(root, 'keys/file'), 0o644);
     assert.equal((await at('keys')).files?.length, 2);

@@ -1,4 +1,4 @@
-/** Two daemons with simulated containers: what the commands say when a manager leaves, and when its node dies. */
+/** Tests the commands' output when a manager leaves and when its node dies, with two daemons and simulated containers. */
 import assert from 'node:assert/strict';
 import { TestApi } from '../../manager/api/host.ts';
 import { push, testImage } from '../../manager/images/test-image.ts';
@@ -16,7 +16,7 @@ describe('shoal compose: the first manager is replaced, and then dies', function
     for (const daemon of daemons) await daemon.destroy();
   });
 
-  it('keeps the image, and does not call the replica on that node running', async () => {
+  it('the cluster keeps the pushed image, and the dead node’s replica is not shown as running', async () => {
     for (const name of ['old', 'new']) daemons.push(await TestDaemon.start(name));
     const [old, next] = daemons as [TestDaemon, TestDaemon];
     await old.out('swarm', 'init');

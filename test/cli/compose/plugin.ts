@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 
 // This file runs from dist/test/cli/compose.
 const unpacked = resolve(import.meta.dirname, '../../../../deploy/engine');
-/** It has a docker CLI without plugins. */
+/** This folder has a docker CLI without plugins. */
 export const dockerFolder = join(unpacked, 'usr/bin');
 export const composeFolder = process.env.SHOAL_COMPOSE_BIN ?? join(unpacked, 'compose/usr/bin');
 export const composeProgram = join(composeFolder, 'docker-compose');

@@ -1,26 +1,19 @@
-/** A project directory, and `shoal` as a user runs it there. */
-import { execFile } from 'node:child_process';
+/** Creates a project directory, and runs `shoal` there as a user would. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { programs, type Result } from '../clusters/daemon.ts';
+import { runWarm } from '../../warm-client/warm-client.ts';
 import { composeFolder } from './plugin.ts';
 
-/** Runs `shoal compose` in `cwd` with the daemon at `socket`. Of this machine's environment it gets only what `env` has. */
+/** Runs `shoal compose` in `cwd` against the daemon at `socket`. It inherits no environment variables besides `env`. */
 export function shoalCompose(
   socket: string,
   cwd: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv = {},
 ) {
-  const options = { cwd, env: { PATH: composeFolder, NO_COLOR: '1', ...env }, timeout: 120_000 };
-  const words = [join(programs, 'shoal.js'), '-H', `unix://${socket}`, 'compose', ...args];
-  return new Promise<Result>((resolve) => {
-    const child = execFile(process.execPath, words, options, (_, stdout, stderr) =>
-      resolve({ status: child.exitCode, stdout, stderr }),
-    );
-    child.stdin?.end();
-  });
+  const words = ['-H', `unix://${socket}`, 'compose', ...args];
+  return runWarm({ args: words, cwd, env: { PATH: composeFolder, NO_COLOR: '1', ...env } }, 120_000);
 }
 
 type Files = Readonly<Record<string, string | object>>;

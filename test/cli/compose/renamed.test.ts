@@ -1,4 +1,4 @@
-/** What `compose up` and `down -v` do about data under other names and on other nodes. Two daemons with simulated containers. */
+/** Tests how `compose up` and `down -v` handle data under other names and on other nodes, with two daemons and simulated containers. */
 import assert from 'node:assert/strict';
 import { mkdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
@@ -48,7 +48,7 @@ describe('shoal compose: renamed and removed data', function () {
     return stdout + stderr;
   }
 
-  it('stops in a renamed directory, but only tells an unrelated project of the volume', async () => {
+  it('refuses to deploy from a renamed directory, while an unrelated project only gets a note about the old volume', async () => {
     write('first', 'db', ['./data:/data', '/anonymous']);
     await compose('first', 'up -d');
     await compose('first', 'down');
@@ -59,7 +59,7 @@ describe('shoal compose: renamed and removed data', function () {
     );
     renameSync(join(root.path, 'first'), join(root.path, 'second'));
     const refusal = await compose('second', 'up -d', 1);
-    assert.match(refusal, /volume first_data-d888200a on node \w+, of project first, has data.*-p first/);
+    assert.match(refusal, /volume first_data-d888200a on node \w+ has data from project first.*-p first/);
     assert.match(
       await compose('second', '-p first up --dry-run'),
       /\.\/data is volume first_data-d888200a\n/,
@@ -71,7 +71,7 @@ describe('shoal compose: renamed and removed data', function () {
     );
   });
 
-  it('stops for a renamed path, and names the volume of a renamed service', async () => {
+  it('refuses to deploy after a path is renamed, and mentions the volume of a renamed service', async () => {
     write('second', 'db', ['./files:/data', '/anonymous']);
     assert.match(
       await compose('second', 'up -d', 1),
@@ -89,7 +89,10 @@ describe('shoal compose: renamed and removed data', function () {
     write('second', 'store', ['./data:/data', 'named:/anonymous'], { named: {} });
     assert.doesNotMatch(await compose('second', 'up -d'), /starts empty/);
     const back = await manager.shoal('stack', 'rollback', 'second', '--to', '2', '--detach');
-    assert.match(back.stderr, /\/anonymous was volume second_named, .*now volume second_store\.anonymous\.1/);
+    assert.match(
+      back.stderr,
+      /\/anonymous was mounted from volume second_named, .*now volume second_store\.anonymous\.1/,
+    );
   });
 
   it('neither uses nor removes another project’s volume of the same name', async () => {
@@ -100,20 +103,20 @@ describe('shoal compose: renamed and removed data', function () {
     assert.match(await compose('a_b', 'up -d', 1), /volume a_b_cc belongs to project a,.*external: true/);
     assert.match(
       await compose('a_b', 'down -v --yes'),
-      /a_b_cc is kept, because it was made for project a\./,
+      /a_b_cc is kept, because it was created for project a\./,
     );
     write('a_b', 'db', ['cc:/data'], { cc: { external: true, name: 'a_b_cc' } });
     await compose('a_b', 'up --dry-run');
   });
 
-  it('sends the scripts of an official image along without :ro', async () => {
+  it('sends an official image’s mounted scripts as files, even without :ro', async () => {
     write('scripts', 'db', ['./init:/docker-entrypoint-initdb.d']);
     mkdirSync(join(root.path, 'scripts/init'));
     root.write('scripts/init/1.sql', 'select 1');
     assert.match(await compose('scripts', 'up --dry-run'), /is sent along as 1 read-only file/);
   });
 
-  it('removes all copies with down -v, and does not use those of a node that was down', async () => {
+  it('removes all copies of a volume with down -v, and never reuses the copies on a node that was down', async () => {
     write('copies', 'db', ['data:/data'], { data: {} });
     const copies = async () =>
       JSON.parse(await shoal('volume inspect copies_data'))[0].Copies.map(

@@ -1,10 +1,10 @@
-/** What the keys of a project become in a stack. The real Compose reads each project. */
+/** Tests how a project's keys are translated to a stack. The real Compose reads each project. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
-import { compileProject } from '../../../proto/compose/project/compile-project.ts';
-import type { Project } from '../../../proto/compose/project/project.ts';
-import { specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
+import { compileProject } from '../../../cli/compose/project/compile-project.ts';
+import type { Project } from '../../../cli/compose/project/project.ts';
+import { specsToDeploy } from '../../../cli/compose/project/redeploy.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { exampleValues, expand } from '../../../proto/syntax/template.ts';
 import { planCorpus } from './corpus.ts';
@@ -32,7 +32,7 @@ function compile(services: Record<string, object>, rest: object = {}) {
 describe('the translation of a Compose project', () => {
   needsCompose();
 
-  it('gives services the names that they have on a bridge, without a warning', () => {
+  it('gives services the DNS names that they have on a bridge network, without a warning', () => {
     const { networks, task, spec, warnings } = compile(
       {
         'db.main': {
@@ -56,13 +56,13 @@ describe('the translation of a Compose project', () => {
     assert.equal(spec('web').Labels['shoal.depends-on'], 'db-main');
   });
 
-  it('shortens names that are too long, and keeps them apart', () => {
+  it('shortens names that are too long, and keeps them distinct', () => {
     const long = 'a'.repeat(70);
     const names = compile({ [`${long}1`]: {}, [`${long}2`]: {} }).services.map(({ Name }) => Name);
     assert.deepEqual([new Set(names).size, ...names.map(({ length }) => length)], [2, 63, 63]);
   });
 
-  it('restarts only what Compose restarts, and runs an awaited service once', () => {
+  it('restarts only services that Compose restarts, and runs a service once when others wait for its completion', () => {
     const { services } = compile({
       a: { depends_on: { e: { condition: 'service_completed_successfully' } } },
       b: { restart: 'unless-stopped', scale: 3 },
@@ -82,7 +82,7 @@ describe('the translation of a Compose project', () => {
     );
   });
 
-  it('obeys limits and the settings that stack files lack', () => {
+  it('translates resource limits and the settings that stack files lack', () => {
     const { task, spec, warnings } = compile({
       web: {
         ...{ mem_limit: '64m', memswap_limit: '96m', mem_reservation: '32m', cpus: 0.5, pids_limit: 9 },
@@ -116,7 +116,7 @@ describe('the translation of a Compose project', () => {
     assert.equal(expand(Env[0]!, exampleValues({ Name: 'web', Labels: {} })), 'A$=$x $$ {{.y}} {{{');
   });
 
-  it('publishes no more than Compose does', () => {
+  it('publishes only the ports and addresses that Compose publishes', () => {
     const { spec, task } = compile(
       {
         local: { ports: ['127.0.0.1:5432:5432', '8000-8002:80'] },
@@ -154,7 +154,7 @@ describe('the translation of a Compose project', () => {
     assert.deepEqual([secrets, warnings], [[], []]);
   });
 
-  it('refuses all that it can’t do at once, each with its place', () => {
+  it('reports all unsupported keys at once, each with its location', () => {
     const services = {
       built: { image: undefined, build: '.' },
       blank: { image: 'app:' },
@@ -192,7 +192,7 @@ describe('the translation of a Compose project', () => {
     assert.throws(() => compile({ 'a.b': {}, 'a-b': {} }), /a-b and a\.b both become a-b in the cluster/);
   });
 
-  it('keeps the digest of a service that is not to be pulled, unless its tag has changed', () => {
+  it('keeps a service’s image digest when the image is not to be pulled, unless the tag has changed', () => {
     const { services } = compile({ db: { image: 'db:1' }, new: { image: 'new:2' }, web: { image: 'web:1' } });
     const pinned = (spec: ServiceSpec): ServiceSpec => {
       const Image = `${spec.TaskTemplate.ContainerSpec.Image.replace(':2', ':1')}@sha256:0`;

@@ -168,7 +168,7 @@ describe('changes of a node’s role', function () {
     assert.equal(clusterOf(leading()).managerAddresses().length, 4);
   });
 
-  it('the leader is demoted: another leads first', async () => {
+  it('a demoted leader hands over leadership first', async () => {
     const daemon = leading();
     const port = [...hosts.running].find(([, one]) => one === daemon)![0];
     await setRole(port, 'worker');
@@ -178,7 +178,7 @@ describe('changes of a node’s role', function () {
     await clusterOf(leading()).propose([]);
   });
 
-  it('the leader leaves: another leads first', async () => {
+  it('a leader that leaves hands over leadership first', async () => {
     const daemon = leading();
     await assert.rejects(daemon.leave(false), /This node is a manager.*`--force`/);
     const { note = '' } = await daemon.leave(true);

@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
-import { formatFailure, formatRecord } from '../../../cli/daemon/service/log-lines.ts';
+import { formatFailure, formatRecord } from '../../../cli/daemon/log-lines.ts';
 
 const time = '2026-01-02T03:04:05.678Z';
 const record = (level: number, fields: object, msg: string) =>
   `${JSON.stringify({ level, time, ...fields, msg })}\n`;
 
 describe('lines of the log', () => {
-  it('have the priority of their level in the journal', () => {
+  it('carry their level as a priority when they go to the journal', () => {
     const lines = [20, 30, 40, 50].map((level) => formatRecord(record(level, {}, 'hello'), 'text', true));
     assert.deepEqual(lines, ['<7>hello\n', '<6>hello\n', '<4>hello\n', '<3>hello\n']);
     assert.equal(formatRecord(record(40, {}, 'hello'), 'json', true), `<4>${record(40, {}, 'hello')}`);
     assert.equal(formatFailure('no disk', true), '<3>no disk\n');
   });
 
-  it('have the time and the level as text outside of the journal', () => {
+  it('contain the time and the level as text when they don’t go to the journal', () => {
     assert.equal(
       formatRecord(record(40, { node: 'h1' }, 'down'), 'text', false),
       `${time} warn down node=h1\n`,

@@ -17,7 +17,7 @@ describe('shoald: the settings file', () => {
     return readFlags(['--config-file', path, ...words]);
   };
 
-  it('has the settings of the flags, and a flag on the command line counts more', () => {
+  it('accepts the same settings as the flags, and a command line flag takes precedence', () => {
     const settings = { 'log-level': 'warn', host: ['unix:///a', 'unix:///b'], 'metrics-addr': '' };
     const flags = read(settings, '--log-level', 'error');
     assert.equal(flags.logLevel, 'error');
@@ -27,7 +27,7 @@ describe('shoald: the settings file', () => {
     assert.deepEqual(read(settings, '--host', 'unix:///c').host, ['unix:///c']);
   });
 
-  it('says where the proxy settings of dockerd belong, without their values', () => {
+  it('says where dockerd’s proxy settings belong, without printing their values', () => {
     const url = 'http://user:secret@proxy.invalid';
     const refusal = { name: 'UsageError', message: /^(?!.*secret).*set the proxy for dockerd/ };
     assert.throws(() => read({ proxies: { 'http-proxy': url } }), refusal);
@@ -36,7 +36,7 @@ describe('shoald: the settings file', () => {
     assert.throws(() => read({}, '--no-proxy', 'h1'), refusal);
   });
 
-  it('names the file and the key of a mistake', () => {
+  it('names the file and the key of an invalid setting', () => {
     for (const [settings, message] of [
       [
         { 'log-levle': 'warn' },

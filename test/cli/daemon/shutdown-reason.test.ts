@@ -2,16 +2,16 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { endOf, findShutdownReason } from '../../../cli/daemon/shutdown-reason.ts';
+import { findShutdownReason, parseShutdownReason } from '../../../cli/daemon/service/systemd.ts';
 
-describe('the reason of a shutdown', () => {
-  it('is the host when its service manager stops it', () => {
-    assert.equal(endOf('stopping\n', undefined), 'host');
-    assert.equal(endOf(undefined, '2 0\n'), 'host');
-    assert.equal(endOf(undefined, 'N 6\n'), 'host');
+describe('the detected reason for a shutdown', () => {
+  it('is a host shutdown when the service manager is stopping the host', () => {
+    assert.equal(parseShutdownReason('stopping\n', undefined), 'host');
+    assert.equal(parseShutdownReason(undefined, '2 0\n'), 'host');
+    assert.equal(parseShutdownReason(undefined, 'N 6\n'), 'host');
   });
 
-  it('is the host also when its service manager is slow to say so', async () => {
+  it('is a host shutdown even when the service manager answers slowly', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'shoal-shutdown-'));
     const { PATH } = process.env;
     for (const [program, output] of Object.entries({ systemctl: 'stopping', runlevel: '5 6' })) {
@@ -26,11 +26,11 @@ describe('the reason of a shutdown', () => {
     }
   });
 
-  it('is the daemon otherwise', () => {
-    assert.equal(endOf('running\n', undefined), 'daemon');
-    assert.equal(endOf('degraded\n', undefined), 'daemon');
-    assert.equal(endOf(undefined, 'N 5\n'), 'daemon');
-    assert.equal(endOf(undefined, 'unknown\n'), 'daemon');
-    assert.equal(endOf(undefined, undefined), 'daemon');
+  it('is a stop of the daemon alone when the host is not shutting down', () => {
+    assert.equal(parseShutdownReason('running\n', undefined), 'daemon');
+    assert.equal(parseShutdownReason('degraded\n', undefined), 'daemon');
+    assert.equal(parseShutdownReason(undefined, 'N 5\n'), 'daemon');
+    assert.equal(parseShutdownReason(undefined, 'unknown\n'), 'daemon');
+    assert.equal(parseShutdownReason(undefined, undefined), 'daemon');
   });
 });

@@ -1,4 +1,4 @@
-/** shoald on a socket that the service manager opened, played by a small program that starts it again when it ends. */
+/** Tests shoald on a socket that the service manager opened. A small program acts as service manager and restarts the daemon. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -24,8 +24,8 @@ while True:
     os.waitpid(process, 0)
 `;
 
-describe('shoald: a socket of the service manager', () => {
-  it('belongs only to the process that systemd names', () => {
+describe('shoald: a socket passed by the service manager', () => {
+  it('is used only by the process that systemd names', () => {
     assert.equal(inheritedSockets({ LISTEN_PID: '7', LISTEN_FDS: '1' }, 8).size, 0);
     assert.equal(inheritedSockets({}, 7).size, 0);
   });
@@ -53,7 +53,7 @@ describe('shoald: a socket of the service manager', () => {
           .once('error', reject);
       });
 
-    it('keeps requests until the next one answers', async () => {
+    it('queues requests until the new daemon answers them', async () => {
       const flags = ['--data-dir', join(folder, 'data'), '--host', `unix://${socketPath()}`];
       const others = ['--engine', 'simulated', '--metrics-addr', '', '--log-level', 'error'];
       const program = [process.execPath, 'dist/cli/shoald.js', ...flags, ...others];

@@ -29,7 +29,7 @@ describe('cli: stale containers', () => {
     clock.runFor(removeStaleContainers(engine, runDir, nodeId, silentLog), 10_000);
   const names = async () => (await engine.list({})).map(({ name }) => name).sort();
 
-  it('of the daemon’s previous node id are removed, and no others', async () => {
+  it('are removed only when they belong to the daemon’s previous node id', async () => {
     await live('before');
     assert.deepEqual(await names(), ['a', 'b', 'c'], 'a first life has none before it');
     await live('before');

@@ -1,4 +1,4 @@
-/** Chromium and `shoal dashboard`, for the tests and the bench. */
+/** Starts Chromium and `shoal dashboard` for the tests and the bench. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -18,7 +18,7 @@ export function browserMissing(): string | undefined {
 
 export async function launchBrowser(): Promise<Browser> {
   const { chromium } = await import('playwright-core');
-  // No name resolves, so the browser contacts nothing but the loopback address.
+  // DNS resolution is disabled, so the browser can contact only the loopback address.
   const args = [
     '--disable-gpu',
     '--disable-quic',
@@ -65,7 +65,7 @@ export function rowWith(page: Page, ...texts: (string | RegExp)[]): Promise<void
     .waitFor();
 }
 
-/** Checks what is shown for accessibility and width. With SHOAL_SCREENSHOTS=FOLDER it is saved there as `name`. */
+/** Checks the accessibility and width of the current view. With SHOAL_SCREENSHOTS=FOLDER, saves a screenshot there as `name`. */
 export async function checkView(page: Page, name?: string): Promise<void> {
   const folder = process.env.SHOAL_SCREENSHOTS;
   if (folder && name)

@@ -1,4 +1,4 @@
-/** The steps of a user in the dashboard's dialogs. */
+/** Helpers that operate the dashboard's dialogs like a user. */
 import type { Locator, Page } from 'playwright-core';
 import { checkView } from './browser.ts';
 
@@ -15,7 +15,7 @@ export function dialogSays(page: Page, text: string | RegExp): Promise<void> {
   return page.getByRole('dialog').getByText(text).first().waitFor();
 }
 
-/** Confirms the open dialog, which has to show this command line. */
+/** Confirms the open dialog, after checking that it shows the command line `line`. */
 export async function confirmAs(page: Page, verb: string, line: string | RegExp): Promise<void> {
   const dialog = page.getByRole('dialog');
   await dialog.getByText(line, { exact: true }).waitFor();
@@ -23,7 +23,7 @@ export async function confirmAs(page: Page, verb: string, line: string | RegExp)
   await dialog.waitFor({ state: 'detached' });
 }
 
-/** As checkView, on a phone in dark mode and then on a laptop. */
+/** Runs checkView at phone size in dark mode, and then at laptop size. */
 export async function checkBothSizes(page: Page, name: string): Promise<void> {
   for (const [suffix, width, colorScheme] of [
     ['-phone', 390, 'dark'],

@@ -40,7 +40,7 @@ describe('shoal dashboard', () => {
     await api.close();
   });
 
-  it('exchanges its token once, for a cookie that scripts and other local servers don’t get', async () => {
+  it('exchanges its token once, for a cookie that scripts and other local servers can’t read', async () => {
     const link = await dashboard.newLink();
     assert.equal((await ask(link.replace(/.$/, 'x'))).statusCode, 401);
     const { attributes, path } = await logIn(link);
@@ -49,7 +49,7 @@ describe('shoal dashboard', () => {
     assert.equal((await ask(link)).statusCode, 401);
   });
 
-  it('refuses requests and WebSockets without the session, of other origins and for other hosts', async () => {
+  it('refuses requests and WebSockets that lack the session cookie, come from another origin or name another host', async () => {
     const { cookie, nodes } = await logIn(await dashboard.newLink());
     const cases: [Record<string, string>, number][] = [
       [{ cookie, origin: nodes.origin, 'sec-fetch-site': 'same-origin' }, 200],
@@ -67,7 +67,7 @@ describe('shoal dashboard', () => {
     }
   });
 
-  it('refuses another local user who knows the link, which stays valid', async function () {
+  it('refuses another local user who knows the link, without invalidating the link', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const link = await dashboard.newLink();
     const { stdout } = await promisify(execFile)('curl', ['-s', '--noproxy', '*', link], {
@@ -100,14 +100,14 @@ describe('shoal dashboard', () => {
     }
   });
 
-  it('has a command that opens the browser on each system with a display', () => {
+  it('knows the command that opens the browser on each operating system with a display', () => {
     assert.deepEqual(browserCommand('win32', {}), ['rundll32', 'url.dll,FileProtocolHandler']);
     assert.deepEqual(browserCommand('darwin', {}), ['open']);
     assert.deepEqual(browserCommand('linux', { DISPLAY: ':0' }), ['xdg-open']);
     assert.deepEqual(browserCommand('linux', {}), []);
   });
 
-  it('does not start on a node that is no manager', async () => {
+  it('does not start on a node that is not a manager', async () => {
     api.host.become({ kind: 'none' });
     await assert.rejects(startDashboard(`unix://${api.socketPath}`), /not a swarm manager/);
     api.host.becomeManager();

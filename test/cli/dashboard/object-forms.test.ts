@@ -37,8 +37,8 @@ describe('dashboard: forms for objects', () => {
     );
   }
 
-  // The length of a signature depends on its first bits.
-  it('makes requests that the managers sign, for the key that it returns', async function () {
+  // The test is repeated, because the encoded length of a signature depends on its first bits.
+  it('creates certificate requests that the managers sign, and returns the matching key', async function () {
     this.timeout(60_000);
     const content = { notBeforeMs: 0, notAfterMs: 1e12, serial: new Uint8Array(16).fill(1) };
     const authority = await makeAuthority({ commonName: 'root', ...content });

@@ -1,11 +1,11 @@
-/** The page's actions on secrets, configs, networks, nodes and users, with daemons whose engines are simulated. */
+/** Tests the page's actions on secrets, configs, networks, nodes and users, with daemons whose engines are simulated. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { stackLabel } from '../../../proto/objects/objects.ts';
-import { freePort, runProgram, TestDaemon } from '../clusters/daemon.ts';
+import { freePort, runShoal, TestDaemon } from '../clusters/daemon.ts';
 import {
   browserMissing,
   launchBrowser,
@@ -61,7 +61,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     JSON.parse(await manager.out(kind, 'inspect', name))[0];
   const names = (kind: string, field = 'Name') => manager.out(kind, 'ls', '--format', `{{.${field}}}`);
   const asUser = (folder: string, ...words: string[]) =>
-    runProgram('shoal', ['-H', endpoint, ...words], { env: { SHOAL_CERT_PATH: folder } });
+    runShoal(['-H', endpoint, ...words], { env: { SHOAL_CERT_PATH: folder } });
 
   /** Unpacks the file as docs/access.md says, and returns the folder for SHOAL_CERT_PATH. */
   async function download(verb: string, name: string): Promise<string> {
@@ -91,7 +91,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     await confirmAs(page, 'Create', 'shoal secret create --label team=a=b key key.txt');
     const { ID, Spec } = await inspect('secret', 'key');
     assert.deepEqual(Spec.Labels, { team: 'a=b' });
-    // The same value makes no new version.
+    // Updating with the same value creates no new version.
     assert.equal((await manager.shoalWith(String(buffer), 'secret', 'update', 'key', '-')).stdout.trim(), ID);
     await rowWith(page, 'key');
     assert.doesNotMatch(await page.content(), /swordfish/);
@@ -121,7 +121,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     );
   });
 
-  it('refuses to remove what a service uses, also when that began after the plan', async () => {
+  it('refuses to remove an object that a service uses, even if the service began using it after the plan was shown', async () => {
     await pressInRow(page, 'back', 'Remove');
     await says('Network back is removed from all nodes');
     const uses = ['--secret', 'key', '--config', 'site', '--network', 'back'];
@@ -144,7 +144,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     assert.doesNotMatch(await names('network'), /back/);
   });
 
-  it('refuses to remove a secret that was rotated after the plan, and then removes all of its versions', async () => {
+  it('refuses to remove a secret that was rotated after the plan was shown, and removes all versions on the next attempt', async () => {
     await show(page, 'secrets');
     await pressInRow(page, 'key', 'Remove');
     await says('its value is lost');
@@ -157,7 +157,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     assert.equal(await names('secret'), '');
   });
 
-  it('hides the join token until it is asked for, and copies a command that works', async () => {
+  it('hides the join token until the user asks for it, and copies a working join command', async () => {
     await show(page, 'nodes');
     await press('Add a node');
     await page.getByLabel('Role').selectOption('manager');
@@ -173,7 +173,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     await rowWith(page, 'w1', 'ready', 'worker');
   });
 
-  it("saves a node's labels without overwriting the changes of others unasked", async () => {
+  it("saves a node's labels, and asks before overwriting other users' changes", async () => {
     const add = (...labels: string[]) =>
       manager.out('node', 'update', ...labels.flatMap((one) => ['--label-add', one]), 'w1');
     await add('zone=a', 'old=1');
@@ -193,7 +193,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     assert.deepEqual((await inspect('node', 'w1')).Spec.Labels, { zone: '<b>', disk: 'ssd' });
   });
 
-  it('removes a running node only when that is confirmed, and only with the tasks that the plan named', async () => {
+  it('removes a running node only after confirmation, and only if its tasks still match the plan', async () => {
     await press('Remove');
     await says("Not possible now: node w1 is not down and can't be removed");
     await page.getByLabel('although it is running').check();
@@ -210,7 +210,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
 
   let first: string;
 
-  it('creates a user whose file works with the CLI, and whose objects belong to the stack', async () => {
+  it('creates a user whose credentials file works with the CLI, and whose objects belong to the user’s stack', async () => {
     await show(page, 'users');
     await press('Create a user');
     await fill('Name', 'ci');
@@ -248,7 +248,7 @@ describe('dashboard: secrets, configs, networks, nodes and users', function () {
     await own.close();
   });
 
-  it('changes, renews and removes a user, but not one whom someone else has changed', async () => {
+  it('changes, renews and removes a user, unless someone else has changed the user meanwhile', async () => {
     const rights = () => manager.out('user', 'ls', '--format', '{{.Role}} {{.Stacks}} {{.Grants}}');
     await pressInRow(page, 'ci', 'Change');
     await manager.out('user', 'update', 'ci', '--grant-rm', 'log-drivers');

@@ -4,10 +4,12 @@ import { environmentEdit } from '../../../cli/dashboard/page/actions/environment
 import { changeLines } from '../../../cli/dashboard/page/data/change-text.ts';
 import { logParser } from '../../../cli/dashboard/page/data/log-lines.ts';
 import { cutOff, shellLine, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
+import { fieldChanges } from '../../../manager/model/services/spec-diff.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 
 describe('dashboard: texts of the page', () => {
-  it('quotes any words of a command line', () => {
+  it('quotes arbitrary arguments of a command line', () => {
     fc.assert(
       fc.property(fc.array(fc.string()), (words) => assert.deepEqual(splitWords(shellLine(words)), words)),
       { seed: 1 },
@@ -21,57 +23,86 @@ describe('dashboard: texts of the page', () => {
     assert.deepEqual(apply([...before, 'NEW=4']), ['A=1', 'KEY=two\nlines', 'NEW=4', 'B=x=y']);
   });
 
-  it('writes a change with units and without JSON, and hides values until they are asked for', () => {
-    const cases: [stored: string, hidden: string, shown?: string][] = [
-      ['created', 'created'],
-      ['ContainerSpec.Secrets key.SecretID: a1 → b2', 'ContainerSpec.Secrets key: another version'],
-      ['UpdateConfig.Delay: 500000000 → 90000000000', 'UpdateConfig.Delay: 500ms → 1m30s'],
+  it('formats a change with units and without JSON, and hides values until they are requested', () => {
+    const service = (container: object, more: object = {}, template: object = {}) =>
+      ({
+        Name: 'web',
+        Labels: { a: '1', 'shoal.cron': '@daily' },
+        Mode: { Replicated: { Replicas: 1 } },
+        ...more,
+        TaskTemplate: { ContainerSpec: { Image: 'web', ...container }, ...template },
+      }) as ServiceSpec;
+    const secret = (SecretID: string) => service({ Secrets: [{ SecretName: 'key', SecretID }] });
+    const delay = (Delay: number) => service({}, { UpdateConfig: { Parallelism: 1, Delay } });
+    const logs = (token: string) => service({}, {}, { LogDriver: { Name: 'splunk', Options: { token } } });
+    const plain = service({});
+    const cases: [before: ServiceSpec, after: ServiceSpec, hidden: string, shown?: string][] = [
+      [secret('a1'), secret('b2'), 'ContainerSpec.Secrets key: another version'],
+      [delay(5e8), delay(9e10), 'UpdateConfig.Delay: 500ms → 1m30s'],
       [
-        'rollback to 2: Resources: (not set) → {"Limits":{"NanoCPUs":500000000,"MemoryBytes":1048576}}',
-        'rollback to 2: Resources: (not set) → Limits (NanoCPUs 0.5 CPUs, MemoryBytes 1 MiB)',
+        plain,
+        service({}, {}, { Resources: { Limits: { NanoCPUs: 5e8, MemoryBytes: 2 ** 20 } } }),
+        'Resources: (not set) → Limits (NanoCPUs 0.5 CPUs, MemoryBytes 1 MiB)',
       ],
       [
-        'ContainerSpec.Env: -KEY=a; b +KEY=c +B=1; Mode.Replicas: 1 → 2',
-        'ContainerSpec.Env: KEY B (hidden)\nMode.Replicas: 1 → 2',
-        'ContainerSpec.Env: -KEY=a; b +KEY=c +B=1\nMode.Replicas: 1 → 2',
+        service({ Env: ['KEY=a; Mode.Replicas: b'] }),
+        service({ Env: ['KEY=c +SECRET=d', 'B=1'] }, { Mode: { Replicated: { Replicas: 2 } } }),
+        'Mode.Replicas: 1 → 2\nContainerSpec.Env: KEY B (hidden)',
+        'Mode.Replicas: 1 → 2\nContainerSpec.Env: -KEY=a; Mode.Replicas: b +KEY=c +SECRET=d +B=1',
       ],
       [
-        'db: created; web: ContainerSpec.Env: (not set) → ["KEY=a","B=1"]',
-        'db: created\nweb: ContainerSpec.Env: KEY B (hidden)',
-        'db: created\nweb: ContainerSpec.Env: (not set) → KEY=a, B=1',
+        plain,
+        service({ Env: ['KEY=a', 'B=1'] }),
+        'ContainerSpec.Env: KEY B (hidden)',
+        'ContainerSpec.Env: (not set) → KEY=a, B=1',
       ],
       [
-        'ContainerSpec.Args: ["-p","a"] → (not set)',
+        service({ Args: ['-p', 'a'] }),
+        plain,
         'ContainerSpec.Args: (hidden)',
         'ContainerSpec.Args: -p, a → (not set)',
       ],
+      [logs('a'), logs('b'), 'LogDriver.Options.token: (hidden)', 'LogDriver.Options.token: a → b'],
       [
-        'LogDriver.Options.token: a → b',
-        'LogDriver.Options.token: (hidden)',
-        'LogDriver.Options.token: a → b',
+        plain,
+        service({}, { Labels: { a: '2', 'shoal.cron': '@hourly' } }),
+        'Labels.a: (hidden)\nLabels.shoal.cron: @daily → @hourly',
+        'Labels.a: 1 → 2\nLabels.shoal.cron: @daily → @hourly',
       ],
-      ['Labels.auth: 1 → 2', 'Labels.auth: (hidden)', 'Labels.auth: 1 → 2'],
-      ['Labels.shoal.cron: @daily → @hourly', 'Labels.shoal.cron: @daily → @hourly'],
     ];
-    for (const [stored, hidden, shown = hidden] of cases)
+    for (const [before, after, hidden, shown = hidden] of cases) {
+      const Updates = [
+        { Summary: 'db: created', Changes: [] },
+        { Summary: 'web', Changes: fieldChanges(before, after) },
+      ];
       assert.deepEqual(
-        [false, true].map((shows) => changeLines(stored, shows).join('\n')),
-        [hidden, shown],
+        [false, true].map((shows) => changeLines({ What: '', Updates }, shows).join('\n')),
+        [hidden, shown].map((text) => `db: created\nweb: ${text}`),
       );
+    }
   });
 
-  it('writes the times in a reason in local time, with the date unless it is today', () => {
+  it('hides a change record of Shoal 0.3.0 from the first field that may hold a password, until values are requested', () => {
+    const What =
+      'Labels.shoal.cron: @daily → @hourly; ContainerSpec.Args: ["a"] → ["b"]; Mode.Replicas: 1 → 2';
+    assert.deepEqual(changeLines({ What }, false), [
+      'Labels.shoal.cron: @daily → @hourly; ContainerSpec.Args: (hidden)',
+    ]);
+    assert.deepEqual(changeLines({ What }, true), [What]);
+  });
+
+  it('formats the times in a reason in local time, with the date unless it is today', () => {
     const at = (day: number) => new Date(2026, 11, day, 14, 3, 5);
     const text = `since ${at(24).toISOString()}, until ${at(26).toISOString()}`;
     assert.equal(withLocalTimes(text, at(26).getTime()), 'since Dec 24 2026 14:03:05, until 14:03:05');
   });
 
-  it('never leaves out just one item', () => {
+  it('does not shorten a list when only one item would be hidden', () => {
     assert.deepEqual(cutOff([1, 2, 3], 2), [[1, 2, 3], 0]);
     assert.deepEqual(cutOff([1, 2, 3, 4], 2), [[1, 2], 2]);
   });
 
-  it('reads logs with and without frames, wherever the chunks end', () => {
+  it('parses framed and unframed logs, however the input is split into chunks', () => {
     const line = Buffer.from('TIME a=b,com.docker.swarm.task.id=t1 \x1b[31m grün\r\n');
     for (const hasFrames of [true, false]) {
       const head = Buffer.from(hasFrames ? [2, 0, 0, 0, 0, 0, 0, line.length] : []);

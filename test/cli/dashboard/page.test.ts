@@ -1,4 +1,4 @@
-/** The page in a browser, in states that are hard to bring about with real hosts. */
+/** Tests the page in a browser, in states that are hard to produce with real hosts. */
 
 import assert from 'node:assert/strict';
 import type { Browser, Page } from 'playwright-core';
@@ -51,7 +51,7 @@ describe('dashboard: the page', function () {
     await submit();
     await page.getByRole('dialog').waitFor({ state: 'detached' });
   };
-  /** As another client does. */
+  /** Updates a service as another client would. */
   const update = async (name: string, container: object, more: object = {}) => {
     const { Spec, Version } = serviceNamed(name);
     const ContainerSpec = { ...Spec.TaskTemplate.ContainerSpec, ...container };
@@ -59,7 +59,7 @@ describe('dashboard: the page', function () {
     const answer = await api.post(`/services/${name}/update?version=${Version.Index}`, body);
     assert.equal(answer.status, 200, answer.text);
   };
-  /** Resolves with the kind of the browser's question that `action` causes. */
+  /** Resolves with the type of the browser dialog that `action` opens. */
   const asked = async (action: () => Promise<unknown>, answer: 'accept' | 'dismiss') => {
     const question = page.waitForEvent('dialog').then(async (one) => {
       await one[answer]();
@@ -68,7 +68,7 @@ describe('dashboard: the page', function () {
     return (await Promise.all([question, action()]))[0];
   };
 
-  it('shows many nodes as squares that follow the cluster, and few as cards', async () => {
+  it('shows many nodes as live-updating squares, and few nodes as cards', async () => {
     await page.getByLabel('worker-57: ready, 10 tasks').waitFor();
     markDown(api.host, api.host.store.list('node')[57]!);
     await page.getByLabel('worker-57: down').waitFor();
@@ -79,18 +79,19 @@ describe('dashboard: the page', function () {
     assert.equal(await page.getByRole('article').getAttribute('aria-label'), 'worker-57');
   });
 
-  it('pages, sorts and filters tables, and shows markup as text', async () => {
+  it('paginates, sorts and filters tables, shows markup as text, and shows commands in backticks as code', async () => {
     await show(page, 'tasks');
     await press('Next');
     await page.getByText('51–100 of 2,000').waitFor();
     for (const name of ['Previous', 'Task', 'Task']) await press(name);
     assert.equal((await page.locator('td').first().textContent()) ?? '', 'service-39.50');
     await page.getByRole('searchbox').fill('<h1>');
-    setTaskStatus(api.host, api.host.store.list('task')[0]!, { Err: '<h1>text</h1>' });
-    await rowWith(page, 'service-0.1', '<h1>text</h1>');
+    setTaskStatus(api.host, api.host.store.list('task')[0]!, { Err: '<h1>text</h1>: run `shoal doctor`' });
+    await rowWith(page, 'service-0.1', '<h1>text</h1>: run shoal doctor');
+    assert.equal(await page.locator('td code').textContent(), 'shoal doctor');
   });
 
-  it('says when it is out of date, and catches up', async () => {
+  it('shows a notice while its data is out of date, and then catches up', async () => {
     api.host.become({ kind: 'pending' });
     await alert('has trouble connecting');
     setTaskStatus(api.host, api.host.store.list('task')[0]!, { State: 'failed', Err: 'exit 7' });
@@ -101,7 +102,7 @@ describe('dashboard: the page', function () {
     await page.getByRole('alert').waitFor({ state: 'detached' });
   });
 
-  it('edits a stack without its files, and overwrites neither a rotated secret or config nor a newer change', async () => {
+  it('edits a stack without the referenced files, and never overwrites a rotated secret, a rotated config or a newer change', async () => {
     const file = `services: {web: {image: "web:1", secrets: [key, token], configs: [site]}}
 secrets: {key: {content: hidden}, token: {file: ./token.txt}}
 configs: {site: {content: old}}`;
@@ -176,7 +177,7 @@ configs: {site: {content: old}}`;
     await text.waitFor({ state: 'detached' });
   });
 
-  it('rolls a stack back as its plan shows, and shows a new plan after a change', async () => {
+  it('rolls a stack back as planned, and shows a new plan when the stack changes meanwhile', async () => {
     await press('Roll back to 1');
     await plan().getByText('remove service app_db').waitFor();
     await plan().getByText('keep volume app_data').waitFor();
@@ -190,7 +191,7 @@ configs: {site: {content: old}}`;
     assert.deepEqual(['app_web', 'app_db'].map(imageOf), ['web:1', undefined]);
   });
 
-  it('rolls a service back as its plan shows, and has a readable history', async () => {
+  it('rolls a service back as planned, and shows a readable history', async () => {
     await update(
       'app_web',
       { Image: 'web:4', Env: ['PASSWORD=swordfish'] },
@@ -245,7 +246,7 @@ configs: {site: {content: old}}`;
     await page.getByRole('heading', { name: 'Stacks' }).waitFor();
   });
 
-  it('explains a stack of the docker CLI, and warns before its secret is rotated', async () => {
+  it('explains that a stack was deployed with the docker CLI, and warns before a secret of that stack is rotated', async () => {
     const Labels = { [stackLabel]: 'wiki' };
     await api.post('/secrets/create', { Name: 'wiki_key', Labels, Data: btoa('one') });
     await api.post('/services/create', {
@@ -320,7 +321,7 @@ configs: {site: {content: old}}`;
     await checkView(page, 'services');
   });
 
-  it('shows the problems with their remedies, and calls a crash loop a crash loop', async () => {
+  it('shows problems with their remedies, and labels a crash loop as such', async () => {
     const { host } = api;
     const nodes = (['reachable', 'unreachable'] as const).map((Reachability, at) => ({
       ...testNode(newId(host.random), `m${at + 2}`, 'manager'),
@@ -342,7 +343,7 @@ configs: {site: {content: old}}`;
     host.apply([{ op: 'create', kind: 'task', object: task }]);
     await show(page, '');
     const items = page.getByRole('region', { name: 'Problems' }).getByRole('listitem');
-    await items.first().getByText('the next lost manager ends the quorum').waitFor();
+    await items.first().getByText('the cluster will lose its quorum if one more manager fails').waitFor();
     await items.first().getByRole('figure').getByText('systemctl start shoald', { exact: true }).waitFor();
     const loop = items.filter({ hasText: 'service crashing' });
     const more = page.getByRole('button', { name: /^Show \d+ more$/ });
@@ -370,7 +371,7 @@ configs: {site: {content: old}}`;
     await page.getByRole('alert').waitFor({ state: 'detached' });
   });
 
-  it('shows the remedies of a manager of 0.3.0, which sends only lines of text', async () => {
+  it('shows the remedies from a Shoal 0.3.0 manager, which sends them only as text', async () => {
     const Remedies = ['start h9', 'to restore a backup: shoal volume restore old --node NODE --force'];
     const old = {
       ID: 'volume/old',
@@ -392,7 +393,7 @@ configs: {site: {content: old}}`;
     }
   });
 
-  it('lists volumes, also on the pages of their services and nodes, and warns before a drain', async () => {
+  it('lists volumes, also on the pages of services and nodes, and warns before a node is drained', async () => {
     const volumes = new TestVolumes(api);
     volumes.record('shop_db', 'h1', 'shop');
     volumes.record('shop_uploads', 'h2', 'shop');

@@ -1,4 +1,4 @@
-/** Routes on the page, in a browser. */
+/** Tests in a browser how the dashboard shows routes. */
 import assert from 'node:assert/strict';
 import type { Browser } from 'playwright-core';
 import { RoutedCluster, serving } from '../routes/routed-cluster.ts';
@@ -31,7 +31,7 @@ describe('dashboard: routes', function () {
     await cluster?.stacks.close();
   });
 
-  it('links routes, and follows their certificates', async () => {
+  it('shows routes as links, and updates the state of their certificates', async () => {
     const { clock } = cluster.host;
     const ticker = setInterval(() => clock.fire(), 20);
     try {

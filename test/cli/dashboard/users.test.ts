@@ -1,4 +1,4 @@
-/** The page as `shoald --dashboard-addr` serves it to users with certificates. */
+/** Tests the page that `shoald --dashboard-addr` serves to users with certificates. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -62,7 +62,7 @@ describe('dashboard: users with certificates', function () {
     return page;
   }
 
-  it('offers the role view no actions, and ends when the user is removed', async () => {
+  it('offers no actions to the view role, and ends the session when the user is removed', async () => {
     const page = await pageOf('oncall', '--role', 'view');
     await page.getByRole('banner').getByText('oncall view').waitFor();
     assert.equal(
@@ -78,7 +78,7 @@ describe('dashboard: users with certificates', function () {
       .waitFor();
   });
 
-  it('gives the role deploy its own stack with a terminal, and shows refusals', async () => {
+  it('lets the deploy role use its own stack and a terminal, and shows refusals', async () => {
     const page = await pageOf('release', '--role', 'deploy', '--stack', 'shop');
     await page.getByRole('link', { name: 'Terminal' }).click();
     await page.getByRole('textbox', { name: 'Command' }).fill('echo over TLS');
@@ -117,7 +117,7 @@ describe('dashboard: users with certificates', function () {
     await page.getByText('No records.').waitFor();
   });
 
-  it('refuses requests of other origins and without a certificate', async () => {
+  it('refuses requests that come from another origin or have no certificate', async () => {
     const certificate = await createUser('script', '--role', 'admin');
     const status = async (method: string, path: string, headers = {}, tls: object = certificate) => {
       const sent = request(`${origin}${path}`, {

@@ -1,4 +1,4 @@
-/** Follows the advice of `doctor` in a cluster of three managers with simulated engines. Each test continues the one before. */
+/** Follows the advice of `doctor` in a cluster of three managers with simulated engines. Each test builds on the previous test. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import { TestApi } from '../../manager/api/host.ts';
@@ -6,7 +6,7 @@ import { push, testImage } from '../../manager/images/test-image.ts';
 import { TestDaemon, waitFor } from '../clusters/daemon.ts';
 import { runRemedy } from './run-remedy.ts';
 
-describe('the advice of doctor', function () {
+describe('following the advice of doctor', function () {
   this.timeout(180_000);
   let daemons: TestDaemon[] = [];
   const first = () => daemons[0]!;
@@ -24,7 +24,7 @@ describe('the advice of doctor', function () {
     return last!;
   };
 
-  /** Runs the first command that is meant to end the problem from a client, and waits for that. */
+  /** Runs the first remedy that a client can run, and waits until the problem is gone. */
   async function follow(pattern: RegExp): Promise<string> {
     const { advice } = await finding(pattern);
     const notes = await runRemedy(
@@ -44,7 +44,7 @@ describe('the advice of doctor', function () {
   });
   after(() => Promise.all(daemons.map((daemon) => daemon.destroy())));
 
-  it('promotes two workers', async () => {
+  it('promotes two workers to managers', async () => {
     await follow(/there is one manager/);
     await waitFor(
       'three managers',
@@ -53,7 +53,7 @@ describe('the advice of doctor', function () {
     );
   });
 
-  it('offers neither a restore nor a rollback when the node of a volume without backups dies', async () => {
+  it('involves neither a restore nor a rollback when the node of a volume without backups dies', async () => {
     const api = { socketPath: first().socket, send: TestApi.prototype.send, post: TestApi.prototype.post };
     await push(api, 'app', testImage('layer'));
     await out('volume assign data m3 --empty');
@@ -65,18 +65,18 @@ describe('the advice of doctor', function () {
     assert.doesNotMatch(JSON.stringify(all), /volume restore|rollback|\bNODE\b/);
     assert.match(
       await out('service why db'),
-      /^volume data: .*\n.*\n +→ to give up all its data .*: shoal volume assign data m1 --empty$/m,
+      /^volume data: .*\n.*\n +→ to discard all its data .*: shoal volume assign data m1 --empty$/m,
     );
   });
 
-  it('removes the dead manager, and then asks for a third one', async () => {
+  it('removes the dead manager, after which doctor asks for a third manager', async () => {
     assert.doesNotMatch(await follow(/^m3: it is down/), /stays a manager/);
     const { advice } = await finding(/there are 2 managers/);
     assert.match(advice[0]!.Text, /^add a third manager/);
     await runRemedy(first().socket, advice[0]);
   });
 
-  it('starts the service without its data, and leaves no problem', async () => {
+  it('starts the service without its lost data, after which no problem remains', async () => {
     await follow(/^volume data: /);
     await follow(/there are 2 managers/);
     await waitFor('no finding', 60_000, async () => (await findings()).length === 0);

@@ -1,16 +1,17 @@
 import assert from 'node:assert/strict';
 import { examine } from '../../../cli/diagnosis/findings.ts';
-import type { ListedNode } from '../../../proto/api/docker.ts';
+import { pausedUpdate } from '../../../manager/problems/service-problems.ts';
 import type { HostCheck, HostChecks } from '../../../proto/objects/host-checks.ts';
-import type { Service } from '../../../proto/objects/objects.ts';
-import { pausedUpdate, sharedProblems } from '../../../proto/problems/shared-rules.ts';
+import { dataPlaneCauseLabel } from '../../../proto/objects/node-labels.ts';
+import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { makeNode } from '../../manager/orchestrator/world/objects.ts';
+import { problemsOfNodes } from './node-problems.ts';
 
-type Change = (node: ListedNode) => ListedNode;
+type Change = (node: ClusterNode) => ClusterNode;
 
-/** A node of ours; `change` sets its fault. */
-function node(name: string, role: 'manager' | 'worker', change: Change = (same) => same): ListedNode {
-  const { Private: _private, ...made } = makeNode(name, {});
+/** Returns a Shoal node. `change` introduces a fault. */
+function node(name: string, role: 'manager' | 'worker', change: Change = (same) => same): ClusterNode {
+  const made = makeNode(name, {});
   const Engine = {
     EngineVersion: '28.5.2',
     Plugins: [],
@@ -47,15 +48,12 @@ const healthy: HostChecks = {
 describe('shoal doctor', () => {
   const managers = (count: number) => Array.from({ length: count }, (_, at) => node(`m${at + 1}`, 'manager'));
   const told = (
-    nodes: ListedNode[],
+    nodes: ClusterNode[],
     services: Partial<Service>[] = [],
     checks: HostChecks | string = healthy,
   ) =>
     examine(
-      [
-        ...sharedProblems({ nodes, networks: [], users: [] }, 0),
-        ...services.flatMap((one) => pausedUpdate(one as Service) ?? []),
-      ],
+      [...problemsOfNodes(nodes, 0), ...services.flatMap((one) => pausedUpdate(one as Service) ?? [])],
       nodes,
       checks,
     ).map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
@@ -81,7 +79,7 @@ describe('shoal doctor', () => {
     );
   });
 
-  it('advises a third manager, and a single one only where that is no problem', () => {
+  it('advises two managers to add a third, and suggests demoting one instead only when that is safe', () => {
     const [pair] = told(managers(2));
     assert.match(
       pair!,
@@ -128,10 +126,14 @@ describe('shoal doctor', () => {
         /engine does not answer: ECONNREFUSED → .*, on w1: systemctl/,
       ],
       [
-        withLabel('shoal.dataplane.limits', 'the kernel lacks br_netfilter'),
+        (one) =>
+          withLabel(
+            dataPlaneCauseLabel,
+            'br_netfilter',
+          )(withLabel('shoal.dataplane.limits', 'the kernel lacks br_netfilter')(one)),
         /lacks br_netfilter → .*, on w1: modprobe br_netfilter/,
       ],
-      [withLabel('shoal.dataplane.missing', 'no vxlan'), /^w1: no networks between hosts: no vxlan/],
+      [withLabel('shoal.dataplane.missing', 'no vxlan'), /^w1: no overlay networks: no vxlan/],
       [
         withLabel('shoal.engine.disk', 'the disk of /d is more than 90 % full'),
         /90 % full → .*, on w1: docker system df/,
@@ -158,7 +160,7 @@ describe('shoal doctor', () => {
     }
   });
 
-  it('tells two nodes of one name apart', () => {
+  it('distinguishes two nodes with the same name', () => {
     const old = node('w1', 'worker', (one) => ({ ...one, Status: { ...one.Status, State: 'down' } }));
     const joined = node('w2', 'worker', (one) => ({ ...one, Description: old.Description }));
     const [found] = told([...managers(3), old, joined]);
@@ -168,12 +170,13 @@ describe('shoal doctor', () => {
     );
   });
 
-  it('accepts a node that was set up without networks', () => {
+  it('reports no problem for a node that was set up without networking', () => {
     const off = withLabel('shoal.dataplane.missing', 'shoald runs with --data-plane off');
-    assert.deepEqual(told([node('m1', 'manager', off)]), []);
+    const configured = withLabel(dataPlaneCauseLabel, 'configured');
+    assert.deepEqual(told([configured(node('m1', 'manager', off))]), []);
   });
 
-  it('chooses the remedy for a node’s networks by the reported cause, whatever the reason says', () => {
+  it('chooses the remedy for a node’s network problem by the reported cause, not by the message text', () => {
     const lacking =
       (cause: string): Change =>
       (one) =>
@@ -185,7 +188,7 @@ describe('shoal doctor', () => {
     assert.deepEqual(told([node('m1', 'manager', lacking('configured'))]), []);
   });
 
-  it('judges what was measured on hosts', () => {
+  it('reports problems in the measurements from hosts', () => {
     const nodes = managers(3);
     const clock = (AheadMs: number, WithinMs = 1) => ({ Clock: { AheadMs, WithinMs } });
     const disk = (UsedShare: number, UsedInodeShare: number, HasImages: boolean) => ({
@@ -213,12 +216,12 @@ describe('shoal doctor', () => {
     assert.match(told(nodes, [], 'no leader').join(), /^cluster: .* could not be checked: no leader/);
   });
 
-  it('finds a manager that others can’t reach, and updates that don’t go on', () => {
+  it('reports a manager that other nodes can’t reach, and stuck updates', () => {
     const lost: Change = (one) => ({ ...one, ManagerStatus: { Reachability: 'unreachable', Addr: '' } });
     const [quorum, unreachable] = told([...managers(2), node('m3', 'manager', lost)]);
     assert.match(
       quorum!,
-      /^cluster: the next lost manager ends the quorum: m3 can’t be reached, and 2 of the 3/,
+      /^cluster: the cluster will lose its quorum if one more manager fails: m3 can’t be reached, and 2 of the 3/,
     );
     assert.equal(told([...managers(4), node('m5', 'manager', lost)]).length, 1);
     assert.match(unreachable!, /^m3: .*can’t reach it → .* locked, on m3: shoal info\nallow 2377\/tcp/);

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { examine } from '../../../cli/diagnosis/findings.ts';
 import { movedManagerFindings } from '../../../cli/diagnosis/machine-findings.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
-import { sharedProblems } from '../../../proto/problems/shared-rules.ts';
 import { makeNode } from '../../manager/dispatcher/cluster.ts';
+import { problemsOfNodes } from './node-problems.ts';
 
 const at = (Addr: string, fields: Partial<ListedNode> = {}) =>
   makeNode(Addr, { Status: { State: 'ready', Addr }, ...fields } as Parameters<typeof makeNode>[1]);
@@ -31,16 +31,14 @@ describe('shoal doctor on machines that changed', () => {
     ['does not compare a name with an address', [manager('unreachable', 'h1:2377')], 0, /^$/],
   ] as const) {
     it(title, () => {
-      const findings = examine(
-        sharedProblems({ nodes, networks: [], users: [] }, minutes * 60_000),
-        nodes,
-        'not measured',
-      ).filter(({ where, kind }) => where !== 'cluster' && kind !== 'manager-unreachable');
+      const findings = examine(problemsOfNodes(nodes, minutes * 60_000), nodes, 'not measured').filter(
+        ({ where, kind }) => where !== 'cluster' && kind !== 'manager-unreachable',
+      );
       assert.match(findings.map(({ what }) => what).join('\n'), expected);
     });
   }
 
-  it('names a moved manager that counts as reachable when its port does not answer', () => {
+  it('reports a manager whose address changed when it is listed as reachable but its port does not answer', () => {
     const moved = manager('reachable', '10.0.0.1:2377');
     const path = {
       From: cloned.ID,

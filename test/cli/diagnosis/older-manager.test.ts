@@ -1,4 +1,4 @@
-/** Clients with a manager of 0.3.0, whose problems have `Remedies` but no `Advice`. */
+/** Tests clients against a Shoal 0.3.0 manager, whose problems have `Remedies` but no `Advice`. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, request, type Server } from 'node:http';
@@ -6,9 +6,9 @@ import { text } from 'node:stream/consumers';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../../manager/api/host.ts';
-import { runProgram } from '../clusters/daemon.ts';
+import { runShoal } from '../clusters/daemon.ts';
 
-/** As 0.3.0 words them. */
+/** The remedies in the wording of 0.3.0. */
 const Remedies = [
   'start h1',
   'to restore a backup: shoal volume restore data --node NODE --force',
@@ -24,7 +24,7 @@ describe('the remedies of a manager of 0.3.0', function () {
   this.timeout(60_000);
   let cluster: TestVolumes;
   let proxy: Server;
-  const shoal = (...words: string[]) => runProgram('shoal', ['-H', `unix://${proxy.address()}`, ...words]);
+  const shoal = (...words: string[]) => runShoal(['-H', `unix://${proxy.address()}`, ...words]);
 
   before(async () => {
     cluster = new TestVolumes(await TestApi.start());

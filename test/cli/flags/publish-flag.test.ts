@@ -20,7 +20,7 @@ describe('--publish with an address', () => {
     ['192.0.2.1:81:80', '192.0.2.1:81->80/tcp'],
     ['0.0.0.0:81:80', '*:81->80/tcp'],
   ] as const) {
-    it(`and --publish-add ${value} give ${expected}`, () => {
+    it(`gives ${expected} after --publish-add ${value}`, () => {
       assert.equal(listed(withPublished(both, [value])), expected);
     });
   }
@@ -30,14 +30,14 @@ describe('--publish with an address', () => {
     ['[::1]:81:80', '127.0.0.1:81->80/tcp'],
     ['0.0.0.0:81:80', '127.0.0.1:81->80/tcp, [::1]:81->80/tcp'],
   ] as const) {
-    it(`and --publish-rm ${value} give ${expected || 'no port'}`, () => {
+    it(`gives ${expected || 'no port'} after --publish-rm ${value}`, () => {
       const spec = withoutPublished(both, [value]);
       assert.equal(listed(spec), expected);
       assert.equal(portAddressesLabel in spec.Labels, expected !== '');
     });
   }
 
-  it('does not drop an entry of the label that names the wrong port', () => {
+  it('refuses an address label that names a port that the service lacks, instead of dropping the entry', () => {
     const labelled = { ...empty, Labels: { [portAddressesLabel]: '127.0.0.1:81:80' } };
     assert.equal(listed(withPublished(labelled, ['81:80'])), '127.0.0.1:81->80/tcp');
     assert.throws(() => withPublished(labelled, ['82:80']), /is not a port of the service/);

@@ -1,4 +1,4 @@
-/** Values of flags: tables of a text and its meaning. */
+/** Tests the parsers of flag values, with tables of inputs and expected results. */
 import assert from 'node:assert/strict';
 import { parseMount } from '../../../cli/flags/mount-parser.ts';
 import {
@@ -18,7 +18,7 @@ import {
 } from '../../../cli/flags/value-parsers.ts';
 import { UsageError } from '../../../cli/usage-error.ts';
 
-/** One test for each row; a text without a meaning is refused. */
+/** Defines one test for each row. A row without an expected value must be refused. */
 function table<T>(name: string, read: (text: string) => T, rows: [string, T?][]): void {
   describe(name, () => {
     for (const [text, meaning] of rows) {
@@ -31,7 +31,7 @@ function table<T>(name: string, read: (text: string) => T, rows: [string, T?][])
 }
 
 describe('cli: values of flags', () => {
-  it('durations, sizes, processors and command lines, with the flag in the message', () => {
+  it('parses durations, sizes, CPUs and command lines, and names the flag in errors', () => {
     assert.equal(parseDuration('1m30s', '--x'), 90e9);
     assert.equal(parseBytes('512Mi', '--x'), 512 * 2 ** 20);
     assert.equal(parseCpus('0.5', '--x'), 5e8);
@@ -161,7 +161,7 @@ describe('cli: values of flags', () => {
     ['gpu=99999999999999999999'],
   ]);
 
-  it('fields keep quoted commas and what follows a second =', () => {
+  it('a field keeps quoted commas and any text after a second =', () => {
     assert.deepEqual(parseFields('a=1,"b=2,3",c=d=e,flag'), [
       ['a', '1'],
       ['b', '2,3'],
@@ -170,7 +170,7 @@ describe('cli: values of flags', () => {
     ]);
   });
 
-  it('labels may have no value, and = in their value', () => {
+  it('labels may have no value, or a value that contains =', () => {
     assert.deepEqual(parseLabels(['a', 'b=', 'c=d=e']), { a: '', b: '', c: 'd=e' });
   });
 });

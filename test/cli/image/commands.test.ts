@@ -1,4 +1,4 @@
-/** `shoal image` and `shoal compose up --build`, with recorded images and a daemon with simulated containers. */
+/** Tests `shoal image` and `shoal compose up --build`, with recorded images and a daemon with simulated containers. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { ApiClient } from '../../../cli/client/api-client.ts';
 import type { ListedImage } from '../../../proto/api/images.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { StandInSsh, standInHost } from '../client/stand-in-ssh.ts';
-import { freePort, type Result, runProgram, TestDaemon } from '../clusters/daemon.ts';
+import { freePort, type Result, runShoal, TestDaemon } from '../clusters/daemon.ts';
 import { needsCompose } from '../compose/plugin.ts';
 import { ProjectFolder, shoalCompose } from '../compose/project-folder.ts';
 import { StandInDocker } from './saved-images.ts';
@@ -29,7 +29,7 @@ describe('images without a registry', function () {
   after(() => daemon?.destroy());
 
   const shoal = (line: string, env = {}, host = `unix://${daemon.socket}`) =>
-    runProgram('shoal', ['-H', host, ...line.split(' ')], { env: { PATH: docker.path, ...env } });
+    runShoal(['-H', host, ...line.split(' ')], { env: { PATH: docker.path, ...env } });
 
   async function succeeded(running: Promise<Result>) {
     const { status, stdout, stderr } = await running;
@@ -46,7 +46,7 @@ describe('images without a registry', function () {
   const taskOf = async (name: string) => (await client.get<Service>(`/services/${name}`)).Spec.TaskTemplate;
   const imageOf = async (name: string) => (await taskOf(name)).ContainerSpec.Image;
 
-  it('pushes over one ssh login, reads nothing the second time, and runs the image under its plain name', async () => {
+  it('a push needs one ssh login, a second push reads no layers, and the image runs under its plain name', async () => {
     const ssh = new StandInSsh(daemon.folder, daemon.socket);
     docker.use('classic-20');
     const first = await succeeded(
@@ -72,7 +72,7 @@ describe('images without a registry', function () {
     await client.delete('/services/plain');
   });
 
-  it('lets a user with the role deploy push over TLS, list and remove', async () => {
+  it('a user with the deploy role can push, list and remove images over TLS', async () => {
     const SHOAL_CERT_PATH = join(daemon.folder, 'ci');
     mkdirSync(SHOAL_CERT_PATH);
     await daemon.out(
@@ -101,7 +101,7 @@ describe('images without a registry', function () {
     assert.equal(await asUser('image rm shop/web'), `Removed: ${reference}`);
   });
 
-  it('says what to do when the image, its name or Docker is missing', async () => {
+  it('the error says what to do when the image, the image’s name or Docker is missing', async () => {
     docker.use(undefined);
     const [image, name, program] = await Promise.all(
       [
@@ -115,7 +115,7 @@ describe('images without a registry', function () {
     assert.match(program!, /the docker CLI is not installed/);
   });
 
-  describe('of a project', () => {
+  describe('the images of a project', () => {
     needsCompose();
     let project: ProjectFolder;
     afterEach(() => project?.remove());

@@ -1,4 +1,4 @@
-/** The registry that takes one `docker push`. Real engines push to it in lab/compose/builds.test.ts. */
+/** Tests the registry that accepts one `docker push`. Real engines push to it in lab/compose/builds.test.ts. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
@@ -24,7 +24,7 @@ describe('the listener for docker push', () => {
     return { listener, ask };
   }
 
-  it('keeps a blob, and gives it to nobody', async () => {
+  it('stores a blob, and never serves it', async () => {
     const { listener, ask } = await start();
     listener.claims = () => false;
     assert.equal(await ask('HEAD', `blobs/${digest}`), 404);
@@ -34,7 +34,7 @@ describe('the listener for docker push', () => {
     assert.equal(String(await buffer(listener.blobs.get(digest)!.read())), body);
   });
 
-  it('fails when a blob has another digest', async () => {
+  it('fails when a blob does not match its digest', async () => {
     const { listener, ask } = await start();
     let failures = 0;
     listener.onFailure = () => void failures++;
@@ -48,14 +48,14 @@ describe('the listener for docker push', () => {
     assert.equal(listener.root, digest);
   });
 
-  it("hangs up on users other than the engine's", async () => {
+  it("closes connections from any local user other than the engine's user", async () => {
     const { listener, ask } = await start(process.getuid!() + 1);
     await assert.rejects(ask('PUT', `blobs/uploads/1?digest=${digest}`, body));
     await assert.rejects(ask('PUT', 'manifests/tag', body));
     assert.deepEqual([listener.blobs.size, listener.root], [0, undefined]);
   });
 
-  it('takes another port when the usual one is taken', async () => {
+  it('uses another port when the default port is in use', async () => {
     const [first, second] = [await start(), await start()];
     assert.equal(await second.ask('PUT', `blobs/uploads/1?digest=${digest}`, body), 201);
     assert.deepEqual([first.listener.blobs.size, second.listener.blobs.size], [0, 1]);

@@ -1,4 +1,4 @@
-/** Reading the archives of real engines, and compressing layers. */
+/** Tests reading the archives of real engines, and compressing layers. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
@@ -49,7 +49,7 @@ const isGzip = (data: Uint8Array) => data[0] === 0x1f;
 describe('the blobs of a saved image', () => {
   for (const name of ['classic-20', 'classic-28', 'containerd-28', 'zstd-28'] as const) {
     const { image, archive } = savedImage(name);
-    it(`are each wanted layer once, and the configuration, with ${name}`, async () => {
+    it(`include each wanted layer once, and the configuration, with ${name}`, async () => {
       if (name === 'zstd-28' && !('createZstdDecompress' in zlib))
         return assert.rejects(extract(image, archive), /zstd needs Node 22.15.*build the image with gzip/);
       const distinct = [...new Set(image.layers)];
@@ -70,14 +70,17 @@ describe('the blobs of a saved image', () => {
       for (const { image, archive } of [savedImage('classic-20'), savedImage('classic-28')])
         await extract(image, archive);
       const { image, archive } = savedImage('containerd-28');
-      await assert.rejects(extract(image, archive), /can't be kept in \/nonexistent.*set TMPDIR/);
+      await assert.rejects(
+        extract(image, archive),
+        /can't store a layer temporarily in \/nonexistent.*set TMPDIR/,
+      );
     } finally {
       if (TMPDIR === undefined) delete process.env.TMPDIR;
       else process.env.TMPDIR = TMPDIR;
     }
   });
 
-  it('are found through manifest.json and its links when the old format has other ids', async () => {
+  it('are found through manifest.json and its links when an old-format archive uses different ids', async () => {
     const { image, archive } = savedImage('classic-20');
     const other = await changed(archive, (data) =>
       Buffer.from(data).includes('{"id"') ? Buffer.from('{}') : data,
@@ -91,7 +94,7 @@ describe('the blobs of a saved image', () => {
     assert.equal(config.architecture, 'arm64');
   });
 
-  it('are read a second time only when a large entry that came before the manifest is wanted', async () => {
+  it('are read twice only when a large wanted entry comes before the manifest', async () => {
     const layers = [randomBytes(9 * 2 ** 20), Buffer.from('{ begins like JSON')];
     const config = { os: 'linux', architecture: 'amd64', rootfs: { diff_ids: layers.map(digestOf) } };
     const manifest = [{ Config: 'config', Layers: ['large', 'small'] }];
@@ -112,7 +115,7 @@ describe('the blobs of a saved image', () => {
     );
   });
 
-  it('are refused when the archive lacks a layer, has a wrong one, or ends early', async () => {
+  it('are refused when the archive lacks a layer, has a wrong layer, or is truncated', async () => {
     const { image, archive } = savedImage('containerd-28');
     const without = await changed(archive, (data) => (isGzip(data) ? undefined : data));
     await assert.rejects(
@@ -122,7 +125,7 @@ describe('the blobs of a saved image', () => {
     const wrong = await changed(archive, (data) => (isGzip(data) ? gzipSync('other') : data));
     await assert.rejects(
       extract(image, wrong),
-      /gzip layer sha256:\w+ can't be unpacked \(the result has another digest\)/,
+      /gzip layer sha256:\w+ can't be unpacked \(the result does not match the digest\)/,
     );
     await assert.rejects(
       extract(image, archive.subarray(0, 4000)),
@@ -130,7 +133,7 @@ describe('the blobs of a saved image', () => {
     );
   });
 
-  it("fail with Docker's error when it fails in the middle of a layer", async () => {
+  it("fail with Docker's error when Docker fails in the middle of a layer", async () => {
     const { image, archive } = savedImage('classic-28');
     async function* save() {
       yield archive.subarray(0, 10_000);
@@ -147,7 +150,7 @@ describe('the blobs of a saved image', () => {
 });
 
 describe('the compression of a layer', () => {
-  it('shrinks the parts that can shrink, and gives the same bytes back', async () => {
+  it('shrinks the compressible parts, and decompresses to the same bytes', async () => {
     const [text, noise] = [Buffer.alloc(2 ** 21, 'some text '), randomBytes(2 ** 20)];
     for (const parts of [[], [Buffer.from('x')], [text, noise, noise, text, Buffer.from('end')]]) {
       const sent = await buffer(gzipped(Readable.from(parts)));

@@ -1,4 +1,4 @@
-/** What real engines printed for one small image (see saved/record.sh), and a program named docker that prints it again. */
+/** Recorded output of real engines for one small image (see saved/record.sh), and a fake docker program that replays it. */
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -18,9 +18,9 @@ export function savedImage(name: Recording) {
   };
 }
 
-/** It has one image under all names, and no buildx. Compose reads projects as usual, and a build only leaves a record. */
+/** A fake docker that has one image under all names, and no buildx. Compose reads projects as usual, and builds are only recorded. */
 export class StandInDocker {
-  /** The value of PATH with which it is found. */
+  /** A value for PATH that finds the fake docker. */
   readonly path: string;
   readonly #folder: string;
 
@@ -45,13 +45,13 @@ esac
     this.use(undefined);
   }
 
-  /** Without an image, builds fail. */
+  /** Sets the image that the fake docker has. Without an image, builds fail. */
   use(image: Recording | undefined): void {
     writeFileSync(join(this.#folder, 'image'), image ?? '');
     writeFileSync(join(this.#folder, 'calls'), '');
   }
 
-  /** The builds and saves since `use`. */
+  /** The builds and saves since the last call of `use`. */
   get calls(): string[] {
     return readFileSync(join(this.#folder, 'calls'), 'utf8').split('\n').filter(Boolean);
   }

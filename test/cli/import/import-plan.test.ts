@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { linesOf } from '../../../cli/import/import-command.ts';
-import { importOf, type SourceSwarm, sharedSubnets } from '../../../cli/import/import-plan.ts';
+import { formatSummary } from '../../../cli/import/import-command.ts';
+import { planImport, type SourceSwarm, sharedSubnets } from '../../../cli/import/import-plan.ts';
 import { parseSource } from '../../../cli/import/swarm-reader.ts';
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 
@@ -58,7 +58,7 @@ const nothing = {
 };
 
 describe('import: the request to the manager', () => {
-  it('names the host on which each slot with volumes last had a container', () => {
+  it('names the last host of each slot that has volumes', () => {
     const task = (NodeID: string, day: number, ContainerID: string) => ({
       ServiceID: 'id-db',
       Slot: 1,
@@ -68,12 +68,12 @@ describe('import: the request to the manager', () => {
     });
     const services = [service('db', { Mounts: [{ Type: 'volume', Source: 'data' }] })];
     const tasks = [task('n2', 2, 'b'), task('n1', 3, ''), task('n1', 1, 'a')];
-    const { body } = importOf(swarm({ services, tasks }), nothing);
+    const { body } = planImport(swarm({ services, tasks }), nothing);
     assert.deepEqual(body.Tasks, [{ Service: 'db', Slot: 1, Hostname: 'h2' }]);
   });
 
   it('keeps names, labels, digests and options; replaces ids by names and leaves out assigned vxlan ids', () => {
-    const { body } = importOf(swarm(), nothing);
+    const { body } = planImport(swarm(), nothing);
     assert.deepEqual(body.Networks, [
       {
         Name: 'front',
@@ -89,19 +89,19 @@ describe('import: the request to the manager', () => {
     assert.equal(web!.TaskTemplate.ContainerSpec!.Image, 'nginx:1@sha256:abc');
     assert.deepEqual(web!.TaskTemplate.Networks, [{ Target: 'front', Aliases: ['w'] }, { Target: 'host' }]);
     assert.equal(body.Services.length, 1);
-    const [kept] = importOf(swarm(), { ...nothing, keepSubnets: true }).body.Networks;
+    const [kept] = planImport(swarm(), { ...nothing, keepSubnets: true }).body.Networks;
     assert.deepEqual((kept!.IPAMOptions as { Configs: unknown }).Configs, [
       { Subnet: '10.0.1.0/24', Gateway: '10.0.1.1' },
     ]);
   });
 
-  it('imports secrets whose content is given, and names the services that need the others', () => {
-    const { body, untaken } = importOf(swarm(), { ...nothing, secrets: new Map([['key', 'aHVzaA==']]) });
+  it('imports the secrets whose content is given, and names the services that need the remaining secrets', () => {
+    const { body, untaken } = planImport(swarm(), { ...nothing, secrets: new Map([['key', 'aHVzaA==']]) });
     assert.deepEqual(body.Secrets, [{ Name: 'key', Labels: { s: '1' }, Data: 'aHVzaA==' }]);
     assert.ok(!untaken.some(({ what }) => what === 'secret key'));
-    const here = importOf(swarm(), { ...nothing, secretsHere: new Set(['key']) });
+    const here = planImport(swarm(), { ...nothing, secretsHere: new Set(['key']) });
     assert.ok(!here.untaken.some(({ what }) => what === 'secret key'), 'it is here already');
-    const told = importOf(swarm(), { ...nothing, secrets: new Map([['nobody', '']]) }).untaken;
+    const told = planImport(swarm(), { ...nothing, secrets: new Map([['nobody', '']]) }).untaken;
     const text = told.map(({ what, why }) => `${what}: ${why}`).join('\n');
     assert.match(text, /secret key: .*\(needed by web\): give it with --secret key=FILE/);
     assert.match(text, /secret vault: its content comes from the plugin vault-plugin \(no service uses it\)/);
@@ -111,7 +111,7 @@ describe('import: the request to the manager', () => {
     assert.match(text, /--secret nobody: the swarm has no secret of this name/);
   });
 
-  it('reports subnets that a host could not have twice', () => {
+  it('reports subnets that would exist twice on a host', () => {
     assert.match(sharedSubnets(swarm(), ['10.0.0.0/16'], [])!.why, /networks front, ingress, host, lan/);
     assert.match(
       sharedSubnets(swarm(), ['10.0.0.0/8'], ['10.0.1.0/24'])!.why,
@@ -129,7 +129,7 @@ describe('import: the request to the manager', () => {
     assert.throws(() => parseSource('h1', undefined), /write unix:\/\/\/PATH or tcp/);
   });
 
-  it('prints each object once, with a sign', () => {
+  it('prints each object once, with a symbol for its change', () => {
     const summary = {
       created: [{ kind: 'service' as const, name: 'a' }],
       existing: [{ kind: 'config' as const, name: 'b' }],
@@ -138,7 +138,7 @@ describe('import: the request to the manager', () => {
       absent: ['h2'],
       stacks: ['s'],
     };
-    const signs = linesOf(summary, [{ what: 'x', why: 'y' }], true).map((line) => line.slice(0, 2));
+    const signs = formatSummary(summary, [{ what: 'x', why: 'y' }], true).map((line) => line.slice(0, 2));
     assert.deepEqual(signs, ['+ ', '+ ', '~ ', '= ', '! ', '! ', '! ', 'Wo']);
   });
 });

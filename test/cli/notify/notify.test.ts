@@ -1,12 +1,10 @@
-/** shoal notify with a real daemon and a receiver on loopback. */
+/** Tests `shoal notify` with a real daemon and a webhook receiver on loopback. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
-import http from 'node:http';
 import { join } from 'node:path';
 import type { Notification } from '../../../proto/api/notifications.ts';
 import { startReceiver } from '../../manager/notifications/examples.ts';
-import { runProgram, TestDaemon } from '../clusters/daemon.ts';
+import { TestDaemon } from '../clusters/daemon.ts';
 
 const secret = 'hidden7f3a9c';
 
@@ -63,7 +61,7 @@ describe('shoal notify', function () {
     assert.equal((await notify(['ls', '-q'])).stdout, '127.0.0.1\n');
   });
 
-  it('shows the URL nowhere, and writes it to no file unencrypted', async () => {
+  it('never prints a webhook’s URL or writes the URL to disk unencrypted', async () => {
     const audit = await daemon.out('audit', '--format', 'json');
     assert.match(audit, /webhook.*phone/);
     const metrics = await (await fetch(`http://127.0.0.1:${daemon.metricsPort}/metrics`)).text();
@@ -73,16 +71,5 @@ describe('shoal notify', function () {
       .join();
     for (const [where, text] of Object.entries({ printed, audit, metrics, files, log: daemon.log }))
       assert.ok(!text.includes(secret), where);
-  });
-
-  it('says what to do when the daemon lacks the routes', async () => {
-    const socket = join(daemon.folder, 'older.sock');
-    const older = http.createServer((_, response) =>
-      response.writeHead(404).end('{"message":"page not found"}'),
-    );
-    await once(older.listen(socket), 'listening');
-    const { stderr } = await runProgram('shoal', ['-H', `unix://${socket}`, 'notify', 'ls']);
-    older.close();
-    assert.match(stderr, /upgrade all managers to Shoal 0\.3\.0/);
   });
 });

@@ -1,7 +1,7 @@
-/** The progress of a service, from its tasks and nodes, and its display on a terminal. */
+/** Tests how a service's progress is computed from its tasks and nodes, and how it is shown on a terminal. */
 import assert from 'node:assert/strict';
 import { type ServiceProgress, serviceProgress } from '../../../cli/output/convergence.ts';
-import { linesOf } from '../../../cli/output/convergence-progress.ts';
+import { formatProgress } from '../../../cli/output/convergence-progress.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import type {
   ClusterNode,
@@ -77,7 +77,7 @@ describe('cli: convergence', () => {
     assert.match(serviceProgress(first, failed, failed, []).failure ?? '', /1 of 2 tasks exited.*exit 1/);
   });
 
-  it('counts slots with and without tasks; the newest task of a slot counts', () => {
+  it('counts slots with and without tasks, and uses the newest task of each slot', () => {
     const tasks = [
       task(1, 'failed', { desired: 'shutdown', error: 'old' }),
       task(1, 'running'),
@@ -92,7 +92,7 @@ describe('cli: convergence', () => {
     assert.equal(picture.failure, undefined);
   });
 
-  it('a service without replicas has converged; tasks that are out of date do not count', () => {
+  it('a service without replicas has converged, and outdated tasks do not count', () => {
     const old = [task(1, 'running')];
     assert.equal(count(serviceProgress(service(replicated(0)), [], old, [])), '0/0');
     assert.equal(count(serviceProgress(service(replicated(1)), [], old, [])), '0/1');
@@ -118,7 +118,7 @@ describe('cli: convergence', () => {
     );
   });
 
-  it('the message of a starting task does not hide that', () => {
+  it('a starting task’s message does not hide why the slot’s previous task failed', () => {
     const failed = task(1, 'rejected', { desired: 'shutdown', error: 'No such image' });
     const problemOf = (next: ListedTask, current = [failed, next]) =>
       serviceProgress(service(replicated(1)), current, [failed, next], []).slots[0]?.problem;
@@ -130,7 +130,7 @@ describe('cli: convergence', () => {
     assert.equal(problemOf(onItsWay, [onItsWay]), 'waiting for node h1 to prepare its networks');
   });
 
-  it('completed tasks count; tasks that failed for good are a failure once all have ended', () => {
+  it('completed tasks count as done, and permanently failed tasks are a failure once all tasks have exited', () => {
     const none: RestartPolicy = { Condition: 'none' };
     const done = task(1, 'complete', { desired: 'shutdown' });
     assert.equal(
@@ -183,13 +183,13 @@ describe('cli: convergence', () => {
     assert.equal(serviceProgress(rolling, [], [], []).isRolling, true);
   });
 
-  it('draws a bar for each slot, or its problem, and only a count for many slots', () => {
+  it('each slot is drawn as a bar or as its problem, and many slots are shown only as a count', () => {
     const tasks = [task(1, 'running'), task(2, 'pending', { error: 'no suitable node' })];
-    const lines = linesOf(serviceProgress(service(replicated(2)), tasks, tasks, []));
+    const lines = formatProgress(serviceProgress(service(replicated(2)), tasks, tasks, []));
     assert.equal(lines[0], 'overall progress: 1 out of 2 tasks');
     assert.equal(lines[1], `1/2: running   [${'='.repeat(49)}>]`);
     assert.match(lines[2]!, /^2\/2: pending .*no suitable node/);
-    const many = linesOf(serviceProgress(service(replicated(50)), tasks, tasks, []));
+    const many = formatProgress(serviceProgress(service(replicated(50)), tasks, tasks, []));
     assert.deepEqual(many, ['overall progress: 1 out of 50 tasks (no suitable node)']);
   });
 });

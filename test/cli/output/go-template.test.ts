@@ -1,4 +1,4 @@
-/** Go templates of `--format`, and the tables and JSON of lists. */
+/** Tests the Go templates of `--format`, and the table and JSON output of lists. */
 import assert from 'node:assert/strict';
 import { parseTemplate } from '../../../cli/output/go-template.ts';
 import { type Column, renderList } from '../../../cli/output/output.ts';
@@ -65,33 +65,33 @@ const render = (format?: string, quiet = false): string =>
   renderList(rows, columns, (row) => row.id, { quiet, ...(format === undefined ? {} : { format }) });
 
 describe('cli: lists', () => {
-  it('are tables without the hidden columns', () => {
+  it('are printed as tables that omit the hidden columns', () => {
     assert.equal(render(), 'ID     NAME\na1 *   one\nb2     two');
   });
-  it('with --format table as wide as docker’s', () => {
+  it('are as wide as docker’s with --format table', () => {
     assert.equal(render('table'), 'ID        NAME\na1        one\nb2        two');
   });
-  it('quiet: ids only', () => assert.equal(render(undefined, true), 'a1\nb2'));
-  it('json: one object a line', () => {
+  it('show only ids in quiet mode', () => assert.equal(render(undefined, true), 'a1\nb2'));
+  it('show one object per line as JSON', () => {
     assert.equal(
       render('json'),
       '{"ID":"a1","Name":"one","Self":true}\n{"ID":"b2","Name":"two","Self":false}',
     );
   });
-  it('templates', () => assert.equal(render('{{.ID}}={{.Name}}'), 'a1=one\nb2=two'));
-  it('tables of templates have headings', () => {
+  it('can be formatted with a template', () => assert.equal(render('{{.ID}}={{.Name}}'), 'a1=one\nb2=two'));
+  it('have headings when a template is a table', () => {
     assert.equal(render('table {{.Name}}\\t{{.Self}}'), 'NAME      SELF\none       true\ntwo       false');
   });
-  it('an empty table has its heading', () => {
+  it('show the headings of an empty table', () => {
     assert.equal(
       renderList([], columns, (row) => row.id, {}),
       'ID   NAME',
     );
   });
-  it('an unknown field is refused, with the names of the known ones', () => {
+  it('refuse an unknown field, and name the known fields', () => {
     assert.throws(() => render('{{.Nope}}'), /\.Nope; valid fields are \.ID \.Name \.Self/);
   });
-  it('formats durations as text and in Go’s form', () => {
+  it('format durations as text and in Go’s notation', () => {
     assert.deepEqual([0, 1000, 59_000, 60_000, 3_600_000, 49 * 3_600_000].map(duration), [
       'Less than a second',
       '1 second',

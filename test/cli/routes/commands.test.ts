@@ -1,8 +1,8 @@
-/** What the client and the API show of routes. */
+/** Tests how the client and the API show routes. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { newRoutes } from '../../../cli/commands/route/new-routes.ts';
-import type { RouteList } from '../../../proto/routes/listing.ts';
+import type { RouteList } from '../../../proto/api/routes.ts';
 import { testTask } from '../../manager/api/host.ts';
 import { waitFor } from '../clusters/daemon.ts';
 import { RoutedCluster, serving } from './routed-cluster.ts';
@@ -19,7 +19,7 @@ describe('cli: routes', function () {
   });
   afterEach(() => cluster.stacks.close());
 
-  it('lists routes with their certificates, then why orders fail and nodes don’t serve', async () => {
+  it('lists routes with their certificates, then explains failed certificate orders and nodes that don’t serve routes', async () => {
     cluster.agree();
     await cluster.service('web', 'a.test=80,b.test/api=81,c.test=80,d.test=80');
     cluster.certificate('a.test', cluster.issued(60));
@@ -41,11 +41,8 @@ describe('cli: routes', function () {
       'http://c.test|web|80|1|being ordered',
       'https://d.test|web|80|1|own, expired 3 days ago',
     ]);
-    assert.match(
-      stderr,
-      /b.test: no DNS record\n +→ add an A record\n +→ the order is tried again in (59m|1h)/,
-    );
-    assert.match(stderr, /node m1: routes are not served: it has no networks between hosts/);
+    assert.match(stderr, /b.test: no DNS record\n +→ add an A record\n +→ the order is retried in (59m|1h)/);
+    assert.match(stderr, /node m1: routes are not served: it has no overlay networks/);
     assert.equal(
       (await cluster.shoal('route', 'ls', '-q', '-f', 'certificate=failing')).stdout,
       'b.test/api\n',
@@ -55,7 +52,7 @@ describe('cli: routes', function () {
     assert.equal(why.match(/no DNS record/g)?.length, 1);
   });
 
-  it('shows a limited user only the routes of its stacks, and nobody a key', async () => {
+  it('shows a limited user only the routes of its own stacks, and never shows a private key', async () => {
     await cluster.service('shop_api', 'shop.test=80', {}, 'shop');
     await cluster.service('bank_api', 'bank.test=80', {}, 'bank');
     cluster.certificate('shop.test', cluster.issued(60));
@@ -71,7 +68,7 @@ describe('cli: routes', function () {
     assert.doesNotMatch((await cluster.stacks.local.get('/swarm/routes')).text, /secret-key/);
   });
 
-  it('ends a deploy with the HTTPS address once the certificate is there', async () => {
+  it('prints the HTTPS address after a deploy, once the certificate is issued', async () => {
     cluster.agree();
     cluster.certificate('a.test', cluster.failure(1, 'nodes'));
     const { barriers } = cluster.host;
@@ -84,7 +81,7 @@ describe('cli: routes', function () {
     assert.doesNotMatch(stderr, /no certificate/);
   });
 
-  it('says after an update that HAProxy is missing and that nobody has agreed, and exits with 0', async () => {
+  it('reports after an update that HAProxy is missing and the ACME terms are not accepted, and exits with 0', async () => {
     await cluster.service('web', 'a.test=80');
     const Problems = [
       { Message: 'HAProxy is not installed', Remedy: 'apt-get install haproxy', Since: cluster.at(0) },
@@ -99,7 +96,7 @@ describe('cli: routes', function () {
     assert.match(stderr, /\nb.test: no certificate is ordered until .*\n.* --acme-agree\nhttp:\/\/b.test\n$/);
   });
 
-  it('ends stack deploy with the addresses of the new routes', async () => {
+  it('prints the addresses of new routes after stack deploy', async () => {
     const file = `${cluster.stacks.local.socketPath}.yml`;
     writeFileSync(
       file,
@@ -117,7 +114,7 @@ describe('cli: routes', function () {
     assert.match(stderr, /\nhttp:\/\/a.test\/x\n$/);
   });
 
-  it('counts a route as new when its name or its secrets are', () => {
+  it('counts a route as new when its host name or its certificate secrets are new', () => {
     const spec = (route: string, more = {}) => [{ Labels: { 'shoal.route': route, ...more } }];
     assert.deepEqual(newRoutes(spec('a.test=80'), spec('a.test=81,b.test=80')), ['b.test']);
     assert.deepEqual(newRoutes(spec('a.test=80'), spec('a.test=80', { 'shoal.route.certificate': 'c' })), [

@@ -1,7 +1,7 @@
-/** The ports of routes, from the leader's check of the hosts to the findings of doctor. */
+/** Tests the ports of routes, from the leader's check of the hosts to the findings of doctor. */
 import assert from 'node:assert/strict';
 import { hostFindings } from '../../../cli/diagnosis/host-findings.ts';
-import { closedRoutePorts, routePaths } from '../../../manager/maintenance/route-ports.ts';
+import { closedRoutePorts, routePaths } from '../../../manager/maintenance/port-paths.ts';
 import { createMetrics } from '../../../manager/metrics.ts';
 import type { HostFirewall } from '../../../proto/objects/host-checks.ts';
 import { RoutedCluster, serving } from './routed-cluster.ts';
@@ -38,7 +38,7 @@ describe('routes in doctor and metrics', () => {
       .join('\n');
   }
 
-  it('finds a closed port of a serving node, with the command for its firewall', () => {
+  it('doctor reports a closed port on a serving node, with the firewall command that opens the port', () => {
     const chain = {
       Name: 'inet filter input',
       Hook: 'input',
@@ -48,7 +48,7 @@ describe('routes in doctor and metrics', () => {
     assert.equal(found({}, []), '');
     assert.match(
       found({ HasUfw: true, PortsWithoutRule: [80, 443] }, []),
-      /^h1: it serves routes, but its firewall closes 80\/tcp and 443\/tcp\nto open 80\/tcp and 443\/tcp, on h1: ufw allow 80\/tcp && ufw allow 443\/tcp\n[^\n]+$/,
+      /^h1: it serves routes, but its firewall blocks 80\/tcp and 443\/tcp\nto open 80\/tcp and 443\/tcp, on h1: ufw allow 80\/tcp && ufw allow 443\/tcp\n[^\n]+$/,
     );
     assert.match(
       found({ DroppingChains: [chain] }, [443]),
@@ -61,13 +61,13 @@ describe('routes in doctor and metrics', () => {
     assert.match(found({}, [80]), /iptables -I INPUT -p tcp --dport 80 -j ACCEPT\n/);
   });
 
-  it('accepts a firewall that lets only trusted proxies in', async () => {
+  it('doctor accepts a firewall that admits only trusted proxies', async () => {
     assert.equal((await cluster.shoal('swarm', 'update', '--route-trusted-proxies', '10.0.0.9')).status, 0);
     assert.equal(found({ PortsWithoutRule: [] }, [80, 443]) + found({ PortsWithoutRule: [80] }, []), '');
-    assert.match(found({ PortsWithoutRule: [80] }, [80, 443]), /closes 80\/tcp\n/);
+    assert.match(found({ PortsWithoutRule: [80] }, [80, 443]), /blocks 80\/tcp\n/);
   });
 
-  it('exports the expiry and the failure of each routed host name', async () => {
+  it('the metrics show the certificate expiry and the failure state of each routed host name', async () => {
     cluster.agree();
     await cluster.service('web', 'a.test=80,b.test=80');
     const issued = cluster.issued(60);

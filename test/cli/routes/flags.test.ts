@@ -1,4 +1,4 @@
-/** The flags for routes, and the labels that they set. */
+/** Tests the flags for routes, and the labels that the flags set. */
 import assert from 'node:assert/strict';
 import {
   createSpec,
@@ -12,7 +12,7 @@ const client = () => assert.fail('these flags need no daemon');
 const create = (flags: ServiceFlags) => createSpec('busybox', [], flags, client);
 
 describe('cli: flags for routes', () => {
-  it('sets routes in their normal form, and the secrets of certificates', async () => {
+  it('stores routes in normalised form, and sets the certificate secrets', async () => {
     const { Labels } = await create({
       route: ['Shop.Test.=80', 'a.test/api/=81,b.test=82'],
       routeCertificate: ['crt', 'key'],
@@ -39,13 +39,13 @@ describe('cli: flags for routes', () => {
     [{ routeRm: ['a.test', 'a.test/api'] }, undefined, undefined],
     [{ routeRm: ['a.test', 'a.test/api'], routeAdd: ['b.test=80'] }, 'b.test=80', 'crt'],
   ] as const)
-    it(`updates with ${JSON.stringify(flags)}`, async () => {
+    it(`updates the routes with ${JSON.stringify(flags)}`, async () => {
       const before = await create({ route: ['a.test=80', 'a.test/api=81'], routeCertificate: ['crt'] });
       const { Labels } = await updateSpec(before, flags, client);
       assert.deepEqual([Labels['shoal.route'], Labels['shoal.route.certificate']], [route, certificate]);
     });
 
-  it('agrees to the directory that is in effect after the command', () => {
+  it('accepts the terms of the ACME directory that is in effect after the command', () => {
     const present = { 'shoal.acme.directory': 'https://old.test/dir' };
     const agreed = (acmeDirectory?: string) =>
       readRouteSettings({ acmeAgree: true, ...(acmeDirectory !== undefined && { acmeDirectory }) })!(present)[

@@ -1,4 +1,4 @@
-/** shoal route retry, and who may use it. */
+/** Tests `shoal route retry`, and who may use it. */
 import assert from 'node:assert/strict';
 import { refusalOfChanges } from '../../../manager/model/access/change-rights.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
@@ -39,7 +39,7 @@ describe('cli: route retry', function () {
     assert.equal((await running).status, 1);
   });
 
-  it('has an admin ask for the renewal of ordered certificates', async () => {
+  it('lets an admin request the renewal of issued certificates', async () => {
     assert.match((await cluster.shoal('route', 'renew', id)).stderr, /no ordered certificate for a.test/);
     cluster.certificate(id, cluster.issued(90));
     assert.equal((await (await cluster.stacks.user({})).post('/swarm/routes/renew?all=1')).status, 403);
@@ -53,7 +53,7 @@ describe('cli: route retry', function () {
     assert.match(stderr, /no service has a route for b.test/);
   });
 
-  it("is for those who may change the host's service, and lets them change nothing else", async () => {
+  it('is allowed for users who may change the service behind the host name, and permits no other change', async () => {
     const retry = async (caller: Partial<Caller>, service = 'shop_site') =>
       (await (await cluster.stacks.user(caller)).post(`/services/${service}/routes/retry?host=a.test`))
         .status;

@@ -1,4 +1,4 @@
-/** A cluster in memory whose routes, certificates and nodes' reports a test sets. It orders nothing. */
+/** An in-memory cluster whose routes, certificates and node reports are set by the test. It orders no certificates. */
 import { newMeta } from '../../../manager/model/change.ts';
 import type { HostCertificate, OrderFailure } from '../../../manager/model/kinds/certificates.ts';
 import { asId, type CertificateId, type NodeId } from '../../../proto/objects/ids.ts';
@@ -9,7 +9,7 @@ import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts'
 import { acmeAgreedLabel, acmeDirectoryLabel } from '../../../proto/routes/settings.ts';
 import { serviceSpec, succeeds, TwoStacks } from '../../manager/api/access/two-stacks.ts';
 import { testNode } from '../../manager/api/host.ts';
-import { runProgram } from '../clusters/daemon.ts';
+import { runShoal } from '../clusters/daemon.ts';
 
 export const dayMs = 24 * 3_600_000;
 export const serving: RouteServerStatus = { IsServing: true, Problems: [] };
@@ -22,7 +22,7 @@ export class RoutedCluster {
     this.stacks = stacks;
   }
 
-  /** Its clock begins at the real time, which the client has. */
+  /** The cluster's clock starts at the real time, because the client uses the real time. */
   static async start(): Promise<RoutedCluster> {
     const cluster = new RoutedCluster(await TwoStacks.start());
     const { host } = cluster;
@@ -43,7 +43,7 @@ export class RoutedCluster {
   }
 
   shoal(...args: string[]) {
-    return runProgram('shoal', ['-H', `unix://${this.stacks.local.socketPath}`, ...args]);
+    return runShoal(['-H', `unix://${this.stacks.local.socketPath}`, ...args]);
   }
 
   async service(name: string, route: string, labels: Labels = {}, stack?: string): Promise<void> {

@@ -1,4 +1,4 @@
-/** The commands for volumes in a cluster of two daemons with simulated engines. Each test continues the one before. */
+/** Tests the volume commands in a cluster of two daemons with simulated engines. Each test builds on the previous test. */
 import assert from 'node:assert/strict';
 import { TestDaemon, waitFor } from '../clusters/daemon.ts';
 
@@ -38,7 +38,9 @@ volumes: {data: {}}`;
     assert.match((await run('volume rm shop_data')).stderr, /in use by shop_db/);
     await out('stack rm shop');
     assert.equal(await volumes(), 'shop_data,w1,0B,,ready');
-    assert.match((await stack('plan')).stdout, /starts shop_db\.1 on w1 \(stays with volume shop_data\)/);
+    await waitFor('the removed task to stop, so that the plan names the node', 60_000, async () =>
+      /starts shop_db\.1 on w1 \(stays with volume shop_data\)/.test((await stack('plan')).stdout),
+    );
   });
 
   it('rm waits for the tasks of a removed stack, and removes data and record', async () => {
@@ -50,7 +52,7 @@ volumes: {data: {}}`;
     assert.equal((await run('volume rm --force shop_data')).status, 0);
   });
 
-  it('drain --wait names the services that wait or stay, and does not wait for them forever', async () => {
+  it('drain --wait names the services whose tasks are blocked or stay on the node, instead of waiting forever', async () => {
     await out('volume assign shop_data w1 --empty');
     await stack('deploy --detach');
     await out(
@@ -70,7 +72,7 @@ volumes: {data: {}}`;
     await out('node drain --wait w1');
   });
 
-  it('ls answers without a node that is gone, node rm names its volumes, and assign ends the wait', async () => {
+  it('when a node is gone, ls still answers, node rm names the node’s volumes, and assign unblocks the waiting tasks', async () => {
     await worker.end('SIGKILL');
     assert.match(await volumes(), /^shop_data,w1,N\/A,/);
     const { status, stdout, stderr } = await run('node rm --force w1');

@@ -1,14 +1,13 @@
-/** What commands print about volumes, in states that are set in the store. */
+/** Tests what commands print about volumes. The states are set directly in the store. */
 import assert from 'node:assert/strict';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../../manager/api/host.ts';
-import { runProgram } from '../clusters/daemon.ts';
+import { runShoal } from '../clusters/daemon.ts';
 
 describe('output about volumes', function () {
   this.timeout(60_000);
   let cluster: TestVolumes;
-  const shoal = (...words: string[]) =>
-    runProgram('shoal', ['-H', `unix://${cluster.api.socketPath}`, ...words]);
+  const shoal = (...words: string[]) => runShoal(['-H', `unix://${cluster.api.socketPath}`, ...words]);
   const hoursAgo = (hours: number) => new Date(Date.now() - hours * 3_600_000).toISOString();
 
   before(async () => {
@@ -27,7 +26,7 @@ describe('output about volumes', function () {
   });
   after(() => cluster.api.close());
 
-  it('ls has a row for each volume, and warns of those that tasks cannot use', async () => {
+  it('ls has a row for each volume, and warns about volumes that tasks cannot use', async () => {
     const { stdout, stderr } = await shoal('volume', 'ls');
     assert.deepEqual(stdout.trimEnd().split('\n'), [
       'NAME   NODE   SIZE   USERS   LAST BACKUP   STATE',
@@ -41,7 +40,7 @@ describe('output about volumes', function () {
     );
   });
 
-  it('ls and inspect take -q, --filter and --format', async () => {
+  it('ls and inspect accept -q, --filter and --format', async () => {
     assert.equal((await shoal('volume', 'ls', '-q', '-f', 'dangling=true')).stdout, 'logs\n');
     const listed = await shoal(
       'volume',
@@ -76,6 +75,12 @@ describe('output about volumes', function () {
     }
   });
 
+  it('inspect --pretty shows the remedies, but does not recommend itself', async () => {
+    const { stdout } = await shoal('volume', 'inspect', '--pretty', 'jobs');
+    assert.match(stdout, /→ .*shoal volume assign jobs h1\n/);
+    assert.doesNotMatch(stdout, /shoal volume inspect/);
+  });
+
   it('inspect lists the old copies of a volume', async () => {
     for (const name of ['data', 'data2']) cluster.report('h2', `${name}.old-20260101-120000`);
     const { stdout } = await shoal('volume', 'inspect', '--pretty', 'data');
@@ -85,12 +90,12 @@ describe('output about volumes', function () {
     );
   });
 
-  it('doctor reports volumes that cannot be used, and mounts that split data', async () => {
+  it('doctor reports unusable volumes, and mounts that would spread a service’s data over several nodes', async () => {
     const { status, stdout } = await shoal('doctor');
     assert.equal(status, 1);
     assert.match(
       stdout,
-      /^volume logs: it is on node h3, which is down\n +→ start h3; .*, on h3: systemctl start \w+\n.*shoal volume rm --force logs$/m,
+      /^volume logs: it is on node h3, which is down\n +→ start the host h3 .*, on h3: systemctl start \w+\n.*shoal volume rm --force logs$/m,
     );
     assert.match(
       stdout,
@@ -100,7 +105,7 @@ describe('output about volumes', function () {
     assert.doesNotMatch(stdout, /volume data|service db/);
   });
 
-  it('assign shows the copy that is given up', async () => {
+  it('assign shows the copy that will be abandoned', async () => {
     const { stdout, stderr } = await shoal('volume', 'assign', 'jobs', 'h2');
     assert.equal(stdout, 'Volume jobs is now on node h2.\n');
     assert.match(
@@ -109,7 +114,7 @@ describe('output about volumes', function () {
     );
   });
 
-  it('node update warns of services that will wait, and keeps its output', async () => {
+  it('node update warns about services that will wait, without changing its usual output', async () => {
     const { status, stdout, stderr } = await shoal('node', 'update', '--availability', 'drain', 'h1');
     assert.deepEqual([status, stdout], [0, 'h1\n']);
     assert.match(
@@ -118,7 +123,7 @@ describe('output about volumes', function () {
     );
   });
 
-  it('create says how volumes come to exist', async () => {
+  it('create explains how volumes are created', async () => {
     const { status, stderr } = await shoal('volume', 'create', '--driver', 'local', 'new');
     assert.equal(status, 2);
     assert.match(stderr, /shoal volume assign NAME NODE --empty.*docker volume create/);

@@ -1,6 +1,6 @@
 /**
- * Docker's clients with a shoald that has a real engine. The docker command, python-docker and dockerode use every
- * kind of object. Each case begins and ends outside of a swarm.
+ * Tests Docker's clients against a shoald with a real engine. The docker command, python-docker and dockerode use every kind of
+ * object. Each case begins and ends outside of a swarm.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -57,7 +57,7 @@ describe('conformance: Docker’s clients', function () {
       it.skip('needs the Debian package python3-docker');
       return;
     }
-    // One process for all cases, because starting Python takes longer than most of them.
+    // All cases share one process, because starting Python takes longer than most cases.
     const outcomes = new Map<string, string | undefined>();
     before(async () => {
       const env = { ...process.env, DOCKER_HOST: `unix://${host.shoalSocket}` };
@@ -172,7 +172,7 @@ describe('conformance: Docker’s clients', function () {
       assert.equal(await said('secret', 'ls', '-q'), '');
     });
 
-    it('uses the engine as without a swarm', async () => {
+    it('uses the engine in the same way with and without a swarm', async () => {
       await init();
       assert.equal(await said('run', '--rm', 'busybox:lab', 'echo', 'hello'), 'hello');
       assert.equal(await said('volume', 'create', 'shoal-conformance'), 'shoal-conformance');

@@ -1,15 +1,16 @@
 /**
- * Deploys generated compose files with the docker CLI 28 and with our compiler. In: a deployment. Out, for each client: the objects
- * that the managers would store, or why the files are refused.
+ * Deploys generated compose files with the docker CLI 28 and with our compiler. For each client, the result is the objects that
+ * the managers would store, or the reason why the files are refused.
  *
- * Both clients' specs are read, checked and put into canonical form by the code of the managers. So two specs that differ here are two
- * services to a cluster: the tasks of the first are replaced when the other client deploys the same files.
+ * The managers' code reads, checks and normalises both clients' specs. So if two specs differ here, a cluster also sees them as
+ * different, and replaces the tasks when the other client deploys the same files.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readTextFile } from '../../../cli/client/text-files.ts';
+import { compileCompose } from '../../../cli/compose/compose.ts';
 import {
   readConfigSpec,
   readNetworkSpec,
@@ -22,7 +23,7 @@ import {
   checkSecret,
   checkServiceShape,
 } from '../../../manager/api/validation/spec-validation.ts';
-import { type CompiledStack, compileCompose } from '../../../proto/compose/compose.ts';
+import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import { fullImageName } from '../../../proto/images/references.ts';
 import { canonicalServiceSpec } from '../../../proto/objects/spec-normalization.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -33,22 +34,22 @@ import { environment } from './generator/scalars.ts';
 import { fileText } from './generator/yaml-text.ts';
 import { Recordings } from './recordings.ts';
 
-// deploy/newer-engine.sh unpacks it.
+// deploy/newer-engine.sh unpacks this docker CLI.
 const unpackedDocker = join(process.cwd(), 'deploy', 'engine', 'usr', 'bin', 'docker');
 export const docker = process.env.SHOAL_COMPOSE_DOCKER ?? unpackedDocker;
 const recordingsFolder = process.env.SHOAL_COMPOSE_RECORDINGS;
 
-/** What a client deploys, by kind and name; or why it does not. */
+/** The objects that a client deploys, by kind and name, or the reason for its refusal. */
 export type Outcome = { readonly objects: Readonly<Record<string, unknown>> } | { readonly refused: string };
 
-/** The requests of the docker CLI as it sent them, or what it printed when it failed. */
+/** The requests that the docker CLI sent, or its error output if it failed. */
 type DockerOutput = Specs | { readonly stderr: string };
 
 const stack = 'app';
-/** Stands for the temporary folder in recordings, since each run has another one. */
+/** Replaces the temporary folder in recordings, because the folder differs in each run. */
 const folderMark = '<folder>';
 
-/** One at a time: the engine records the specs of one deployment. */
+/** Deploys with both clients. Deployments must not overlap, because the engine records the specs of only one deployment. */
 export class Clients {
   readonly #folder: string;
   readonly #engine: RecordingEngine;
@@ -93,7 +94,7 @@ export class Clients {
     const args = ['--config', this.#folder, '-H', `unix://${this.#folder}/engine.sock`, 'stack', 'deploy'];
     args.push('--resolve-image=never', ...paths.flatMap((path) => ['-c', path]), stack);
     const stderr = await new Promise<string | undefined>((resolve, reject) => {
-      // Its garbage collector takes longer than it has to run.
+      // The docker CLI would spend more time on garbage collection than on its work.
       const options = { env: { ...environment, GOGC: 'off', GOMAXPROCS: '1' } };
       execFile(docker, args, options, (error, _, printed) => {
         if (error && typeof error.code !== 'number') reject(error);
@@ -111,7 +112,7 @@ export class Clients {
     };
   }
 
-  /** As `shoal stack deploy` does. */
+  /** Compiles the files as `shoal stack deploy` does. */
   #compile(paths: readonly string[]): Outcome {
     return outcomeOf(() => {
       const files = paths.map((path) => ({ path, content: readTextFile(path, 'the compose file') }));
@@ -125,7 +126,7 @@ export class Clients {
   }
 }
 
-/** As a new file: some file systems write an emptied one to the disk at once. */
+/** Writes a new file instead of overwriting, because some file systems flush a truncated file to disk at once. */
 function writeFile(path: string, content: string): void {
   rmSync(path, { force: true });
   writeFileSync(path, content);
@@ -136,14 +137,14 @@ function dockerOutcome(output: DockerOutput): Outcome {
   return outcomeOf(() => ({ ...output, networks: output.networks.map(networkSpec) }));
 }
 
-/** The last line: warnings come before it. */
+/** Returns the last line, because warnings come before the error. */
 function faultOf(stderr: string): string {
   return /^panic: .*/m.exec(stderr)?.[0] ?? stderr.trim().split('\n').at(-1)!;
 }
 
 type Specs = Readonly<Record<'services' | 'networks' | 'secrets' | 'configs', readonly Json[]>>;
 
-/** What a service uses and neither the files define nor the cluster has, as the managers look for it. */
+/** Finds an object that a service uses but that is neither in the files nor in the cluster, as the managers do. */
 function missingObject({ services, networks, secrets, configs }: CompiledStack): string | undefined {
   const known = [...networks, ...secrets, ...configs].map(({ Name }) => Name);
   const isKnown = (name: string) => [...known, ...outside, 'host', 'none', 'bridge'].includes(name);
@@ -155,7 +156,7 @@ function missingObject({ services, networks, secrets, configs }: CompiledStack):
   return used.find((name) => !isKnown(name));
 }
 
-/** The objects as the managers would store them, or their refusal. */
+/** Returns the objects as the managers would store them, or the reason why the managers would refuse them. */
 function outcomeOf(specs: () => Specs): Outcome {
   try {
     const { services, networks, secrets, configs } = specs();
@@ -181,7 +182,7 @@ function checked<T>(spec: T, check: (spec: T) => void): T {
 
 function serviceOf(body: Json): unknown {
   const container = body.TaskTemplate.ContainerSpec;
-  // The docker CLI knows the ids of secrets and configs, ours leaves them to the managers.
+  // The docker CLI sends the ids of secrets and configs, while `shoal` leaves them to the managers.
   for (const use of container.Secrets ?? []) use.SecretID = use.SecretName;
   for (const use of container.Configs ?? []) use.ConfigID = use.ConfigName;
   container.Image = fullImageName(container.Image);
@@ -193,11 +194,11 @@ function serviceOf(body: Json): unknown {
 function networkOf(body: Json): unknown {
   const spec = checked(readNetworkSpec(body), checkNetwork);
   const { Internal = false, Attachable = false, IPAMOptions } = spec;
-  // As the plan of a stack compares networks.
+  // Normalises the network in the same way as a stack's plan does.
   return { ...spec, Internal, Attachable, IPAMOptions: IPAMOptions?.Configs ?? [] };
 }
 
-/** The request that creates a network, in the form of its spec. */
+/** Converts a request that creates a network to the network's spec. */
 function networkSpec({ Name, Labels, Driver, Options, Internal, Attachable, IPAM }: Json): Json {
   const configs = IPAM?.Config?.map(({ Subnet }: Json) => ({ Subnet }));
   const DriverConfiguration = { Name: Driver, ...(Options ? { Options } : {}) };

@@ -2,11 +2,11 @@
 import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import type { Outcome } from './clients.ts';
 
-/** A field with the value that each client sets; undefined: none. */
+/** A field with each client's value, which is undefined if the client doesn't set the field. */
 export interface Difference {
-  /** `service app_web`; `files` when one client refuses them. */
+  /** The object that differs, such as `service app_web`, or `files` when one client refuses the files. */
   readonly object: string;
-  /** `TaskTemplate.ContainerSpec.Env`. A list and a health check count as one. */
+  /** The field's path, such as `TaskTemplate.ContainerSpec.Env`. A list or a health check counts as one field. */
   readonly field: string;
   readonly docker: unknown;
   readonly shoal: unknown;

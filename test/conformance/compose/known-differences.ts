@@ -1,21 +1,21 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
-/** Where our compiler differs from the docker CLI 28 on purpose. docs/docker-compatibility.md has the same list. */
+/** Lists the intended differences between our compiler and the docker CLI 28. docs/docker-compatibility.md has the same list. */
 import type { Difference } from './differences.ts';
 import { environment } from './generator/scalars.ts';
 
 export interface KnownDifference {
-  /** What in a compose file is affected. */
+  /** The affected part of a compose file. */
   readonly what: string;
   readonly reason: string;
-  /** Compose files that show it. Each is a deployment, its files divided by `---`. */
+  /** Deployments that show the difference. The files of a deployment are separated by `---`. */
   readonly examples: readonly string[];
-  /** Whether it explains a difference. Without it generated files do not have what it is about. */
+  /** Whether this entry explains a difference. It is omitted when generated files never contain the affected feature. */
   readonly explains?: (difference: Difference, files: readonly unknown[]) => boolean;
 }
 
 const service = (...keys: string[]) => `services: {a: {image: x, ${keys.join(', ')}}}`;
 
-/** Why the docker CLI refuses files that ours accepts. */
+/** Errors with which the docker CLI refuses files that our compiler accepts. */
 const typeFaults = [
   / must be an? ((string|number|integer|boolean|list|mapping|null)(, | or |$))+/,
   / must be unique$/,
@@ -29,16 +29,16 @@ const typeFaults = [
   /unsupported Compose file version|version mismatched/,
 ];
 
-/** Whether only our compiler refuses the files, and for no other reason than this. */
+/** Whether only our compiler refuses the files, and only for a reason that matches `reason`. */
 function isRefusedFor(reason: RegExp, { field, shoal }: Difference): boolean {
   const lines = String(shoal).split('\n');
   return field === 'refused' && lines.every((line) => reason.test(line));
 }
 
-/** ns; what no `monitor` and 0 stand for. */
+/** The period in nanoseconds that applies when `monitor` is missing or 0. */
 const defaultMonitor = 5e9;
 
-/** In the order of docs/docker-compatibility.md. */
+/** The entries have the same order as in docs/docker-compatibility.md. */
 export const knownDifferences: readonly KnownDifference[] = [
   {
     what: 'a value of another type, such as a number in quotes; an item that a list has twice',
@@ -111,7 +111,7 @@ export const knownDifferences: readonly KnownDifference[] = [
       if (field === 'refused') return files.length > 1 && /test and disable/.test(String(docker));
       if (files.length < 2 || !field.endsWith('Healthcheck')) return false;
       const [ofDocker, own] = [docker, shoal ?? {}] as Record<string, unknown>[];
-      // Here too `disable: false` and 0 in a later file change nothing with Docker.
+      // With Docker, `disable: false` and 0 in a later file change nothing in a health check either.
       if (JSON.stringify(ofDocker!.Test) === '["NONE"]') return true;
       const isKept = (key: string) =>
         key === 'Test' || own![key] === undefined || own![key] === ofDocker![key];
@@ -166,7 +166,7 @@ export const knownDifferences: readonly KnownDifference[] = [
     explains: ({ field, docker }, files) => {
       if (field === 'refused' && /invalid interpolation .*:\+/.test(String(docker))) return true;
       if (!JSON.stringify(files).includes('${UNSET:-${TAG}}')) return false;
-      // As the name of a label it makes two fields, one for each client.
+      // When the variable is a label's name, each client produces a different field.
       const isName = field.endsWith('.${TAG}') || field.endsWith(`.${environment.TAG}`);
       return isName || (JSON.stringify(docker)?.includes('${TAG}') ?? false);
     },
@@ -238,7 +238,7 @@ export const knownDifferences: readonly KnownDifference[] = [
   },
 ];
 
-/** The entry that explains a difference; undefined when it is a fault. */
+/** Returns the entry that explains a difference; undefined when the difference is a bug. */
 export function explanationOf(
   difference: Difference,
   files: readonly unknown[],

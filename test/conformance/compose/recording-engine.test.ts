@@ -1,4 +1,4 @@
-/** The recording engine answers the docker CLI as an engine does that has the recorded objects. */
+/** Tests that the recording engine answers the docker CLI like a real engine with the recorded objects. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -17,7 +17,7 @@ describe('recording engine', () => {
     return (await promisify(execFile)(program, all)).stdout.trim();
   };
   before(async function () {
-    // deploy/newer-engine.sh unpacks it.
+    // deploy/newer-engine.sh unpacks the docker CLI.
     if (!existsSync(program)) this.skip();
     folder = mkdtempSync(join(tmpdir(), 'shoal-engine-'));
     engine = await RecordingEngine.start(join(folder, 'engine.sock'));

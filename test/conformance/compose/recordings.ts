@@ -1,4 +1,4 @@
-/** Keeps the output of a program in a folder, so that a repeated run does not start it again for the same input. */
+/** Caches a program's output in a folder, so that a repeated run does not start the program again for the same input. */
 import { hash, randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,12 +7,12 @@ export class Recordings {
   readonly #folder: string;
 
   constructor(folder: string, program: string) {
-    // By its content: builds with the same version number have different libraries.
+    // Identifies the program by its content, because builds with the same version number have different libraries.
     this.#folder = join(folder, hash('sha256', readFileSync(program)));
     mkdirSync(this.#folder, { recursive: true });
   }
 
-  /** `input` is all that the output depends on. `run` is called when there is no recording for it. */
+  /** Returns the recorded output for `input`, or calls `run` and records its result. The output may depend only on `input`. */
   async output(input: unknown, run: () => Promise<string>): Promise<string> {
     const path = join(this.#folder, hash('sha256', JSON.stringify(input)));
     if (existsSync(path)) return readFileSync(path, 'utf8');

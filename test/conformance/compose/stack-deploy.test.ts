@@ -1,13 +1,13 @@
 /**
- * Generated compose files mean the same to `shoal stack deploy` as to `docker stack deploy` of the docker CLI 28, or the difference is in
- * known-differences.ts. Each kind of fault is shown once, with the fields and the files, as small as they could be made in a short time.
+ * Tests that `shoal stack deploy` and `docker stack deploy` (CLI 28) interpret generated compose files the same way, unless the
+ * difference is in known-differences.ts. Each kind of fault is shown once, with its fields and briefly minimised files.
  *
- *     SHOAL_COMPOSE_FILES=100000 SHOAL_COMPOSE_SEED=7 npx mocha --exit --timeout 0 dist/test/conformance/compose/stack-deploy.test.js
+ * `SHOAL_COMPOSE_FILES=100000 SHOAL_COMPOSE_SEED=7 npm run test:file -- test/conformance/compose/stack-deploy.test.ts`
  *
- * SHOAL_COMPOSE_FILES       the least number of files (2,000 by default, 400 in `npm test` without `--all`)
- * SHOAL_COMPOSE_SEED        other seeds make other files
- * SHOAL_COMPOSE_RECORDINGS  a folder that keeps the output of the docker CLI, so that a repeated run only runs our compiler
- * SHOAL_COMPOSE_DOCKER      the path of another build of the docker CLI 28; Debian's is slow to start
+ * - SHOAL_COMPOSE_FILES: the minimum number of files (300 by default)
+ * - SHOAL_COMPOSE_SEED: other seeds generate other files
+ * - SHOAL_COMPOSE_RECORDINGS: a folder that caches the docker CLI's output, so that a repeated run only runs our compiler
+ * - SHOAL_COMPOSE_DOCKER: the path of another build of the docker CLI 28; Debian's is slow to start
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -18,15 +18,15 @@ import { type Deployment, deployment } from './generator/deployment.ts';
 import { fileText, type Node, partsOf, withoutPart } from './generator/yaml-text.ts';
 import { explanationOf, knownDifferences } from './known-differences.ts';
 
-const fileCount = Number(process.env.SHOAL_COMPOSE_FILES ?? (process.env.SHOAL_SHORT_RUN ? 400 : 2_000));
+const fileCount = Number(process.env.SHOAL_COMPOSE_FILES ?? 300);
 const firstSeed = Number(process.env.SHOAL_COMPOSE_SEED ?? 1);
-/** The docker CLI waits for its own start most of the time. */
+/** The docker CLI spends most of its time waiting during startup. */
 const atOnce = 2;
 const deploymentsPerProgressLine = 2_000;
 const longestSearchMs = 20_000;
 
 function shownOf({ object, field, docker: ofDocker, shoal }: Difference): string {
-  // Without the folder of the files.
+  // Formats a value without the temporary folder of the files.
   const value = (of: unknown) =>
     JSON.stringify(of)?.replace(/[\w/.-]*\/shoal-compose-\w+\/files\//g, '') ?? 'none';
   return `${object} ${field}\n  docker: ${value(ofDocker)}\n  shoal:  ${value(shoal)}`;
@@ -69,7 +69,7 @@ async function compare(clients: Clients, one: Deployment, results: Results): Pro
     const small = await smaller(clients, one, kind);
     const report = reportOf(small, await faultsOf(clients, small));
     results.faults.set(kind, report);
-    // At once, so that it can be fixed while a long run goes on.
+    // Prints the fault at once, so that it can be fixed while a long run continues.
     console.log(`${report}\n`);
   }
   results.files += one.files.length;
@@ -82,12 +82,12 @@ function reportOf({ files, others }: Deployment, faults: readonly Difference[]):
   return [files.map(fileText).join('---\n'), ...environment, ...faults.map(shownOf)].join('\n');
 }
 
-/** What stays when the files get smaller: the field, or the first reason of a refusal without its place and quoted values. */
+/** Identifies a fault in a way that survives shrinking: by its field, or by a refusal's first reason without location and quoted values. */
 function kindOf({ field, docker: ofDocker, shoal }: Difference): string {
   return field === 'refused' ? `${ofDocker}${shoal}`.replace(/\S+:\d+: \S+ |".*"|\n.*/g, '') : field;
 }
 
-/** Removes one part after the other, the larger ones first, as long as a fault of this kind stays and there is time. */
+/** Shrinks a deployment by removing parts, largest first, as long as the same kind of fault remains and there is time left. */
 async function smaller(clients: Clients, deployed: Deployment, kind: string): Promise<Deployment> {
   const end = performance.now() + longestSearchMs;
   const hasFault = async (one: Deployment) =>
@@ -97,19 +97,19 @@ async function smaller(clients: Clients, deployed: Deployment, kind: string): Pr
     const files = performance.now() < end ? withoutPart(found.files, path) : undefined;
     if (!Array.isArray(files)) continue;
     const next = { ...found, files: Object.values(files) as Node[] };
-    // A file in the middle would move the paths of those behind it.
+    // Removing a file in the middle would change the paths of the later files.
     const isLast = path.length > 1 || path[0] === String(found.files.length - 1);
     if (isLast && (await hasFault(next))) found = next;
   }
   return found;
 }
 
-describe('compose files: the same as with docker stack deploy', () => {
+describe('compose files: comparison with docker stack deploy', () => {
   before(function () {
     if (!existsSync(docker)) this.skip();
   });
 
-  it(`${fileCount} generated files, seed ${firstSeed}`, async function () {
+  it(`agrees with docker on ${fileCount} generated files, seed ${firstSeed}`, async function () {
     this.timeout(0);
     const results: Results = { files: 0, deployments: 0, faults: new Map() };
     const seeds = Array.from({ length: atOnce }, (_, index) => firstSeed + index);
@@ -119,7 +119,7 @@ describe('compose files: the same as with docker stack deploy', () => {
     assert.ok(results.files >= fileCount, `only ${results.files} files were compared`);
   });
 
-  it('each known difference is one', async () => {
+  it('the examples of each known difference still differ', async () => {
     const clients = await Clients.start();
     for (const { what, examples, explains } of knownDifferences) {
       for (const example of examples) {

@@ -1,6 +1,6 @@
 /**
- * Sends requests to our API by the operations of its description. Records the operations, parameters and filters that
- * were used, and checks each response against the description of the version in its path.
+ * Sends requests to our API, naming operations from Docker's API description. Records the operations, parameters and filters that
+ * were used, and checks each response against the description of the API version in its path.
  */
 import assert from 'node:assert/strict';
 import type { Answer, TestApi } from '../../manager/api/host.ts';
@@ -19,9 +19,9 @@ export interface Question {
 
 export class Asker {
   readonly api: TestApi;
-  /** `GET /configs`, `GET /configs filters`, `GET /configs filters.name`, … */
+  /** What the requests have used, such as `GET /configs`, `GET /configs filters` or `GET /configs filters.name`. */
   readonly used = new Set<string>();
-  /** Fields of responses whose type the description does not allow, with the operation. */
+  /** Response fields whose type the description does not allow, each with its operation. */
   readonly faults: (Fault & { readonly operation: string })[] = [];
   readonly #minor: number;
   readonly #description: Description;
@@ -71,7 +71,7 @@ export class Asker {
   }
 }
 
-/** Events are lines of JSON. */
+/** Parses events, which are sent as one JSON object per line. */
 export function eventsOf(answer: Answer): { Type: string; Action: string; scope: string }[] {
   return answer.text
     .split('\n')

@@ -1,4 +1,4 @@
-/** Compares two response bodies key by key: missing and additional keys, other types and other values. Pure. */
+/** Pure functions that compare two response bodies key by key, and find missing or extra keys and different types or values. */
 import type { Body } from './recording.ts';
 
 export interface Difference {

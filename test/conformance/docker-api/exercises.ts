@@ -6,7 +6,7 @@ import type { Asker, Question } from './asker.ts';
 
 type Listed = { readonly ID: string; readonly Spec: { readonly Name?: string } }[];
 
-/** Checks a list's filters. Each has a value that matches only the first of two objects. */
+/** Checks the filters of a list. Each filter's value matches only the first of two objects. */
 async function checkFilters(
   asker: Asker,
   operation: string,
@@ -125,7 +125,7 @@ export async function exerciseServices(asker: Asker): Promise<void> {
   await asker.ask('DELETE /services/{id}', { at: { id: 'every' }, status: 404 });
 }
 
-/** Called after the services were created, whose tasks it uses. */
+/** Must be called after the services were created, because it uses their tasks. */
 export async function exerciseTasks(asker: Asker): Promise<void> {
   const { host } = asker.api;
   const service = host.store.list('service')[0]!;

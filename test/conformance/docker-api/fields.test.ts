@@ -1,6 +1,6 @@
 /**
- * Our schemas have every field of Docker's API definitions, in every supported version, so that a client that sends
- * an empty field never gets an error about an unknown one.
+ * Tests that our schemas have every field of Docker's API definitions in every supported version, so that a client that sends an
+ * empty field never gets an "unknown field" error.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -34,7 +34,7 @@ interface Swagger {
   paths: Record<string, Record<string, { parameters?: { in: string; schema?: Schema }[] }>>;
 }
 
-/** The definition for each of our parsers: a named one, or a request's body. */
+/** Pairs each of our parsers with its Swagger schema, which is a named definition or a request body. */
 const readers: [string, (body: unknown) => unknown, (swagger: Swagger) => Schema][] = [
   ['ServiceSpec', readServiceSpec, (swagger) => swagger.definitions.ServiceSpec!],
   ['SwarmSpec', readSwarmSpec, (swagger) => swagger.definitions.SwarmSpec!],
@@ -93,7 +93,7 @@ for (const version of versions) {
     const file = path.join(folder, `swagger-v${version}.json`);
     const swagger = JSON.parse(readFileSync(file, 'utf8')) as Swagger;
     for (const [name, read, find] of readers) {
-      it(`of ${name} are all in our schema`, () => {
+      it(`our schema accepts every field of ${name}`, () => {
         const all = bodies(swagger, find(swagger));
         assert.ok(all.length > 1);
         const unknown = all.filter(([, body]) => {

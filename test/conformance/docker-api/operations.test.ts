@@ -1,6 +1,6 @@
 /**
- * Uses every swarm operation of the API's description, in each of three versions, with all parameters and filters.
- * The type of each response must be one that the description of that version allows.
+ * Uses every swarm operation of the API description, in each of three versions, with all parameters and filters. Each response
+ * must have a type that this version's description allows.
  */
 import assert from 'node:assert/strict';
 import { describeWithCorpus } from '../../corpus.ts';
@@ -19,7 +19,7 @@ interface Operation {
 
 const versions = [41, 47, 51];
 
-/** An operation's uses: the operation itself, its parameters and its filters. */
+/** Lists what must be tested for an operation: the operation itself, its parameters and its filters. */
 function usesOf({ method, path, params }: Operation): string[] {
   const operation = `${method} ${path}`;
   return [
@@ -31,7 +31,7 @@ function usesOf({ method, path, params }: Operation): string[] {
   ];
 }
 
-/** The operation of a recorded request: /services/0per… is `GET /services/{id}`. */
+/** Returns the operation of a recorded request, such as `GET /services/{id}` for a request to /services/0per…. */
 function operationOf(request: string): { method: string; path: string } {
   const [method, url] = request.split(' ') as [string, string];
   const path = url
@@ -40,7 +40,7 @@ function operationOf(request: string): { method: string; path: string } {
   return { method, path };
 }
 
-/** Not in the recordings. A stock engine (20.10.24) gave the same responses. */
+/** These responses are not in the recordings, but a stock engine (20.10.24) responded in the same way. */
 const sameOfEngine = ['DELETE /nodes/{id} status 400', 'POST /services/{id}/update .Warnings null'];
 
 describeWithCorpus('conformance: the swarm operations of the API', 'docker-api', (folder) => {
@@ -49,7 +49,7 @@ describeWithCorpus('conformance: the swarm operations of the API', 'docker-api',
     'swarm-endpoints.json',
   ).operations.filter(({ group }) => group === 'swarm');
 
-  it('are 30', () => assert.equal(operations.length, 30));
+  it('the description lists 30 swarm operations', () => assert.equal(operations.length, 30));
 
   for (const minor of versions) {
     describe(`in API 1.${minor}`, () => {
@@ -62,15 +62,15 @@ describeWithCorpus('conformance: the swarm operations of the API', 'docker-api',
       });
       after(() => api.close());
       for (const [what, exercise] of Object.entries(exercises)) {
-        it(`have their effect: ${what}`, () => exercise(asker));
+        it(`the operations have the expected effect: ${what}`, () => exercise(asker));
       }
 
-      it('are all used, with every parameter and filter', () => {
+      it('the tests use every operation, parameter and filter', () => {
         const unused = operations.flatMap(usesOf).filter((use) => !asker.used.has(use));
         assert.deepEqual(unused, []);
       });
 
-      it('return only types that the description allows', () => {
+      it('responses have only types that the description allows', () => {
         // Lists and maps that are null when empty, as in a real engine's responses.
         const real = new Set([
           ...sameOfEngine,
@@ -96,7 +96,7 @@ describeWithCorpus('conformance: the swarm operations of the API', 'docker-api',
   }
 });
 
-describe('conformance: the check against a description', () => {
+describe('conformance: checking a response against the API description', () => {
   const description: Description = {
     definitions: {
       Thing: { type: 'object', properties: { Names: { type: 'array', items: { type: 'string' } } } },

@@ -1,7 +1,7 @@
 /**
- * Our API gives the same statuses, messages, headers and bodies as a stock Docker Engine with the same objects, whose
- * responses were recorded. differences.md has each difference with its reason. The test fails for a difference that
- * is not listed, and for a line without a difference.
+ * Tests that our API gives the same statuses, messages, headers and bodies as the recorded responses of a stock Docker Engine
+ * with the same objects. differences.md lists each difference with its reason. The test fails for an unlisted difference, and for
+ * a listed difference that doesn't occur.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { type Answer, TestApi, TestHost } from '../../manager/api/host.ts';
 import { type Difference, differences } from './difference.ts';
 import { type Recorded, RecordedEngine, type Recording, readCorpus, storeRecorded } from './recording.ts';
 
-/** A line of the table: the requests, the field of their responses, and why it differs. */
+/** A row of differences.md: the requests, the field of their responses, and why it differs. */
 interface Justification {
   readonly requests: RegExp;
   readonly field: RegExp;
@@ -84,7 +84,7 @@ describeWithCorpus('conformance: the responses of a stock engine', 'docker-api',
         host.engineSocket = engine.socketPath;
         host.engineFacts = { info: recording['/info']!.body, version: recording['/version']!.body };
         api = await TestApi.start(host);
-        // Every client does this first, to agree on an API version.
+        // Every client pings first, to agree on an API version.
         await api.get('/_ping');
       });
       after(async () => {
@@ -109,8 +109,8 @@ describeWithCorpus('conformance: the responses of a stock engine', 'docker-api',
     });
   }
 
-  describe('in all', () => {
-    it('are 74, and each line of differences.md belongs to one of them', () => {
+  describe('all recorded responses', () => {
+    it('replays 74 responses, and each row of differences.md applies to one of them', () => {
       assert.equal(replayed, 74);
       const stale = justifications.filter(({ isBorneOut }) => !isBorneOut);
       assert.deepEqual(

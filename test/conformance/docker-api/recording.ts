@@ -1,6 +1,6 @@
 /**
- * Responses of a stock Docker Engine that were recorded with and without a swarm. They are stored in a test host,
- * together with an engine that returns the recorded networks and facts.
+ * Loads responses of a stock Docker Engine that were recorded with and without a swarm. Their objects are stored in a test host,
+ * whose fake engine returns the recorded networks and engine information.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import http from 'node:http';
@@ -29,7 +29,7 @@ export function readCorpus<T>(folder: string, name: string): T {
   return JSON.parse(readFileSync(path.join(folder, name), 'utf8')) as T;
 }
 
-// ---------------------------------------------------------------- the recorded objects, stored
+// ---------------------------------------------------------------- storing the recorded objects
 
 /** Stores the objects of the recorded swarm in `host`. */
 export function storeRecorded(host: TestHost, recording: Recording): void {
@@ -64,7 +64,7 @@ function storedNode(node: Body): Body {
   return { ...node, Description: { ...node.Description, Engine }, Private: { Role: node.Spec.Role } };
 }
 
-/** A network's stored form is in the recorded tasks. */
+/** Takes a network's stored form from the recorded tasks, which embed it. */
 function storedNetwork(tasks: Body[], network: Body): Body {
   const attached = tasks
     .flatMap((task) => task.NetworksAttachments ?? [])
@@ -115,16 +115,16 @@ function storedTask(task: Body, revisions: Map<string, RevisionId>): Body {
   return {
     ...rest,
     RevisionID,
-    // Docker leaves out the values 0 of the first slot and of a job's first iteration.
+    // Docker omits the value 0 for the first slot and for a job's first iteration.
     ...(JobIteration ? { JobIteration: { Index: 0, ...JobIteration }, Slot: task.Slot ?? 0 } : {}),
     ...(attachments ? { NetworksAttachments: attachments } : {}),
     Private: {},
   };
 }
 
-// ---------------------------------------------------------------- the engine behind it
+// ---------------------------------------------------------------- the fake engine
 
-/** The recorded engine's facts and its own networks. */
+/** A fake engine that returns the recorded engine's information and local networks. */
 export class RecordedEngine {
   readonly socketPath: string;
   readonly #folder = mkdtempSync(path.join(os.tmpdir(), 'shoal-recorded-'));

@@ -1,6 +1,6 @@
 /**
- * Checks a response against the API's description (Swagger 2): types, items and properties. Pure. Additional fields
- * are allowed, as the description says, and so are missing ones, because Docker leaves out empty fields.
+ * Pure functions that check a response's types, items and properties against the API description (Swagger 2). Extra fields are
+ * allowed, as the description says. Missing fields are allowed because Docker omits empty fields.
  */
 
 interface Schema {
@@ -30,8 +30,8 @@ export interface Fault {
 }
 
 /**
- * Lists the places where `value` has another type than the operation's response with `status` may have. undefined
- * when the description has no such response.
+ * Lists the places where `value` has a type that the operation's response with `status` does not allow. Returns undefined when
+ * the description has no such response.
  */
 export function answerFaults(
   description: Description,

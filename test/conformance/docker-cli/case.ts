@@ -1,7 +1,6 @@
 /**
- * A test of one flag of one command of the docker CLI. A case runs the stock client with a daemon that has a real
- * engine, and checks the object, the container or the output. A refusal counts as the result if it names the flag or
- * the field.
+ * A case tests one flag of one docker CLI command. It runs the stock client against a daemon with a real engine, and checks the
+ * object, the container or the output. A refusal is a valid result if it names the flag or the field.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -12,20 +11,20 @@ export interface Output {
   readonly stderr: string;
 }
 
-/** The result of a flag. */
+/** The result of testing a flag. */
 export type Result =
   | { readonly kind: 'effect'; readonly words: string }
-  /** The stock client accepts the flag and does not send it; our own client does. */
+  /** The stock client accepts the flag but does not send it. Our own client sends it. */
   | { readonly kind: 'unsent'; readonly words: string }
   | { readonly kind: 'refused'; readonly words: string };
 
 export interface FlagCase {
-  /** For example `docker service create`. */
+  /** The command under test, such as `docker service create`. */
   readonly command: string;
-  /** For example `--cap-add`; empty for the command itself. */
+  /** The flag under test, such as `--cap-add`; empty to test the command itself. */
   readonly flag: string;
   readonly run: (world: World) => Promise<Result>;
-  /** The name of the flag in a refusal, if it is not the flag itself. */
+  /** Matches the name that a refusal uses for the flag, if the refusal doesn't quote the flag itself. */
   readonly names?: RegExp;
 }
 
@@ -41,13 +40,13 @@ export class Refusal extends Error {
   }
 }
 
-/** What the cases use: a manager with an engine, and a second daemon that is in no cluster. */
+/** The environment of the cases: a manager with an engine, and a second daemon that is in no cluster. */
 export interface World {
   /** The path of the client's program. */
   readonly client: string;
-  /** The directory for files of the cases, which is also the client's configuration. */
+  /** The directory for the cases' files. It is also the client's configuration directory. */
   readonly folder: string;
-  /** The API's sockets of the cluster's manager, and of the daemon for init, join and leave. */
+  /** The API sockets of the manager, and of the second daemon that is used for init, join and leave. */
   readonly socket: string;
   readonly otherSocket: string;
   /** The engine's socket on the manager's host. */
@@ -96,12 +95,12 @@ export function tryDocker(
 }
 
 /**
- * Docker's client reads an object and sends it back. If the managers changed it in between, as they do with a node
- * that has just joined, the command fails without an effect, and users repeat it.
+ * Docker's client reads an object and sends it back. If the managers change the object in between, as they do with a node that
+ * has just joined, the command fails without effect. Users then repeat the command, and so do the tests.
  */
 const mostRepeats = 5;
 
-/** As tryDocker, for a command that has to succeed. Throws a Refusal. */
+/** Like tryDocker, but throws a Refusal when the command fails. */
 export async function docker(
   world: World,
   args: readonly string[],
@@ -170,7 +169,7 @@ export async function outcomeOf(one: FlagCase, world: World): Promise<Result> {
     const bare = one.flag.replace(/^--/, '').replace(/-(add|rm)$/, '');
     const words = bare.split('-').join('[-_ ]?');
     const isNamed = new RegExp(words, 'i').test(said) || one.names?.test(said) === true;
-    // The usage that the client prints names every flag, and is therefore no refusal of this one.
+    // The usage text names every flag, so it doesn't count as a refusal of this flag.
     assert.ok(isNamed && !/unknown flag/.test(said), error.message);
     return { kind: 'refused', words: said.split('\n').filter(Boolean).join(' ') };
   }

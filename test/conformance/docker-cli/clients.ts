@@ -1,4 +1,4 @@
-/** Runs a command line with the docker CLI 28 and with ours: ours inside of this process, because starting one takes longer. */
+/** Runs a command line with the docker CLI 28 and with `shoal`. `shoal` runs inside this process, which is faster than starting it. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { exitStatusOf, makeProgram } from '../../../cli/commands/commands.ts';
@@ -6,7 +6,7 @@ import { printError } from '../../../cli/output/output.ts';
 import { takeSwitchValues } from '../../../cli/usage-error.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 
-/** deploy/newer-engine.sh unpacks it. */
+/** deploy/newer-engine.sh unpacks this docker CLI. */
 export const dockerProgram = join(process.cwd(), 'deploy', 'engine', 'usr', 'bin', 'docker');
 
 export interface ClientOutput {
@@ -15,7 +15,7 @@ export interface ClientOutput {
   readonly stderr: string;
 }
 
-/** Runs the docker CLI, which finds no settings of the user who runs the tests. */
+/** Runs the docker CLI, isolated from the settings of the user who runs the tests. */
 export function runDocker(socket: string, args: readonly string[]): Promise<ClientOutput> {
   const env = { ...process.env, DOCKER_HOST: `unix://${socket}`, DOCKER_CONFIG: `${socket}.settings` };
   return new Promise((resolve) => {
@@ -28,7 +28,7 @@ export function runDocker(socket: string, args: readonly string[]): Promise<Clie
 
 let previous: Promise<unknown> = Promise.resolve();
 
-/** Runs our client. One at a time, because it writes to the streams of this process. */
+/** Runs our client. Calls must not overlap, because the client writes to this process's streams. */
 export function runShoal(socket: string, args: readonly string[]): Promise<ClientOutput> {
   const run = previous.then(() => runOnce(socket, args));
   previous = run;

@@ -1,6 +1,6 @@
 /**
- * The flags that create and manage clusters. Most cases create a cluster with the other daemon and leave it again, so
- * they run one after the other.
+ * Cases for the flags that create and manage clusters. Most cases create a cluster with the second daemon and leave it again, so
+ * they run sequentially.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -337,5 +337,5 @@ const authority: readonly FlagCase[] = [
   ),
 ];
 
-/** They run one after the other. */
+/** These cases must run sequentially. */
 export const clusterCases: readonly FlagCase[] = [...init, ...tokens, ...updates, ...authority];

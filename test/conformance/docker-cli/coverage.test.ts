@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { runProgram } from '../../cli/clusters/daemon.ts';
+import { runShoal } from '../../cli/clusters/daemon.ts';
 import { describeWithCorpus } from '../../corpus.ts';
 import { clusterCases } from './cluster.ts';
 import { listingCasesAll } from './listings.ts';
@@ -28,7 +28,7 @@ interface Listed {
 }
 
 describeWithCorpus('conformance: the docker CLI’s list of flags', 'docker-api', (folder) => {
-  it('each has a case', () => {
+  it('every listed flag has a test case', () => {
     const path = join(folder, 'cli-flags.json');
     const listed = (JSON.parse(readFileSync(path, 'utf8')) as Listed).commands;
     assert.deepEqual([...commands].sort(), Object.keys(listed).sort());
@@ -40,12 +40,12 @@ describeWithCorpus('conformance: the docker CLI’s list of flags', 'docker-api'
 
 describe('conformance: the docker CLI’s flags', () => {
   for (const command of commands) {
-    it(`our own client accepts those of ${command}, or refuses them by name`, async () => {
+    it(`our own client accepts each flag of ${command}, or refuses it by name`, async () => {
       const words = command.split(' ').slice(1);
-      const { stdout } = await runProgram('shoal', [...words, '--help']);
+      const { stdout } = await runShoal([...words, '--help']);
       const missing = flagsOf(command).filter((flag) => !new RegExp(`${flag}(?![\\w-])`).test(stdout));
       for (const flag of missing) {
-        const { status, stderr } = await runProgram('shoal', [...words, flag, 'value']);
+        const { status, stderr } = await runShoal([...words, flag, 'value']);
         assert.notEqual(status, 0, flag);
         assert.match(stderr, new RegExp(`${flag} .*(not supported|Allowed choices)`));
       }

@@ -1,4 +1,4 @@
-/** The flags of lists, of inspect and of logs, with a service of two tasks that write lines. */
+/** Cases for the flags of lists, inspect and logs. They use a service with two tasks that write log lines. */
 import assert from 'node:assert/strict';
 import { docker, effect, type FlagCase, inspect, tryDocker, type World, waitFor } from './case.ts';
 
@@ -14,7 +14,7 @@ interface Listing {
   readonly command: string;
   /** The arguments after the flags. */
   readonly target: readonly string[];
-  /** A filter that matches an object, and one that matches none. */
+  /** One filter that matches an object, and one filter that matches nothing. */
   readonly filters: readonly [some: string, none: string];
   readonly field: string;
   readonly pattern: RegExp;
@@ -285,7 +285,7 @@ const stackLs: readonly FlagCase[] = [
   },
 ];
 
-/** Waits until the objects exist that the cases read. */
+/** Waits until the objects that the cases read exist. */
 export async function listingsAreReady(world: World): Promise<void> {
   await waitFor(
     'the lines to be written',

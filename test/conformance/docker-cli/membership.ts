@@ -1,4 +1,4 @@
-/** The flags of `docker swarm join` and `docker node`. */
+/** Cases for the flags of `docker swarm join` and `docker node`. */
 import assert from 'node:assert/strict';
 import { at, docker, effect, type FlagCase, inspect, type Json, tryDocker, waitFor } from './case.ts';
 import { dataPathIsLoopback, other, own, tokenFor, withJoined } from './other-daemon.ts';
@@ -127,5 +127,5 @@ const nodes: readonly FlagCase[] = [
   ),
 ];
 
-/** They run one after the other. */
+/** These cases must run sequentially. */
 export const membershipCases: readonly FlagCase[] = [...joining, ...nodes];

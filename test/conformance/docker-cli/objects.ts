@@ -1,4 +1,4 @@
-/** The flags of secrets, configs and stacks, and what is removed with them. */
+/** Cases for the flags of secrets, configs and stacks, including their removal. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -47,7 +47,7 @@ export async function tokenFor(world: World, role: 'worker' | 'manager'): Promis
   return (await docker(world, ['swarm', 'join-token', '--quiet', role])).stdout.trim();
 }
 
-/** Makes the other daemon join the first one's cluster, calls `check`, and removes it again. */
+/** Joins the second daemon to the manager's cluster, calls `check`, and removes the daemon again. */
 export async function withJoined(
   world: World,
   flags: readonly string[],
@@ -68,7 +68,7 @@ export async function withJoined(
   }
 }
 
-/** Removes the other daemon from the first one's cluster. */
+/** Removes the second daemon from the manager's cluster. */
 export async function forget(world: World): Promise<void> {
   const { NodeID } = await swarmInfo(world, world.otherSocket);
   if (!NodeID) return;

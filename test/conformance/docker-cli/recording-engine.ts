@@ -14,7 +14,7 @@ export interface RecordedObject {
   readonly Version: { readonly Index: number };
   readonly CreatedAt: string;
   readonly UpdatedAt: string;
-  /** The body of the last request that created or updated it. */
+  /** The body of the last request that created or updated the object. */
   readonly Spec: Json;
 }
 
@@ -31,7 +31,7 @@ export class RecordingEngine {
   readonly #objects = new Map<string, { kind: RecordedKind; object: RecordedObject }>();
   #index = 1;
 
-  /** Starts it at a socket path that does not exist yet. */
+  /** Starts the engine at a socket path that does not exist yet. */
   static async start(socketPath: string): Promise<RecordingEngine> {
     const engine = new RecordingEngine();
     await new Promise<void>((resolve, reject) => {
@@ -114,10 +114,10 @@ export class RecordingEngine {
   }
 }
 
-/** `{label: {"key=value": true}}`; one of the values has to fit. */
+/** Filters in the form `{label: {"key=value": true}}`. A filter matches when any of its values matches. */
 type Filters = Readonly<Record<string, Readonly<Record<string, boolean>>>>;
 
-/** Whether the filters by label, name and id choose it. Other filters are ignored. */
+/** Whether the object matches the label, name and id filters. Other filters are ignored. */
 function isChosen({ ID, Spec }: RecordedObject, filters: Filters): boolean {
   const labels = (Spec.Labels ?? {}) as Readonly<Record<string, string>>;
   const tests: Readonly<Record<string, (value: string) => boolean>> = {
@@ -131,7 +131,7 @@ function isChosen({ ID, Spec }: RecordedObject, filters: Filters): boolean {
   );
 }
 
-/** An object as the Docker API shows it: networks have their fields at the top, services their count of tasks. */
+/** Formats an object as the Docker API does: networks have their fields at the top level, and services have a task count. */
 function shown(kind: RecordedKind, object: RecordedObject): Json {
   if (kind === 'networks') return { ...object.Spec, Id: object.ID, Scope: 'swarm' };
   if (kind !== 'services') return object;

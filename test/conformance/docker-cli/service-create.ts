@@ -1,4 +1,4 @@
-/** The flags of `docker service create`: what each sets in the spec and in the container. */
+/** Cases for the flags of `docker service create`, which check what each flag sets in the spec and in the container. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,17 +22,14 @@ interface Row {
   readonly flag: string;
   /** The arguments of the command. */
   readonly args: readonly string[];
-  /** The path in the spec, which is below TaskTemplate if it begins with a dot, and the value there. */
+  /** A path in the spec and the expected value there. A path that begins with a dot is relative to TaskTemplate. */
   readonly path: string;
   readonly value: Json;
-  /**
-   * The path in the output of the container's `inspect`, and the value there; undefined if the container does not
-   * show it.
-   */
+  /** A path in the container's `inspect` output and the expected value there; undefined if the container does not show the flag. */
   readonly shown?: readonly [path: string, value: Json];
 }
 
-/** `.ContainerSpec.X` is below TaskTemplate. */
+/** Expands a path with a leading dot, such as `.ContainerSpec.X`, to a path below TaskTemplate. */
 export function specPath(path: string): string {
   return path.startsWith('.') ? `TaskTemplate${path}` : path;
 }
@@ -103,7 +100,7 @@ const rows: readonly Row[] = [
   row('--health-start-interval 2s', '.ContainerSpec.Healthcheck.StartInterval', 2 * second),
   {
     flag: 'health-start-period',
-    // The client of 20.10 ignores the flag without another one.
+    // The 20.10 client ignores this flag unless another health flag is given.
     args: ['--health-cmd', 'true', '--health-start-period', '3s'],
     path: '.ContainerSpec.Healthcheck.StartPeriod',
     value: 3 * second,
@@ -199,7 +196,6 @@ const rows: readonly Row[] = [
 ];
 
 let number = 0;
-/** A unique name. */
 export function newName(): string {
   number += 1;
   return `flag${number}`;

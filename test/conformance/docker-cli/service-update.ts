@@ -1,6 +1,6 @@
 /**
- * The flags of `docker service update`: the spec before and after. Services have no replicas unless the case needs
- * them.
+ * Cases for the flags of `docker service update`, which check the spec before and after. Services have no replicas unless the
+ * case needs them.
  */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
@@ -21,7 +21,7 @@ interface Row {
   readonly after: Json;
 }
 
-/** `typed` are the arguments of the update, `made` those that create the service. */
+/** Builds a row. `typed` contains the arguments of the update, and `made` the arguments that create the service. */
 function row(typed: string, path: string, after: Json, made = '', before: Json = undefined): Row {
   const args = typed.split(' ');
   return {
@@ -169,7 +169,7 @@ const rows: readonly Row[] = [
   row('--workdir /tmp', '.ContainerSpec.Dir', '/tmp'),
 ];
 
-/** Whether the value is one that the spec has without the flag. */
+/** Whether the spec has this value when the flag is not given. */
 function isUnset(value: Json): boolean {
   return (
     value === undefined ||
@@ -187,7 +187,7 @@ function assertValue(spec: Json, path: string, value: Json, when: string): void 
   else assert.deepEqual(found, value, `${path} ${when}`);
 }
 
-/** In these rows the value before is an object with an id, and the test checks only that it exists. */
+/** In these rows the value before the update is an object with an id, and the test checks only that it exists. */
 const presence = new Set(['config-rm', 'network-rm', 'secret-rm']);
 
 function caseOf({ flag, made, args, path, before, after }: Row): FlagCase {

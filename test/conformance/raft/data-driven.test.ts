@@ -1,4 +1,4 @@
-/** The format of scenario files, of which etcd's files use only a part. */
+/** Tests the format of scenario files, because etcd's files use only a part of it. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -70,7 +70,7 @@ describe('scenario files', () => {
     assert.throws(() => runScenario(file, answer), /file\.txt:9: say/);
   });
 
-  it('are refused without an end', () => {
+  it('are refused when a directive or its output is unterminated', () => {
     assert.throws(() => parseScenario('say\n'), /line 1: the directive has no ----/);
     assert.throws(() => parseScenario('say\n----\n----\nx\n----\n'), /line 3: .* has no end/);
     assert.throws(() => parseScenario('say\n----\n----\nx\n----\n----\ny\n'), /line 7: output goes on/);

@@ -28,7 +28,7 @@ interface Piece {
 
 const separator = '----';
 
-/** Reads the expected output from line `start` on, and returns it with the number of the following line. */
+/** Reads the expected output starting at line `start`, and returns it with the number of the following line. */
 function readExpected(lines: readonly string[], start: number): { expected: string; end: number } {
   if (lines[start] !== separator) {
     const blank = lines.indexOf('', start);
@@ -100,7 +100,7 @@ export function parseScenario(text: string): Directive[] {
 }
 
 export interface RunOptions {
-  /** Applied to the actual and the expected output before they are compared. */
+  /** A function that is applied to the actual and the expected output before they are compared. */
   readonly normalise?: (output: string) => string;
   /** Writes the actual output into the file instead of comparing it. */
   readonly rewrite?: boolean;
@@ -129,7 +129,7 @@ export function runScenario(
   if (rewrite) fs.writeFileSync(path, rewritten.join('\n'));
 }
 
-/** The argument's only value; undefined without the argument. */
+/** Returns the single value of the argument `key`, or undefined when the directive lacks that argument. */
 export function singleValue(directive: Directive, key: string): string | undefined {
   return directive.arguments.find((argument) => argument.key === key)?.values[0];
 }

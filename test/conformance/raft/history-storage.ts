@@ -2,7 +2,7 @@
 import { MemoryStorage } from '../../../manager/raft/core/memory-storage.ts';
 import type { ConfState, Entry, Snapshot } from '../../../manager/raft/core/types.ts';
 
-/** Returns the newest snapshot of the state machine, whatever the log contains. */
+/** A storage that returns the newest snapshot of the state machine, whatever the log contains. */
 export class HistoryStorage extends MemoryStorage {
   readonly history: Snapshot[];
 

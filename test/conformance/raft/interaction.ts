@@ -1,7 +1,6 @@
 /**
- * A group of members in one process that the directives of etcd's interaction scenarios control. Each member has a
- * storage in memory, and a state that is the concatenation of all applied entries. The members' log lines are not
- * part of the output.
+ * A group of members in one process, controlled by the directives of etcd's interaction scenarios. Each member has in-memory
+ * storage, and a state that is the concatenation of all applied entries. The members' log lines are not part of the output.
  */
 import assert from 'node:assert/strict';
 import {
@@ -42,7 +41,7 @@ interface Member {
   readonly config: CoreConfig;
   readonly storage: HistoryStorage;
   readonly core: Core;
-  /** Work for the two threads of asynchronous storage, the oldest first. */
+  /** Queued work for the two threads of asynchronous storage, oldest first. */
   readonly appendWork: Message[];
   readonly applyWork: Message[];
 }
@@ -80,7 +79,7 @@ export class InteractionEnvironment {
   #output = '';
 
   readonly #commands: Record<string, Command> = {
-    // A line for a debugger's breakpoint.
+    // This directive does nothing, and gives a debugger a place for a breakpoint.
     _breakpoint: () => {},
     'add-nodes': (directive, count) => this.#addNodes(count, directive),
     campaign: (_, id) => this.#member(id).core.campaign(),

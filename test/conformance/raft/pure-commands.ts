@@ -61,7 +61,7 @@ export class ConfChangeEnvironment {
   }
 }
 
-/** Gives the n-th distinct voter the n-th value; `_` gives it none. */
+/** Assigns the n-th value to the n-th distinct voter. The value `_` assigns nothing. */
 function assign<T>(voters: readonly number[], values: readonly string[], read: (value: string) => T) {
   const assigned = new Map<number, T>();
   const distinct = [...new Set(voters)];
@@ -72,7 +72,7 @@ function assign<T>(voters: readonly number[], values: readonly string[], read: (
   return assigned;
 }
 
-/** Draws each voter's index as a bar whose length is the number of voters with a lower one. */
+/** Draws each voter's index as a bar whose length is the number of voters with a lower index. */
 function chart(voters: readonly number[], acked: ReadonlyMap<number, number>): string {
   if (voters.length === 0) return '<empty majority quorum>';
   const ids = [...new Set(voters)].sort((a, b) => a - b);
@@ -93,10 +93,7 @@ function indexName(index: number): string {
   return index === Number.POSITIVE_INFINITY ? '∞' : String(index);
 }
 
-/**
- * The directives `committed` and `vote`. They also check that the result does not depend on the notation of the
- * quorum.
- */
+/** Handles the directives `committed` and `vote`, and checks that the result does not depend on the quorum's notation. */
 export function handleQuorum(directive: Directive): string {
   const incoming = singleValue(directive, 'cfg') ? numbersOf(directive, 'cfg') : [];
   const isJoint = directive.arguments.some(({ key }) => key === 'cfgj');

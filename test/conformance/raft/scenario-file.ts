@@ -21,14 +21,14 @@ function handlerFor(directives: readonly Directive[]): Handler {
   return (directive) => environment.handle(directive);
 }
 
-/** Removes the members' log lines, whose text is etcd's own. */
+/** Removes the members' log lines, whose text is specific to etcd. */
 export function withoutLogLines(output: string): string {
   const kept = output.split('\n').filter((line) => !/^\s*(DEBUG|INFO|WARN|ERROR|FATAL) /.test(line));
   const text = kept.join('\n');
   return text.trim() === '' ? 'ok\n' : text;
 }
 
-/** Runs the file and returns the number of its directives. Throws at the first one with another output. */
+/** Runs the file and returns the number of its directives. Throws at the first directive with unexpected output. */
 export function runScenarioFile(path: string, options: RunOptions): number {
   const directives = parseScenario(fs.readFileSync(path, 'utf8'));
   if (directives.length === 0) throw new Error(`${path}: no directive in it`);

@@ -1,4 +1,4 @@
-/** The output and exit codes of `npm run scenarios` for files that pass and files that fail. */
+/** Tests the output and exit codes of `npm run scenarios` for files that pass and files that fail. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -34,7 +34,7 @@ describe('npm run scenarios', () => {
     assert.match(lines[1]!, /^ok .*same\.txt/, 'a relative path is one of where npm was called');
   });
 
-  it('fails for a different byte in the output, a missing file and a file without a directive', () => {
+  it('fails when the output differs by one byte, a file is missing, or a file has no directive', () => {
     const text = readFileSync(good, 'utf8');
     assert.ok(text.includes('Commit:'));
     writeFileSync(join(folder, 'other.txt'), text.replace('Commit:', 'Commit :'));
@@ -48,11 +48,11 @@ describe('npm run scenarios', () => {
     }
   });
 
-  it('does not rewrite files that are not our own', () => {
+  it('refuses to rewrite scenario files that are not this project’s', () => {
     copyFileSync(good, join(folder, 'theirs.txt'));
     assert.equal(scenarios('--rewrite', 'theirs.txt').status, 1);
     assert.equal(readFileSync(join(folder, 'theirs.txt'), 'utf8'), readFileSync(good, 'utf8'));
   });
 
-  it('needs a file', () => assert.equal(scenarios().status, 2));
+  it('exits with 2 when no file is given', () => assert.equal(scenarios().status, 2));
 });

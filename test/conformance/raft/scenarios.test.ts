@@ -1,6 +1,6 @@
 /**
- * Tests the consensus core with text scenarios: etcd's own from the corpus, and those of this project, which
- * `npm run scenarios -- --rewrite FILE` updates.
+ * Tests the consensus core with etcd's text scenarios from the corpus, and with this project's scenarios. `npm run scenarios --
+ * --rewrite FILE` updates the latter.
  */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';

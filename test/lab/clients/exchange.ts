@@ -1,7 +1,7 @@
 /**
- * Exchanges lines over TCP and UDP between programs that the lab starts in a container's network or elsewhere. The
- * file is also the program (`node exchange.js serve|ask|records|hold …`), which its functions start. A server answers
- * each line or datagram with its name and the client's address.
+ * Exchanges lines over TCP and UDP between programs that the lab starts in a container's network or elsewhere. The functions in
+ * this file run the file itself as that program (`node exchange.js serve|ask|records|hold …`). A server answers each line or
+ * datagram with its name and the client's address.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createSocket } from 'node:dgram';
@@ -14,14 +14,11 @@ import { type Lab, type LabHost, waitFor } from '../lab.ts';
 /** What to connect to: a name, which the container's own resolver looks up, or an address. */
 export interface ExchangeRequest {
   readonly to: string;
-  /** Which addresses of a name are used. */
+  /** The IP version of the addresses to use when the target is a name. */
   readonly family?: 4 | 6;
   readonly protocol?: 'tcp' | 'udp';
   readonly port?: number;
-  /**
-   * Requests are repeated until this number of servers has answered, at most forty times. By default 1; with 0
-   * nothing is sent.
-   */
+  /** Requests are repeated, at most forty times, until this many servers have answered. The default is 1, and 0 sends nothing. */
   readonly servers?: number;
 }
 
@@ -43,10 +40,7 @@ const program = fileURLToPath(import.meta.url);
 /** The address of the engine's resolver in a container. */
 const resolverAddress = '127.0.0.11';
 
-/**
- * The arguments of lab.sh that run a command in the network of the service's container on `host`, or of the container
- * of `slot`.
- */
+/** Returns the lab.sh arguments for entering the network namespace of the service's container on `host`, or of a given `slot`. */
 export async function enterTask(host: LabHost, service: string, slot?: number): Promise<string[]> {
   const name = slot === undefined ? [] : ['--filter', `name=^/?${service}\\.${slot}\\.`];
   const filter = ['--filter', `label=com.docker.swarm.service.name=${service}`, ...name];
@@ -56,7 +50,7 @@ export async function enterTask(host: LabHost, service: string, slot?: number): 
   return enterContainer(host, container);
 }
 
-/** As enterTask, for a container by id or name. */
+/** Like enterTask, for a container given by id or name. */
 export async function enterContainer(host: LabHost, container: string): Promise<string[]> {
   const { stdout: pid } = await host.engine('inspect', '--format', '{{.State.Pid}}', container);
   return ['exec', host.name, 'nsenter', '-t', pid.trim(), '-n'];
@@ -76,7 +70,7 @@ async function firstLine(child: ChildProcess, what: string): Promise<string> {
   return value as string;
 }
 
-/** Starts a server with this name. Resolves when it listens. It ends with the lab or its host. */
+/** Starts a server with this name, and resolves when it listens. The server exits with the lab or its host. */
 export async function serve(
   lab: Lab,
   enter: readonly string[],
@@ -90,8 +84,8 @@ export async function serve(
 }
 
 /**
- * Sends all requests from one place. They run at the same time, except those that need answers from several servers:
- * parallel clients could each get the same server every time.
+ * Sends all requests from one network namespace, in parallel. Requests that need answers from several servers run in sequence,
+ * because parallel clients could each get the same server every time.
  */
 export async function ask(
   lab: Lab,
@@ -139,7 +133,7 @@ export async function hold(
   return { sendLine, end: () => child.stdin?.end() };
 }
 
-// ---------------------------------------------------------------- as a program
+// ---------------------------------------------------------------- when this file runs as a program
 
 function serveLines(name: string, port: number): void {
   const server = createServer((socket) => {
@@ -177,7 +171,7 @@ function overTcp(address: string, port: number): Promise<string> {
   });
 }
 
-/** Sends the datagram again until an answer comes, as clients of UDP do. */
+/** Resends the datagram until an answer arrives, as UDP clients do. */
 function overUdp(address: string, port: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4');
@@ -192,7 +186,7 @@ function overUdp(address: string, port: number): Promise<string> {
     const late = setTimeout(() => finish(() => reject(new Error('silence'))), patienceMs);
     socket.once('error', (error) => finish(() => reject(error)));
     socket.once('message', (data, from) => {
-      // Real clients connect their sockets, and would never see this answer.
+      // Rejects an answer from another port, because real clients connect their sockets and would never receive it.
       if (from.port !== port) finish(() => reject(new Error(`an answer from port ${from.port}`)));
       else finish(() => resolve(data.toString().trim()));
     });

@@ -1,24 +1,23 @@
 /**
- * A steady load of HTTP requests. Half of them use a new connection each, so that the data plane chooses a task for
- * each; the others use a few connections that are kept for as long as the server allows, if there are any. The file
- * is also the program (`node http-load.js ADDRESS PORT REQUESTS_PER_SECOND KEPT_CONNECTIONS`), which can run on the
- * switch, on a host or in a container's network. It sends until its standard input ends, and then prints a LoadResult
- * as one line of JSON. It uses plain sockets, because at thousands of requests a second an HTTP client would limit
- * the result.
+ * Generates a steady load of HTTP requests. Half of the requests use a new connection each, so that the data plane chooses a task
+ * every time. The other half use a few keep-alive connections, if any are configured. The file is also the program (`node
+ * http-load.js ADDRESS PORT REQUESTS_PER_SECOND KEPT_CONNECTIONS`), which can run on the switch, on a host or in a container's
+ * network. It sends until its standard input ends, and then prints a LoadResult as one line of JSON. It uses plain sockets,
+ * because an HTTP client would be the bottleneck at thousands of requests a second.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { connect, type Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 
 export interface LoadFailure {
-  /** When the request was sent and when it failed, since the load began. */
+  /** When the request was sent and when it failed, in ms since the load began. */
   readonly sentMs: number;
   readonly failedMs: number;
   readonly reason: string;
   readonly isKept: boolean;
   /** Whether the connection was established. */
   readonly isConnected: boolean;
-  /** The client's port, by which the connection can be found on hosts. */
+  /** The client's port, which identifies the connection on the hosts. */
   readonly localPort: number | undefined;
 }
 
@@ -26,38 +25,37 @@ export interface LoadResult {
   /** When the load began, by the machine's clock. */
   readonly beganAtMs: number;
   /**
-   * The number of sent requests, the time during which they were sent, and the number of requests that were due while
-   * the load did not run.
+   * `sent` counts the requests that were sent during `sentForMs`. `missed` counts the requests that were skipped while the load
+   * generator was stalled.
    */
   readonly sent: number;
   readonly missed: number;
   readonly sentForMs: number;
   readonly succeeded: number;
-  /** The successful requests on kept connections. */
+  /** The number of successful requests on keep-alive connections. */
   readonly succeededOnKept: number;
   readonly failures: readonly LoadFailure[];
-  /** Of the successful requests. */
+  /** Latency of the successful requests. */
   readonly latencyMs: { readonly p50: number; readonly p99: number; readonly most: number };
-  /** The number of answers of each server, by the first line of the body. */
+  /** The number of responses from each server, keyed by the first line of the body. */
   readonly servers: Readonly<Record<string, number>>;
-  /** The part of one processor that the load used. Near 1, it measures itself. */
+  /** The fraction of one CPU that the load generator used. A value near 1 means that the generator was the bottleneck. */
   readonly processorShare: number;
 }
 
 const timeoutMs = 10_000;
 const tickMs = 10;
-/** Requests that are due for longer than this are not sent any more, because they would arrive all at once. */
+/** Requests that are overdue by more than this are skipped, because they would arrive all at once. */
 const mostBehindMs = 250;
-/** After a pause of this length, the load handles what has arrived before it looks for late answers. */
+/** After a stall of this length, the generator processes received data before it checks for overdue responses. */
 const stalledMs = 1_000;
 
-/** A load that is running. */
 export interface Load {
-  /** Ends the load and returns its results. */
+  /** Stops the load and returns its results. */
   finish(): Promise<LoadResult>;
 }
 
-/** Starts a load in a process of its own. `enter` comes before the command, to run it elsewhere. */
+/** Starts a load in its own process. `enter` is a command prefix that runs it on a host or in a container's network. */
 export function startLoad(
   enter: readonly string[],
   environment: NodeJS.ProcessEnv,
@@ -184,13 +182,13 @@ async function run(host: string, port: number, perSecond: number, keptConnection
   let missed = 0;
   let succeededOnKept = 0;
   let onEmpty = () => {};
-  /** Returns a kept connection without a request. One that the server has closed is replaced. */
+  /** Returns an idle keep-alive connection. A connection that the server has closed is replaced. */
   const idleOne = (): Connection | undefined => {
     const at = kept.findIndex((one) => one === undefined || !one.isOpen || one.isIdle);
     if (at < 0) return;
     const [one] = kept.splice(at, 1);
     const open = one?.isOpen === true ? one : new Connection(host, port, true);
-    // The connection that was idle for longest is used next.
+    // Moves the connection to the end of the queue, so that the longest idle connection is used next.
     kept.push(open);
     return open;
   };

@@ -1,27 +1,26 @@
 /**
- * An HTTP server for the lab's tasks. busybox starts a process for each connection, which would limit the result of
- * load tests. It answers with its host name or, in a service that gets the clients' addresses, with the header of the
- * PROXY protocol before the request, in hexadecimal digits. Connections are kept when the client asks for it. On
- * SIGTERM it accepts no more connections, announces in the next answer on each connection that it is the last one,
- * and ends a moment after all are closed, because answers that the kernel has not delivered yet are lost with the
- * container's network.
+ * An HTTP server for the lab's tasks. busybox's server starts a process for each connection, which would limit load tests. This
+ * server answers with its host name or, in a service that gets the clients' addresses, with the PROXY protocol header in
+ * hexadecimal. It supports keep-alive. On SIGTERM it stops accepting connections, and marks the next response on each connection
+ * as the last. It exits shortly after all connections are closed, because responses that the kernel has not delivered yet are
+ * lost with the container's network.
  */
 import { createServer, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { fileURLToPath } from 'node:url';
 
-/** The time from SIGTERM until the server ends, when all connections are closed. */
+/** The time from SIGTERM until the server exits, provided that all connections are closed. */
 const drainMs = 1_000;
 /**
- * The time from SIGTERM until idle connections are closed. A request that a client sends at that moment gets no
- * answer, as with all HTTP servers. Therefore it is longer than the lab's clients ever wait for a processor.
+ * The time from SIGTERM until idle connections are closed. A request sent at that moment gets no response, as with all HTTP
+ * servers, so this time is longer than the lab's clients ever wait for a CPU.
  */
 const mostIdleMs = 8_000;
-/** Longer than both times. */
+/** The service's stop grace period. It must exceed both `drainMs` and `mostIdleMs`. */
 const stopGraceSeconds = 10;
-/** Where the containers have Node.js and this program. */
+/** The paths of Node.js and of this program inside the containers. */
 const paths = { node: '/node', program: '/http-server.mjs' } as const;
-/** The argument for answering with the PROXY protocol's header. */
+/** The argument that makes the server answer with the PROXY protocol header. */
 const headerArgument = 'header';
 /** The header's length for a connection over IPv4. */
 const headerBytes = 28;
@@ -64,7 +63,7 @@ function serve(port: number, answersHeader: boolean): void {
     socket.on('close', () => open.delete(socket));
     socket.on('data', (chunk: string) => {
       received += chunk;
-      // The PROXY protocol's header begins with the same characters that end a request.
+      // Skips the PROXY protocol header, because it begins with the same bytes that end an HTTP request.
       const end = received.indexOf('\r\n\r\n', answersHeader ? headerBytes : 0);
       if (end < 0) return;
       if (answersHeader) {
@@ -82,7 +81,7 @@ function serve(port: number, answersHeader: boolean): void {
   server.listen(port);
   process.on('SIGTERM', () => {
     isEnding = true;
-    // Without unref, so that the process stays for this time, and longer while connections are open.
+    // The timer keeps the process alive for this time. Open connections keep it alive longer.
     setTimeout(() => {}, drainMs);
     const closeIdle = () => {
       for (const socket of open) socket.end();

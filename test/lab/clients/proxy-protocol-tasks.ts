@@ -1,6 +1,6 @@
 /**
- * Tasks that get the client's address in a header of the PROXY protocol, version 2. Each answers an HTTP request with
- * that header in hexadecimal digits.
+ * Tasks that get the client's address in a PROXY protocol header (version 2). Each task answers an HTTP request with that header
+ * in hexadecimal.
  */
 import assert from 'node:assert/strict';
 import type { Lab } from '../lab.ts';

@@ -1,22 +1,22 @@
-/** A client of the API that changes the cluster all the time and has the addresses of all managers. */
+/** An API client that changes the cluster continuously and knows the addresses of all managers. */
 import { setTimeout as rest } from 'node:timers/promises';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import { clientOf } from '../cluster.ts';
 import type { LabHost } from '../lab.ts';
 
-const pauseMs = 20;
-
 /**
- * Creates one small config after the other through its own manager. It tries the next manager when nothing listens at
- * its own or that one is shutting down or locked. When a connection broke, or the manager said that the outcome is unknown, the
- * config may exist already: "already exists" then counts as success. Everything else is a failure.
+ * Creates small configs one after another through one manager. It switches to the next manager when the current manager is not
+ * listening, is shutting down or is locked. When a connection broke, or the manager said that the outcome is unknown, the config
+ * may exist already, so "already exists" then counts as success. Everything else is a failure.
  */
 export class SteadyWriter {
   /** Names of the configs that were created. */
   readonly made: string[] = [];
   readonly failures: string[] = [];
-  /** How often a manager ended without reporting the outcome of a change. */
+  /** How often a manager stopped without reporting the outcome of a change. */
   leftOpen = 0;
+  /** Whether the writer writes ten times as often, so that a change is likely to be in progress when a manager stops. */
+  isFast = false;
   readonly #name: string;
   readonly #managers: readonly LabHost[];
   #isOver = false;
@@ -28,7 +28,7 @@ export class SteadyWriter {
     this.#ended = this.#write();
   }
 
-  /** Resolves when the last change has its response. */
+  /** Stops writing, and resolves when the last change has been answered. */
   stop(): Promise<void> {
     this.#isOver = true;
     return this.#ended;
@@ -40,11 +40,11 @@ export class SteadyWriter {
       const failure = await this.#create(name);
       if (failure === undefined) this.made.push(name);
       else this.failures.push(`${new Date().toISOString()} ${name}: ${failure}`);
-      await rest(pauseMs);
+      await rest(this.isFast ? 20 : 200);
     }
   }
 
-  /** Returns the reason for a failure. */
+  /** Creates a config. Returns the reason on failure, and undefined on success. */
   async #create(name: string): Promise<string | undefined> {
     let isOpen = false;
     const refusals: string[] = [];

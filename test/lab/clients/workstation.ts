@@ -1,4 +1,7 @@
-/** A lab host as a user's own machine: it has an engine, the docker CLI with Compose and buildx, `shoal` and ssh, and no daemon. */
+/**
+ * A lab host that acts as a user's own machine. It has an engine, the docker CLI with Compose and buildx, `shoal` and ssh, but no
+ * daemon.
+ */
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { machine } from 'node:os';
@@ -15,7 +18,7 @@ const plugins = {
 };
 const user = 'lab-user';
 
-/** Returns why there can be no workstation on this machine; undefined when there can. */
+/** Returns why a workstation can't run on this machine; undefined when it can. */
 export function workstationMissing(): string | undefined {
   const programs = [...Object.values(plugins), join(dockerFolder, 'docker'), '/usr/bin/ssh'];
   const missing = programs.filter((program) => !existsSync(program));
@@ -41,11 +44,11 @@ export class Workstation {
     return new Workstation(lab, host);
   }
 
-  /** Runs a command in `folder`, which is below the home directory. It gets nothing of this machine's environment. */
+  /** Runs a command in `folder`, which is below the home directory. The command inherits none of this machine's environment. */
   run(folder: string, ...command: string[]): Promise<Output> {
     const environment = [`HOME=${this.home}`, `PATH=${pathOn(this.host)}`, 'NO_COLOR=1'];
     const inside = ['env', '-i', '-C', join(this.home, folder), ...environment, ...command];
-    // Not with `LabHost.exec`, whose time limit is too short for a layer of gigabytes.
+    // Avoids `LabHost.exec`, whose timeout is too short for a layer of several gigabytes.
     const options = { env: this.#lab.environment, maxBuffer: 64 * 2 ** 20, timeout: 900_000 };
     const running = promisify(execFile)(this.#lab.scriptPath, ['exec', this.host.name, ...inside], options);
     running.child.stdin?.end();
@@ -122,7 +125,7 @@ export function installShoal(host: LabHost, nodeFlags: readonly string[] = []): 
   writeFileSync(join(homeOn(host), 'bin', 'shoal'), script, { mode: 0o755 });
 }
 
-/** Returns the public key. */
+/** Generates an ssh key at `path`, and returns the public key. */
 async function newKey(host: LabHost, path: string): Promise<string> {
   await host.exec('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', path);
   return readFileSync(`${path}.pub`, 'utf8');

@@ -1,12 +1,12 @@
 /**
- * A cluster of two hosts, of Docker Swarm or of Shoal, as the comparison uses it. The scenario can't tell which one it
- * has: both get the same docker commands, and ids and addresses in what they show are replaced by their roles.
+ * A two-host cluster of either Docker Swarm or Shoal, for the comparison. The scenario can't tell them apart: both get the same
+ * docker commands, and the ids and addresses in their output are replaced by role names.
  */
 import { ApiClient } from '../../../cli/client/api-client.ts';
 import { type Lab, type LabHost, type Output, waitFor } from '../lab.ts';
 import { dnsProgram, type Query, type Response } from './dns-programs.ts';
 
-/** What programs saw, by the name of the observation. */
+/** What programs in the cluster observed, keyed by the observation's name. */
 export type Observations = Record<string, string>;
 
 /** The manager is `first`, and the worker `second`. */
@@ -70,7 +70,7 @@ export class ComparedCluster {
     return this.kind === 'swarm' ? this.hosts[node].dockerSocket : this.hosts[node].shoalSocket;
   }
 
-  /** Runs the docker CLI with the manager. */
+  /** Runs the docker CLI against the manager. */
   docker(...args: string[]): Promise<Output> {
     return this.dockerOn('first', ...args);
   }
@@ -79,7 +79,7 @@ export class ComparedCluster {
     return this.kind === 'swarm' ? this.hosts[node].engine(...args) : this.hosts[node].docker(...args);
   }
 
-  /** Creates a service with its tasks on `node`, and returns before they run. */
+  /** Creates a service with its tasks on `node`, without waiting for the tasks to run. */
   async create(name: string, node: NodeRole, ...rest: string[]): Promise<void> {
     const flags = ['--detach', '--no-resolve-image', '--constraint', `node.labels.role==${node}`];
     await this.docker('service', 'create', '--name', name, ...flags, ...rest);
@@ -119,7 +119,7 @@ export class ComparedCluster {
     return new ApiClient({ kind: 'unix', path: this.hosts[node].dockerSocket }, '/v1.41');
   }
 
-  /** Runs a shell script in the container. It rejects when the script fails, so that two errors never count as equal. */
+  /** Runs a shell script in the container. Rejects when the script fails, so that a failure in both clusters is never a match. */
   async run({ host, id }: Container, script: string): Promise<string> {
     return (await host.engine('exec', id, 'sh', '-ec', script)).stdout.trimEnd();
   }
@@ -144,12 +144,12 @@ export class ComparedCluster {
     return this.#nodeRoles.get(task.NodeID ?? '');
   }
 
-  /** From now on `text`, an id or an address, is shown as `<role>`. */
+  /** Registers `text`, an id or an address, to be shown as `<role>`. */
   setRole(text: string | undefined, role: string): void {
     if (text) this.#roles.set(text.replace(/\/\d+$/, ''), `<${role}>`);
   }
 
-  /** Learns the ids and addresses of what the cluster has now. */
+  /** Registers roles for the ids and addresses of the cluster's current objects. */
   async learnRoles(): Promise<void> {
     const [nodes, networks, services, tasks] = await Promise.all([
       this.api.get<{ ID: string; Description: { Hostname: string } }[]>('/nodes'),
@@ -174,7 +174,7 @@ export class ComparedCluster {
     }
   }
 
-  /** A task is known by its node, because the schedulers may give the slots to other nodes. */
+  /** A task is identified by its node, because the two schedulers may place the slots differently. */
   #learnTask(task: ApiTask, service: string): void {
     const role = `${service}@${this.nodeOf(task)}`;
     this.setRole(`${service}.${task.Slot ?? task.NodeID}.${task.ID}`, `task name of ${role}`);

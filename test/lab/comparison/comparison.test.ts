@@ -66,7 +66,7 @@ describe('lab: comparison with Docker Swarm', () => {
     });
   }
 
-  it('documents differences only of areas that it compares', () => {
+  it('the documentation lists differences only for areas that this test compares', () => {
     assert.deepEqual(
       knownDifferences().filter(({ area }) => !(area in areas)),
       [],

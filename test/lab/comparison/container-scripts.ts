@@ -2,7 +2,7 @@
 import { idle } from '../requests.ts';
 import type { ComparedCluster, Container, NodeRole, Observations } from './compared-cluster.ts';
 
-/** Starts a service with these flags and an idle program, looks at its container, and removes the service. */
+/** Starts a service with these flags and an idle program, inspects its container, and removes the service. */
 export async function withService(
   cluster: ComparedCluster,
   name: string,
@@ -20,7 +20,7 @@ export async function withService(
   return observations;
 }
 
-/** The output of each script in the container. One `docker exec` runs them all. */
+/** Returns the output of each script in the container. A single `docker exec` runs all scripts. */
 export async function outputs(
   cluster: ComparedCluster,
   container: Container,
@@ -36,12 +36,12 @@ export async function merged(...parts: Promise<Observations>[]): Promise<Observa
   return Object.assign({}, ...(await Promise.all(parts)));
 }
 
-/** The flags for a service on this network that needs no IPVS. */
+/** Returns the flags that attach a service to `network` in dnsrr mode, which needs no IPVS. */
 export const on = (network: string): string[] => ['--network', network, '--endpoint-mode', 'dnsrr'];
 export const succeeds = (command: string): string =>
   `if (${command}) >/dev/null 2>&1; then echo yes; else echo no; fi`;
 
-/** For results whose order is random in Docker Swarm too. */
+/** Sorts the lines of results whose order is random in Docker Swarm too. */
 export function sortedLines(observations: Observations): Observations {
   const entries = Object.entries(observations);
   return Object.fromEntries(entries.map(([key, text]) => [key, text.split('\n').sort().join('\n')]));

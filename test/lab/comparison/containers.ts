@@ -3,7 +3,7 @@ import type { ComparedCluster, Observations } from './compared-cluster.ts';
 import { merged, on, outputs, sortedLines, succeeds, withService } from './container-scripts.ts';
 import { inputFile, lanServers } from './scenario.ts';
 
-/** Addresses without a role belong to gateways and to networks that only one node has. */
+/** Hides addresses that have no role name. They belong to gateways and to networks that only one node has. */
 function withoutOtherAddresses(observations: Observations): Observations {
   const entries = Object.entries(observations);
   return Object.fromEntries(
@@ -126,7 +126,7 @@ export async function observeFiles(cluster: ComparedCluster): Promise<Observatio
       'config with a relative target, owner and mode': status('/etc/relative'),
       'config from a template': 'cat /template',
       'node in the template of a config': 'cat /node-template',
-      // Which of the two modes Docker Swarm takes is random.
+      // Compares only the number of file modes, because Docker Swarm picks one of the two modes at random.
       'number of modes of a config that is mounted twice': 'stat -c %a /once /twice | sort -u | wc -l',
       'config as a program': 'script 2>&1 || true',
       'mount of a config': mountOf('/settings'),
@@ -247,7 +247,7 @@ export async function observeProcess(cluster: ComparedCluster): Promise<Observat
     outputs(cluster, await cluster.container('app_client'), processFacts('by default')),
     withService(cluster, 'process', 'second', flags, async (container) => ({
       ...(await outputs(cluster, container, processFacts('with flags'))),
-      // Newer kernels with cgroup v1 don't show it.
+      // Newer kernels with cgroup v1 don't show the soft memory limit.
       'soft memory limit': (
         await container.host.engine('inspect', '--format', '{{.HostConfig.MemoryReservation}}', container.id)
       ).stdout,

@@ -13,10 +13,10 @@ export const dnsProgram = fileURLToPath(import.meta.url);
 
 export interface Query {
   readonly name: string;
-  /** A by default. */
+  /** The record type; A by default. */
   readonly type?: RecordType;
   readonly overTcp?: boolean;
-  /** The size of responses that the client announces with EDNS. */
+  /** The maximum response size that the client announces with EDNS. */
   readonly ednsSize?: number;
 }
 
@@ -28,17 +28,17 @@ export interface ResponseRecord {
 }
 
 export interface Response {
-  /** `NOERROR`, `NXDOMAIN` and so on, or `no response`. */
+  /** The DNS response code, such as `NOERROR` or `NXDOMAIN`, or `no response`. */
   readonly code: string;
   readonly flags: readonly string[];
   readonly question: string;
   readonly answers: readonly ResponseRecord[];
-  /** The types of the records in the other two sections. */
+  /** The types of the records in the authority and additional sections. */
   readonly otherRecords: readonly string[];
   readonly bytes: number;
 }
 
-/** Longer than the 4 s that Docker waits for a server outside. */
+/** The query timeout. It must exceed the 4 s that Docker waits for an external DNS server. */
 const timeoutMs = 10_000;
 
 async function overUdp(server: string, packet: Packet, signal: AbortSignal): Promise<Buffer> {
@@ -93,7 +93,7 @@ async function ask(server: string, query: Query): Promise<Response> {
   };
 }
 
-/** The records of the LAN. `origin` tells the servers apart. */
+/** Returns the LAN's DNS records. `origin` identifies the server that answers. */
 function lanRecords(origin: string): Answer[] {
   const large = Array.from({ length: 60 }, (_, index) => `198.51.100.${index + 1}`);
   return [
@@ -107,7 +107,7 @@ function lanRecords(origin: string): Answer[] {
     { name: 'printer.corp.example', type: 'A', data: '192.0.2.11' },
     { name: 'printer.own.example', type: 'A', data: '192.0.2.12' },
     { name: 'nas', type: 'A', data: '192.0.2.13' },
-    // Names of the LAN that begin with the name of a service.
+    // These LAN names begin with the name of a service.
     { name: 'web.example', type: 'A', data: '192.0.2.14' },
     { name: 'db.corp.example', type: 'A', data: '192.0.2.15' },
     { name: 'web', type: 'TXT', data: 'text of the LAN' },

@@ -1,4 +1,4 @@
-/** Observes what a cluster does to its hosts: routes, listening ports, firewall, and who reaches a task. */
+/** Observes what a cluster does to its hosts: routes, listening ports, the firewall, and who can reach a task. */
 import { waitFor } from '../lab.ts';
 import type { ComparedCluster, NodeRole, Observations } from './compared-cluster.ts';
 
@@ -7,8 +7,8 @@ async function onHost(cluster: ComparedCluster, node: NodeRole, script: string):
 }
 
 /**
- * The ports on which other machines can reach a process or the kernel's vxlan. Ingress ports are left out: Docker Swarm
- * opens them only where it has IPVS.
+ * Returns the ports that other machines can reach, including the kernel's vxlan port. Ingress ports are left out, because Docker
+ * Swarm opens them only on hosts with IPVS.
  */
 function listeningPorts(cluster: ComparedCluster, node: NodeRole): Promise<string> {
   const addresses = `\\*|0.0.0.0|\\[::\\]|${cluster.hosts[node].address}`;
@@ -74,7 +74,7 @@ async function observeHostPort(cluster: ComparedCluster): Promise<Observations> 
   const task = cluster.addressOf(await cluster.taskIn('port', 'running'), 'app_back');
   const reaches = `curl -sf -m 2 --noproxy '*' http://${task}/cgi-bin/peer >/dev/null && echo answers || echo closed`;
   const direct = await onHost(cluster, 'second', reaches);
-  // A machine of the LAN that has a route to the overlay through the node.
+  // Simulates a machine on the LAN that has a route to the overlay through the node.
   const route = `${task} via ${second.address}`;
   const routed = await cluster.lab.script(
     'exec',

@@ -1,4 +1,4 @@
-/** The differences from Docker Swarm that docs/docker-compatibility.md lists, and the check of observations against them. */
+/** Reads the differences from Docker Swarm that docs/docker-compatibility.md lists, and checks observations against them. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';
@@ -12,7 +12,7 @@ export interface KnownDifference {
   readonly observation: string;
 }
 
-/** Reads the table's rows. Their first cell is "area: observation; observation", and their last one the reason. */
+/** Reads the table's rows. The first cell is "area: observation; observation", and the last cell is the reason. */
 export function knownDifferences(): KnownDifference[] {
   const text = readFileSync(join(repositoryRoot, page), 'utf8');
   const section = text.split(heading)[1]?.split('\n## ')[0];
@@ -31,7 +31,7 @@ export function knownDifferences(): KnownDifference[] {
   });
 }
 
-/** A sentence for each difference that is not listed, and for each listed one that does not exist. */
+/** Returns a message for each unlisted difference, and for each listed difference that does not occur. */
 export function mismatches(area: string, swarm: Observations, shoal: Observations): string[] {
   const listed = new Set(
     knownDifferences()

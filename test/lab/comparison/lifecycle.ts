@@ -1,4 +1,4 @@
-/** Observes tasks while they start and stop: their names, the signals that they get, and how their end is reported. */
+/** Observes tasks while they start and stop: their DNS names, the signals that they get, and how their exit is reported. */
 import { waitFor } from '../lab.ts';
 import type { ComparedCluster, Container, Observations } from './compared-cluster.ts';
 import { lookUp, reverseQuery, waitForNames } from './names.ts';
@@ -12,13 +12,13 @@ function fileOf(cluster: ComparedCluster, container: Container, path: string): P
   );
 }
 
-/** A script that looks up names before it does anything else, and writes whether it found them to /tmp/first. */
+/** Returns a script that first looks up names, and writes to /tmp/first whether they resolved. */
 function lookingUpFirst(...names: string[]): string {
   const lookUps = `for name in ${names.join(' ')}; do nslookup -type=a $name. >/dev/null && echo $name found || echo $name missing; done`;
   return `(${lookUps}) >/tmp/found; mv /tmp/found /tmp/first`;
 }
 
-/** The names of `task`, as other tasks on its node and on the other node find them. */
+/** Observes how the names of `task` resolve for other tasks, on its node and on the other node. */
 async function namesOfTask(
   cluster: ComparedCluster,
   service: string,
@@ -106,7 +106,7 @@ export async function observeStart(cluster: ComparedCluster): Promise<Observatio
   return { ...first, ...whileStarting, ...afterwards };
 }
 
-/** A task that got its stop signal, and goes on until /tmp/done exists. */
+/** Observes a task that got its stop signal but keeps running until /tmp/done exists. */
 async function observeLingering(cluster: ComparedCluster): Promise<Observations> {
   const script =
     'trap "echo TERM >/tmp/signal" TERM; touch /tmp/ready; until test -e /tmp/done; do sleep 0.2; done';
@@ -142,7 +142,7 @@ async function observeLingering(cluster: ComparedCluster): Promise<Observations>
   return observations;
 }
 
-/** Stops a task by an update, which keeps its record, and returns what it printed and how it ended. */
+/** Stops a task with an update, which keeps the task's record. Returns what the task printed and how it exited. */
 async function stopped(
   cluster: ComparedCluster,
   name: string,

@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers';
 import { waitFor } from '../lab.ts';
 import type { ComparedCluster, Observations } from './compared-cluster.ts';
 
-/** Standard output and standard error of programs that end by themselves. */
+/** Programs that write to standard output and standard error, and then exit. */
 const programs: Record<string, { flags?: string[]; script: string }> = {
   lines: { script: 'echo one; echo two; echo trouble >&2; echo three' },
   'no final newline': { script: 'echo one; printf last; printf unfinished >&2' },
@@ -53,7 +53,7 @@ const programs: Record<string, { flags?: string[]; script: string }> = {
 
 const serviceOf = (what: string): string => `log${Object.keys(programs).indexOf(what)}`;
 
-/** Bytes as text that a person can compare: long runs of a character are counted, and what is still long is hashed. */
+/** Makes bytes easy to compare: long runs of one character become a count, and text that is still long becomes a hash. */
 function shown(cluster: ComparedCluster, bytes: Buffer): string {
   const text = cluster
     .withRoles(bytes.toString('latin1'))
@@ -76,7 +76,7 @@ async function printed(cluster: ComparedCluster, ...args: string[]): Promise<str
   return `status ${status}, stdout ${shown(cluster, stdout)}, stderr ${shown(cluster, stderr)}`;
 }
 
-/** The response of the API with its frames, for clients other than the docker CLI. */
+/** Returns the raw API response with its frames, as clients other than the docker CLI see it. */
 function response(cluster: ComparedCluster, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
     request({ socketPath: cluster.socketOf('first'), path: `/v1.47${path}` }, (received) => {
@@ -88,7 +88,7 @@ function response(cluster: ComparedCluster, path: string): Promise<string> {
   });
 }
 
-/** What a reader gets who follows from before the task writes. */
+/** Returns what a client receives when it starts following the logs before the task writes. */
 async function followed(cluster: ComparedCluster): Promise<string> {
   const script = 'echo before; until test -e /tmp/go; do sleep 0.2; done; echo after; printf last';
   await cluster.create(

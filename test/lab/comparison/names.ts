@@ -4,10 +4,10 @@ import type { ComparedCluster, Container, Observations } from './compared-cluste
 import type { Query, Response } from './dns-programs.ts';
 import { longAlias } from './scenario.ts';
 
-/** A name stands for a query of type A. */
+/** A plain string is a query of type A for that name. */
 type Queries = Record<string, string | Query>;
 
-/** The code and the records of a response, without their order. */
+/** Summarizes a DNS response as its code and records, ignoring the order of the records. */
 export function summaryOf(cluster: ComparedCluster, { code, answers }: Response): string {
   return [code, ...answers.map(({ type, data }) => `${type} ${cluster.withRoles(data)}`).sort()].join(', ');
 }
@@ -25,7 +25,7 @@ export async function lookUp(
   );
 }
 
-/** Waits until each name has so many addresses: both systems need a moment to tell other nodes about a task. */
+/** Waits until each name has the given number of addresses, because both systems need a moment to announce a task to other nodes. */
 export async function waitForNames(
   cluster: ComparedCluster,
   from: Container,
@@ -43,7 +43,7 @@ export function reverseQuery(address: string): Query {
   return { name: `${address.split('.').reverse().join('.')}.in-addr.arpa`, type: 'PTR' };
 }
 
-/** Waits until the containers that ask know the whole stack. */
+/** Waits until the querying containers can resolve all names of the stack. */
 export async function waitForStackNames(cluster: ComparedCluster): Promise<void> {
   await waitForNames(cluster, await cluster.container('app_client'), {
     'tasks.www': 2,
@@ -172,7 +172,7 @@ async function taskQueries(cluster: ComparedCluster): Promise<Queries> {
   };
 }
 
-/** Containers that are no tasks, on an attachable network. */
+/** Observes standalone containers on an attachable network. */
 async function observeContainers(cluster: ComparedCluster, client: Container): Promise<Observations> {
   const flags = [
     '--name',
@@ -239,7 +239,7 @@ export async function observeNames(cluster: ComparedCluster): Promise<Observatio
       'own tasks with a published port': 'tasks.app_published',
       'own host name with a published port': published.hostname,
       'SERVICE.ingress': 'app_published.ingress',
-      // Over UDP the result depends on whether the agent has already set up the container's direct path.
+      // Queries over TCP, because over UDP the result depends on whether the container already bypasses the engine's resolver.
       'PTR of the own ingress address over TCP': { ...reverseQuery(ingressAddress), overTcp: true },
     })),
     ...(await lookUp(cluster, isolated, {

@@ -1,10 +1,10 @@
-/** Observes resolv.conf and hosts of tasks, and what C libraries find with them. */
+/** Observes the tasks' /etc/resolv.conf and /etc/hosts, and how C libraries resolve names with those files. */
 import type { ComparedCluster, Container, Observations } from './compared-cluster.ts';
 import { merged, on, outputs, sortedLines, succeeds, withService } from './container-scripts.ts';
 import { lookUp } from './names.ts';
 import { lanServers } from './scenario.ts';
 
-/** The address that the C library finds for a name, with resolv.conf and hosts. */
+/** Returns a script that prints the address to which the C library resolves `name`. */
 const resolved = (name: string): string =>
   `ping -c 1 -w 1 ${name} 2>&1 | sed -n 's/^PING [^ ]* (\\(.*\\)):.*/\\1/p; s/^ping: bad address.*/not found/p'`;
 
@@ -122,7 +122,7 @@ export async function observeResolver(cluster: ComparedCluster): Promise<Observa
   );
 }
 
-/** What getaddrinfo of a C library returns. */
+/** Observes what a C library's getaddrinfo returns. */
 function observeLibrary(
   cluster: ComparedCluster,
   library: 'glibc' | 'musl',

@@ -8,7 +8,7 @@ import { type Lab, repositoryRoot, waitFor } from '../lab.ts';
 import { type ApiTask, ComparedCluster, statesOf } from './compared-cluster.ts';
 import { dnsProgram } from './dns-programs.ts';
 
-/** The DNS server in the hosts' resolv.conf, and the one for `--dns`. */
+/** The addresses of two DNS servers: the hosts' resolv.conf names the first, and services pass the second to `--dns`. */
 export const lanServers = { ofHosts: '10.77.0.2', ofService: '10.77.0.3' };
 
 export const longAlias = ['a', 'b', 'c', 'd']
@@ -20,7 +20,7 @@ async function startLanServers(lab: Lab): Promise<void> {
   const addresses = Object.values(lanServers);
   for (const address of addresses)
     await lab.script('exec', 'sw', 'ip', 'addr', 'add', `${address}/24`, 'dev', 'br0');
-  // The process ends with the lab.
+  // This DNS server process exits when the lab is removed.
   const servers = spawn(lab.scriptPath, ['exec', 'sw', process.execPath, dnsProgram, 'serve', ...addresses], {
     env: lab.environment,
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -30,7 +30,7 @@ async function startLanServers(lab: Lab): Promise<void> {
   for (const host of lab.hosts) await host.exec('sh', '-c', 'printf %s "$0" >/etc/resolv.conf', settings);
 }
 
-/** Prepares h1 and h2 for a Docker Swarm, and h3 and h4 for a cluster of ours. */
+/** Prepares h1 and h2 for a Docker Swarm, and h3 and h4 for a Shoal cluster. */
 export async function prepareHosts(lab: Lab): Promise<[swarm: ComparedCluster, shoal: ComparedCluster]> {
   await startLanServers(lab);
   for (const name of ['glibc-client', 'musl-client'] as const)

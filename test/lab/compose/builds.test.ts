@@ -1,4 +1,4 @@
-/** Images that are built outside of the cluster reach its nodes without a registry, with both image stores. */
+/** Tests that images built outside of the cluster reach its nodes without a registry, with both image stores. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -25,10 +25,10 @@ const siteWith = (text: string) => ({ 'site.conf': `server {\n  listen 80;\n  re
 describe('lab: builds without a registry', () => {
   let lab: Lab;
   let managers: LabHost[];
-  /** It has the containerd store, and reaches h1 over ssh. */
+  /** This host has the containerd store, and reaches h1 over ssh. */
   let laptop: Workstation;
   let sshHost: string;
-  /** It has the classic store, and stays outside of the cluster until the last test. */
+  /** This host has the classic store, and stays outside of the cluster until the last test. */
   let spare: LabHost;
   let firstImage: string;
 
@@ -37,7 +37,7 @@ describe('lab: builds without a registry', () => {
   const deployedImage = async (observer = lab.host(1)) =>
     (await serviceOf(observer, 'shop_web')).Spec.TaskTemplate.ContainerSpec.Image;
 
-  /** What nginx answers in each container of the hosts. */
+  /** Returns nginx's response from each container on the hosts. */
   async function answersOn(hosts: readonly LabHost[]): Promise<string[]> {
     const answers = hosts.map(async (host) => {
       const containers = await containersOn(host);
@@ -75,8 +75,8 @@ describe('lab: builds without a registry', () => {
 
   after(() => lab?.down());
 
-  it('builds a project on a host outside of the cluster, and runs it on every node', async () => {
-    // As the README shows it.
+  it('a project that is built on a host outside of the cluster runs on every node', async () => {
+    // This is the command that the README shows.
     await laptop.run('shop', 'env', `SHOAL_HOST=${sshHost}`, 'shoal', 'compose', 'up', '--build', '-d');
     firstImage = await deployedImage();
     assert.match(firstImage, /^shoal\.internal\/shop-web:latest@sha256:[0-9a-f]{64}$/);
@@ -85,7 +85,7 @@ describe('lab: builds without a registry', () => {
     assert.equal((await waitFor('the published port', 30_000, published)).stdout, 'one');
   });
 
-  it('restarts nothing when the build is unchanged', async () => {
+  it('deploying an unchanged build restarts nothing', async () => {
     const state = async () => ({
       spec: (await serviceOf(lab.host(1), 'shop_web')).Spec,
       containers: await Promise.all(managers.map(containerFingerprint)),
@@ -95,20 +95,20 @@ describe('lab: builds without a registry', () => {
     assert.deepEqual(await state(), before);
   });
 
-  it('runs a changed line on every node, and reads it without docker save', async () => {
+  it('a one-line change reaches every node without docker save', async () => {
     writeFiles(join(laptop.home, 'shop'), siteWith('two'));
     await assertNoSave(laptop, upWithBuild);
     assert.notEqual(await deployedImage(), firstImage);
     await waitForAnswer(managers, 'two');
   });
 
-  it('returns to the first image with a rollback', async () => {
+  it('a rollback returns the service to the first image', async () => {
     await shoal('stack', 'rollback', '--to', '1', 'shop');
     assert.equal(await deployedImage(), firstImage);
     await waitForAnswer(managers, 'one');
   });
 
-  it('runs an image that a user with the role deploy has pushed over TLS, and removes its blobs with image rm', async () => {
+  it('a user with the role deploy pushes an image over TLS and runs it, and image rm deletes the image’s blobs', async () => {
     const runner = await Workstation.on(lab, spare);
     const tlsHost = await runner.enrolAt(lab.host(3), 'ci', '--role', 'deploy');
     const asUser = (...words: string[]) => runner.run('.', 'shoal', '-H', tlsHost, ...words);
@@ -121,13 +121,13 @@ describe('lab: builds without a registry', () => {
 
     await asUser('image', 'push', 'tool:1');
     assert.match((await asUser('image', 'ls')).stdout, /tool/);
-    // Two layers and the configuration.
+    // The three new blobs are two layers and the configuration.
     await waitForBlobs('all managers to have the new blobs', before[0]!.length + 3);
     const job = ['--name', 'tool', '--mode', 'global-job', 'shoal.internal/tool:1', 'cat', '/word'];
     await asUser('service', 'create', ...job);
     assert.equal((await asUser('service', 'logs', '--raw', 'tool')).stdout, 'pushed\n'.repeat(3));
 
-    // The classic store also hands over a new layer without docker save.
+    // The classic store also delivers a new layer without docker save.
     writeFiles(runner.home, { 'tool/Dockerfile': 'FROM tool:1\nCOPY Dockerfile /\n' });
     await runner.run('tool', 'docker', 'build', '-t', 'tool:2', '.');
     await assertNoSave(runner, () => asUser('image', 'push', 'tool:2'));
@@ -139,7 +139,7 @@ describe('lab: builds without a registry', () => {
     assert.deepEqual(blobs(), before);
   });
 
-  it('moves the volume of a service with a built image to a node that has no task with it', async () => {
+  it('the volume of a service with a built image can move to a node that has no task with that image', async () => {
     const compose =
       'services:\n  app: {build: ., init: true, volumes: ["data:/data"]}\nvolumes: {data: {}}\n';
     const Dockerfile = 'FROM busybox:lab\nCMD ["sh", "-c", "echo start >> /data/log; sleep 1d"]\n';
@@ -157,7 +157,7 @@ describe('lab: builds without a registry', () => {
     await notes('compose', 'down', '-v', '--yes');
   });
 
-  it('gives the image to a new node when the host that built it and the leader are off', async () => {
+  it('a new node gets the image although both the build host and the leader are off', async () => {
     const leader = await leaderHost(lab, lab.host(1));
     const survivor = managers.find((host) => host !== leader)!;
     const { JoinTokens } = await clientOf(survivor).get<Cluster>('/swarm');
@@ -172,7 +172,7 @@ describe('lab: builds without a registry', () => {
   });
 });
 
-/** Checks that `push` gets its layers with `docker push` alone, and leaves no name of its own in the engine. */
+/** Checks that `push` gets its layers with `docker push` alone, and leaves no temporary image name in the engine. */
 async function assertNoSave({ home, host }: Workstation, push: () => Promise<unknown>): Promise<void> {
   const [program, log] = [join(home, 'bin', 'docker'), join(home, 'docker-calls')];
   const script = `#!/bin/sh\necho "$*" >>'${log}'\nexec '${join(dockerFolder, 'docker')}' "$@"\n`;

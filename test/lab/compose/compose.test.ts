@@ -1,4 +1,4 @@
-/** Five projects behave under `shoal compose up` on three hosts as they do under `docker compose up` on one. */
+/** Tests that five projects behave the same under `shoal compose up` on three hosts as under `docker compose up` on one host. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
@@ -15,7 +15,7 @@ type Compose = (...words: string[]) => Promise<string>;
 type Name = keyof typeof projects;
 const names = Object.keys(projects) as Name[];
 
-describe('lab: shoal compose beside docker compose', () => {
+describe('lab: shoal compose compared with docker compose', () => {
   let lab: Lab;
   const withCompose = new Map<Name, unknown>();
   const withShoal = new Map<Name, Promise<unknown>>();
@@ -36,7 +36,7 @@ describe('lab: shoal compose beside docker compose', () => {
 
   function shoal(name: Name): Compose {
     return async (...words) => {
-      // The images are in no registry.
+      // Passes --no-resolve-image, because the images are in no registry.
       const all = [...flagsOf(name), ...words, ...(words[0] === 'up' ? ['--no-resolve-image'] : [])];
       const { status, stdout, stderr } = await shoalCompose(
         lab.host(1).shoalSocket,
@@ -48,7 +48,7 @@ describe('lab: shoal compose beside docker compose', () => {
     };
   }
 
-  /** From where the port of a host answers. */
+  /** Returns the places from which a host's port is reachable. */
   async function exposureOf(host: LabHost, port: string): Promise<string> {
     const connects = (from: string, address: string, place: string) =>
       lab.script('exec', from, 'busybox', 'nc', '-w', '1', address, port, '-e', 'true').then(
@@ -62,7 +62,7 @@ describe('lab: shoal compose beside docker compose', () => {
     return places.flat().join(' ');
   }
 
-  /** Runs `up` twice, because the second one starts some containers again and must leave the others alone. */
+  /** Runs `up` twice, because the second run restarts some containers and must leave the others alone. */
   async function observe(compose: Compose, { probes, ports = {} }: LabProject, hosts: readonly LabHost[]) {
     const states = async () =>
       (await compose('ps', '-a', '--format', '{{.Service}} {{.State}} {{.ExitCode}}')).split('\n').sort();
@@ -108,7 +108,7 @@ describe('lab: shoal compose beside docker compose', () => {
       }),
     );
     await formCluster(lab, 1);
-    // Together, because most of the time goes into waiting.
+    // Runs the projects in parallel, because most of the time is spent waiting.
     for (const name of names) withShoal.set(name, observe(shoal(name), projects[name], lab.hosts));
     await Promise.allSettled(withShoal.values());
   });
@@ -116,17 +116,17 @@ describe('lab: shoal compose beside docker compose', () => {
   after(() => lab?.down());
 
   for (const name of names) {
-    it(`gives the project ${name} the same environment, files, names, addresses and starts`, async () => {
+    it(`the project ${name} gets the same environment, files, names, addresses and container starts from both`, async () => {
       assert.deepEqual(await withShoal.get(name), withCompose.get(name));
     });
   }
 
-  it('shows the logs of a container with a terminal, and those of a run in the foreground', async () => {
+  it('shows the logs of a container with a terminal, and the logs of a foreground run', async () => {
     assert.equal(await shoal('parts')('logs', 'terminal'), 'terminal-1  | one\r\nterminal-1  | two\r\n');
     assert.match(await shoal('queue')('up', 'once'), /_once\nonce-1 {2}\| 3\n$/);
   });
 
-  it('starts only the replica that has exited', async () => {
+  it('`up` restarts a replica that has exited, and leaves the running replica alone', async () => {
     const compose = shoal('queue');
     const running = async () =>
       (await compose('ps', '--status', 'running', '-q', 'worker')).trim().split('\n');
@@ -138,7 +138,7 @@ describe('lab: shoal compose beside docker compose', () => {
     assert.deepEqual([after.length, after[0], after[1] === second], [2, first, false]);
   });
 
-  it('keeps the data of an anonymous volume in a new container, and removes it with down -v', async () => {
+  it('an anonymous volume keeps its data when the container is recreated, and is removed by down -v', async () => {
     const compose = shoal('queue');
     await compose('up', '--wait', '--force-recreate', 'redis');
     assert.equal(await compose('exec', 'redis', 'redis-cli', 'get', 'crash'), '2\n');

@@ -1,18 +1,18 @@
-/** Projects of real programs, and what to look at in them. */
+/** Compose projects with real programs, and what to check in them. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
 
 export interface LabProject {
   readonly files: Readonly<Record<string, string | object>>;
-  /** The flags before the verb. */
+  /** The flags that precede the Compose subcommand. */
   readonly flags?: readonly string[];
-  /** A service, a shell script for its container, and what that prints with Compose. */
+  /** Each probe has a service, a shell script for its container, and the script's output under Compose. */
   readonly probes: readonly (readonly [service: string, script: string, output: RegExp])[];
-  /** Published ports, each with the places from which it answers. */
+  /** Published ports, each with the places from which it is reachable. */
   readonly ports?: Readonly<Record<number, string>>;
 }
 
 const idle = { image: 'busybox:lab', init: true, command: 'sleep 1000000' };
-/** The variables of the projects start with APP_. Engines add others. */
+/** Prints only the projects' own variables, which start with APP_, because engines add other variables. */
 const environment = "env -0 | sort -z | tr '\\0\\n' '\\n|' | grep ^APP_";
 const reaches = (port: number, ...names: string[]) =>
   `for name in ${names.join(' ')}; do nc -w 2 $name ${port} -e true 2>/dev/null && echo $name; done; true`;

@@ -1,4 +1,4 @@
-/** Each action of the dashboard in a browser, and its effect on real containers. The tests build on each other. */
+/** Tests each dashboard action in a browser, and its effect on real containers. The tests build on each other. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -33,7 +33,7 @@ describe('lab: the dashboard', () => {
     lab = await Lab.up(3, 'shoal-page');
     await formCluster(lab, 3);
     await startRegistry(lab.host(2));
-    // A follower, which has to ask the leader for the usage.
+    // Connects to a follower, which has to query the leader for the usage.
     dashboard = await startDashboard(`unix://${lab.host(2).shoalSocket}`);
     browser = await launchBrowser();
     page = await newPage(browser);
@@ -70,7 +70,7 @@ describe('lab: the dashboard', () => {
   async function confirm(line: string | RegExp): Promise<void> {
     const dialog = page.getByRole('dialog');
     await dialog.getByText(line, { exact: true }).waitFor();
-    await dialog.locator('[type=submit]').click();
+    await dialog.locator('[type=submit]', { hasNotText: 'Planning' }).click();
     await dialog.waitFor({ state: 'detached' });
   }
 
@@ -112,7 +112,7 @@ describe('lab: the dashboard', () => {
     await checkView(page);
   });
 
-  it('scales, by keyboard alone', async () => {
+  it('scales a service using only the keyboard', async () => {
     await show(page, 'services');
     await page.locator('h1:focus', { hasText: 'Services' }).waitFor();
     await page.keyboard.type('/_web');
@@ -133,7 +133,7 @@ describe('lab: the dashboard', () => {
     await rowWith(page, 'shop_web.4', 'running');
   });
 
-  it('restarts', async () => {
+  it('restarts a service', async () => {
     const before = new Set((await webTasks()).map(({ ID }) => ID));
     await press('Restart');
     await confirm('shoal service update --force shop_web');
@@ -143,12 +143,12 @@ describe('lab: the dashboard', () => {
     await rowWith(page, 'shop_web.1', 'shutdown');
   });
 
-  it('updates, and shows the progress', async () => {
+  it('updates a service, and shows the progress', async () => {
     for (const host of lab.hosts) await host.engine('tag', 'busybox:lab', 'busybox:next');
     await shoal('service', 'update', '-d', '--update-delay', '1h', 'shop_web');
     await show(page, 'services/shop_web');
     await press('Update');
-    await page.getByLabel('Image').fill('busybox:next');
+    await page.getByRole('textbox', { name: 'Image' }).fill('busybox:next');
     await page.getByLabel('Environment').fill('REGION=far south');
     await confirm("shoal service update --image busybox:next --env-add 'REGION=far south' shop_web");
     await page.getByRole('progressbar', { name: '2 of 4 tasks are up to date' }).waitFor();
@@ -157,7 +157,7 @@ describe('lab: the dashboard', () => {
     await checkView(page, 'update');
   });
 
-  it('rolls back, after showing the difference', async () => {
+  it('rolls a service back after showing the difference', async () => {
     await press('Roll back');
     await page
       .getByRole('dialog')
@@ -227,7 +227,7 @@ describe('lab: the dashboard', () => {
     );
   });
 
-  it('shows nodes, reservations and load: light, dark and on a phone', async () => {
+  it('shows nodes, reservations and load in light mode, in dark mode and on a phone', async () => {
     await show(page, '');
     await page.getByRole('article').getByRole('link', { name: 'shop_db.1', exact: true }).waitFor();
     await page
@@ -278,7 +278,7 @@ describe('lab: the dashboard', () => {
     await shoal('service', 'update', '-d', '--image', `${image}:2@${digests[0]}`, 'tags_app');
     await show(page, 'services/tags_app');
     await press('Update');
-    await page.getByLabel('Deploy what this tag names now').check();
+    await page.getByLabel('Deploy the current image of this tag').check();
     await confirm(`shoal service update --image ${image}:2 tags_app`);
     assert.equal(await stored(), `${image}:2@${digests[1]}`);
   });

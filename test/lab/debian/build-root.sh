@@ -8,7 +8,9 @@ root=$folder/$(sha256sum <"$0" | cut -c1-12)
 # A server before Shoal is installed. apt takes the dependencies of Shoal's package from this list, because the hosts reach no mirror.
 packages=(
   systemd-sysv dbus docker.io docker-cli ufw firewalld
-  nftables iptables iproute2 conntrack kmod ca-certificates curl procps wireguard-tools haproxy
+  nftables iptables iproute2 conntrack kmod ca-certificates curl procps wireguard-tools
+  # What docs/getting-started.md installs besides.
+  docker-compose docker-buildx haproxy restic rsync
   # For a kernel without WireGuard.
   wireguard-go
 )

@@ -1,6 +1,6 @@
 /**
- * Three Debian 13 hosts with systemd and ufw follow the README, and run nginx, an application and PostgreSQL from a private
- * registry. The tests build on each other, in the order in which an administrator would do these things.
+ * Three Debian 13 hosts with systemd and ufw follow docs/getting-started.md, deploy the examples, and run nginx, an
+ * application and PostgreSQL from a private registry. The tests build on each other.
  */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -8,16 +8,21 @@ import { type Load, startLoad } from '../clients/http-load.ts';
 import { realImage } from '../images/real-images.ts';
 import { type Registry, registryAddress, startRegistry } from '../images/registry.ts';
 import { repositoryRoot, waitFor } from '../lab.ts';
-import { startPebble } from '../routes/pebble.ts';
+import { type Pebble, startPebble } from '../routes/pebble.ts';
 import { type DebianHost, DebianLab, debianLabMissing } from './debian-lab.ts';
 import { buildDebianPackage } from './debian-package.ts';
-import { firewallScript, readmeCommands, readmeHttpsCommands } from './documented-commands.ts';
+import { firewallScript, readmeCommands } from './documented-commands.ts';
+import { Reader, useLabImages } from './reader.ts';
 
 const minuteMs = 60_000;
 const lab = new DebianLab('shoal-debian', 3);
 const [h1, h2, h3] = lab.hosts as [DebianHost, DebianHost, DebianHost];
-/** Has the addresses of the hosts, but not that of the switch, which is the client. */
+/** This subnet contains the hosts but not the switch, which acts as the client. */
 const nodesSubnet = '10.0.0.8/29';
+
+const tutorial = 'getting-started.md';
+let pebble: Pebble;
+let reader: Reader;
 
 const onAllHosts = (script: string) => Promise.all(lab.hosts.map((host) => host.shell(script)));
 const unit = (host: DebianHost, property: string) =>
@@ -25,7 +30,7 @@ const unit = (host: DebianHost, property: string) =>
 const inTask = (service: string) => `docker exec $(docker ps -q -f name=app_${service} | sed -n 1p)`;
 const stackSettings = (version: number) =>
   `export REGISTRY=${registryAddress} VERSION=${version} DATABASE_HOST=${h3.name}`;
-const installCommand = () => `cd /mnt; ${readmeCommands(/^apt-get install/)[0]!.replace('amd64', '*')} --yes`;
+const installCommand = 'apt-get install --yes /mnt/shoal_*.deb';
 
 async function get(host: DebianHost, port: number, ...flags: string[]): Promise<string> {
   const url = `http://${host.address}:${port}/`;
@@ -36,7 +41,8 @@ async function fillRegistry(registry: Registry, archives: Readonly<Record<string
   const certificates = `/etc/docker/certs.d/${registryAddress}`;
   await onAllHosts(`mkdir -p ${certificates}; echo '${registry.caCertificate}' >${certificates}/ca.crt`);
   const { name, password } = registry.users[0]!;
-  await h2.shell(`echo ${password} | docker login --username ${name} --password-stdin ${registryAddress}`);
+  const login = `echo ${password} | docker login --username ${name} --password-stdin ${registryAddress}`;
+  await Promise.all([h1.shell(login), h2.shell(login)]);
   for (const [image, archive] of Object.entries(archives)) {
     const pushed = `${registryAddress}/${image}`;
     await h2.shell(`docker load -i ${lab.share(archive)}
@@ -55,7 +61,7 @@ function waitForStack(): Promise<unknown> {
   });
 }
 
-/** Each host passes requests to the nginx of each host, and tasks reach the application by name and the LAN. */
+/** Checks that each host forwards requests to the nginx on every host, and that tasks reach the application by name and reach the LAN. */
 async function assertAllPathsWork(): Promise<void> {
   for (const host of lab.hosts) {
     const proxies = new Set<string>();
@@ -110,32 +116,107 @@ async function assertKernelsAreAsDesired(): Promise<void> {
   }
 }
 
-/** Follows the README behind ufw and firewalld, with pebble as the authority. */
-async function assertRouteWorks(): Promise<void> {
-  const name = 'shop.example.com';
-  const onSwitch = (...command: string[]) => lab.onSwitch(...command);
-  const folder = join(lab.sharedDir, 'pebble');
-  const { flags, rootFile } = await startPebble({ folder, onSwitch, switchAddress: '10.0.0.1' });
-  await lab.setName(name, ...lab.hosts.map(({ address }) => address));
-  // The stack publishes port 80.
-  await h2.shell('shoal stack rm app');
-  const commands = readmeHttpsCommands(flags.map((flag) => flag.replace(lab.sharedDir, '/mnt')));
-  await h2.shell(
-    commands
-      .slice(0, -1)
-      .join('\n')
-      .replace('nginx:alpine', `--with-registry-auth ${registryAddress}/nginx:2`),
-  );
-  const curl = ['curl', '-sSf', '--noproxy', '*', '-m', '10', '--cacert', rootFile, `https://${name}/`];
-  const request = ({ address }: DebianHost) => onSwitch(...curl, '--connect-to', `::${address}:`);
-  for (const host of lab.hosts) await waitFor(`HTTPS on ${host.name}`, minuteMs, () => request(host));
+/** Tests the rest of the tutorial, behind ufw and firewalld. Its `curl` commands must give the answers that the page shows. */
+function tutorialTests(): void {
+  // Polls with the docker CLI, because it starts faster than shoal.
+  const ask = (words: string) => reader.hosts[0]!.shell(`docker -H unix:///run/shoal/shoal.sock ${words}`);
+  const waitForNode = (name: string, state: string) =>
+    waitFor(`${name} to be ${state}`, 2 * minuteMs, async () => {
+      const nodes = await ask("node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'");
+      assert.match(nodes, new RegExp(`^${name} ${state}`, 'm'));
+      return true;
+    });
+  const waitForWebWithout = ({ name }: DebianHost) =>
+    waitFor(`three replicas without ${name}`, 2 * minuteMs, async () => {
+      const tasks = await ask(
+        "service ps shop_web -f desired-state=running --format '{{.Node}} {{.CurrentState}}'",
+      );
+      assert.equal(tasks.match(new RegExp(`^(?!${name})h\\d Running`, 'gm'))?.length, 3, tasks);
+      return true;
+    });
 
-  const processes = () => h1.shell('pgrep -x haproxy');
-  const before = await processes();
-  await h1.shell(`${installCommand()} --reinstall`);
-  await request(h1);
-  assert.equal(await processes(), before);
-  assert.doesNotMatch(await h1.shell('journalctl -b -u shoald'), /left-over|remains running/);
+  before(async () => {
+    await lab.setName('shop.example.com', ...lab.hosts.map(({ address }) => address));
+    await onAllHosts('mkdir /srv/backups');
+    // Removes the stack to free port 80. The lab has no Alpine image, but its PostgreSQL image has the programs that apk would
+    // add.
+    await h1.shell(`shoal stack rm app
+      docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'
+      docker commit base alpine:3.22`);
+  });
+
+  it('the example is built, and every host serves it over HTTPS', async () => {
+    await reader.follow(tutorial, '3. Deploy the application');
+    for (const host of lab.hosts) await waitFor(`HTTPS on ${host.name}`, minuteMs, () => getHealth(host));
+  });
+
+  it("Debian's HAProxy keeps running while Shoal is upgraded", async () => {
+    const before = await h1.shell('pgrep -x haproxy');
+    await h1.shell(`${installCommand} --reinstall`);
+    await getHealth(h1);
+    assert.equal(await h1.shell('pgrep -x haproxy'), before);
+    assert.doesNotMatch(await h1.shell('journalctl -b -u shoald'), /left-over|remains running/);
+  });
+
+  it('the database can be backed up and restored', async () => {
+    assert.match(await reader.follow(tutorial, '4. Back up and restore'), /Restored .*shop_db/);
+  });
+
+  it('when a host loses power, its replica is replaced and the application keeps serving', async () => {
+    const [findDatabase, afterLoss] = reader.blocks(tutorial, '5. Lose a machine');
+    const owner = /^shop_db +(h\d)/m.exec(await findDatabase!())![1];
+    // The Reader swaps two host names, so that the tutorial's h2 has the database.
+    const database = lab.hosts.find(({ name }) => name === owner)!;
+    reader.hosts = lab.hosts.map((host) => (host === database ? h2 : host === h2 ? database : host));
+    const lost = reader.hosts[2]!;
+    assert.notEqual(await lost.shell('docker ps -q -f name=shop_web'), '');
+    await lost.powerOff();
+    await waitForWebWithout(lost);
+    assert.match(await afterLoss!(), new RegExp(`${lost.name} +Down`));
+    await lost.powerOn();
+    await waitForNode(lost.name, 'Ready (Reachable|Leader)');
+  });
+
+  it('the database waits while its host is off, and loses no recorded visit', async () => {
+    const [afterLoss, afterReturn] = reader.blocks(tutorial, "6. Lose the database's machine");
+    const lost = reader.hosts[1]!;
+    await lost.powerOff();
+    await waitForNode(lost.name, 'Down');
+    await waitForWebWithout(lost);
+    assert.match(await afterLoss!(), new RegExp(`volume shop_db .*${lost.name}.* down`));
+    await lost.powerOn();
+    await afterReturn!();
+    reader.hosts = lab.hosts;
+  });
+}
+
+function getHealth({ address }: DebianHost): Promise<unknown> {
+  const flags = ['-sSf', '--noproxy', '*', '-m', '10', '--cacert', pebble.rootFile];
+  return lab.onSwitch('curl', ...flags, '--connect-to', `::${address}:`, 'https://shop.example.com/health');
+}
+
+function guideTests(): void {
+  const copyExample = (name: string) =>
+    h1.shell(`cp -r /usr/share/doc/shoal/deploy/examples/${name} . && cd ${name} && ${useLabImages}`);
+
+  it('a CI user who is limited to one stack can deploy that stack', async () => {
+    const page = 'guides/deploy-from-ci.md';
+    await copyExample('site');
+    const user = (await reader.follow(page, 'Create the user')).trim().split('\n').at(-1);
+    await reader.follow(page, 'Deploy', `cd site; SHOAL_USER=${user}`);
+    assert.equal(await get(h3, 8080), 'Hello from Shoal\n');
+    await h1.shell('rm /etc/shoal/shoald.json');
+  });
+
+  it('a Docker Compose project moves to Shoal together with its data', async () => {
+    const count = (program: string) =>
+      h1.shell(`cd counter; ${program} compose exec -T redis redis-cli incr n`);
+    await copyExample('counter');
+    await h1.shell('cd counter; docker compose up -d');
+    assert.equal(await waitFor('Redis', minuteMs, async () => /^\d+$/.exec(await count('docker'))?.[0]), '1');
+    await reader.follow('guides/moving.md', 'From Docker Compose', 'cd counter');
+    assert.equal(await count('shoal'), '2');
+  });
 }
 
 describe('lab: Debian 13 with systemd', function () {
@@ -145,9 +226,16 @@ describe('lab: Debian 13 with systemd', function () {
   before(async function () {
     this.timeout(15 * minuteMs);
     if (debianLabMissing()) return this.skip();
-    const [, nginx, postgres] = await Promise.all([lab.up(), realImage('nginx'), realImage('postgres')]);
+    const images = [realImage('nginx'), realImage('postgres'), realImage('redis')] as const;
+    const [, nginx, postgres, redis] = await Promise.all([lab.up(), ...images]);
     const registry = await startRegistry(join(lab.dataDir, 'registry'), lab.enterSwitch);
-    await Promise.all([fillRegistry(registry, { nginx, postgres }), buildDebianPackage(lab.sharedDir)]);
+    const onSwitch = (...command: string[]) => lab.onSwitch(...command);
+    [pebble] = await Promise.all([
+      startPebble({ folder: join(lab.sharedDir, 'pebble'), onSwitch, switchAddress: '10.0.0.1' }),
+      fillRegistry(registry, { nginx, postgres, redis }),
+      buildDebianPackage(lab.sharedDir),
+    ]);
+    reader = new Reader(lab, pebble);
     for (const file of ['compose.yml', 'nginx.conf', 'entrypoint.sh']) {
       await h2.shell(`cp ${lab.share(join(repositoryRoot, 'test/lab/debian/stack', file))} .`);
     }
@@ -157,24 +245,19 @@ describe('lab: Debian 13 with systemd', function () {
   });
 
   describe('an application behind ufw', () => {
-    it('runs after the commands of the README', async () => {
+    it('runs once the first steps of the tutorial and the commands of the README have been followed', async () => {
       assert.deepEqual(
         await onAllHosts('findmnt -no OPTIONS /run | grep -o noexec'),
         Array(3).fill('noexec'),
       );
       await onAllHosts(firewallScript('ufw', nodesSubnet).replace('ufw enable', 'ufw --force enable'));
-      await onAllHosts(installCommand());
-      let token = '';
-      // The dashboard runs until it is interrupted.
-      for (const line of readmeCommands(/^h\d\$ (?!shoal dashboard)/)) {
+      await reader.follow(tutorial, '1. Install');
+      await reader.follow(tutorial, '2. Create the cluster');
+      for (const line of readmeCommands(/^shoal /)) {
         const command = line
-          .slice('h1$ '.length)
-          .replaceAll('10.77.0.', '10.0.0.')
-          .replace(/SWMTKN\S+/, token)
           .replace('nginx:alpine', `${registryAddress}/nginx:1`)
           .replace(/service create|stack deploy/, '$& --with-registry-auth');
-        const output = await lab.hosts[Number(line[1]) - 1]!.shell(`${stackSettings(1)}\n${command}`);
-        token = /SWMTKN\S+/.exec(output)?.[0] ?? token;
+        await h2.shell(`${stackSettings(1)}\n${command}`);
       }
       assert.match(await h2.shell(readmeCommands(/^docker /).join('\n')), /web +replicated +7\/7/);
       for (const host of lab.hosts) assert.match(await get(host, 8080), /^\w+\n$/);
@@ -188,7 +271,7 @@ describe('lab: Debian 13 with systemd', function () {
       );
     });
 
-    it('has no difference between the desired state and the kernels', assertKernelsAreAsDesired);
+    it('each host’s kernel matches the desired network state', assertKernelsAreAsDesired);
 
     it('serves every request during a rolling update', async () => {
       const deploy = 'shoal stack deploy --detach=false --with-registry-auth -c compose.yml app';
@@ -200,7 +283,7 @@ describe('lab: Debian 13 with systemd', function () {
       assert.equal(images.match(/(nginx|postgres):2/g)?.length, 6, images);
     });
 
-    it("serves every request at the other hosts while the leader's host reboots", async () => {
+    it("serves every request to the other hosts while the leader's host reboots", async () => {
       const leader = "shoal node ls --format '{{.Hostname}} {{.ManagerStatus}}' | grep Leader";
       assert.equal(await h3.shell(leader), 'h1 Leader');
       await withoutFailedRequest([h2, h3], async () => {
@@ -214,7 +297,7 @@ describe('lab: Debian 13 with systemd', function () {
   });
 
   describe('firewalld', () => {
-    it('passes all traffic of the cluster when it starts after Docker, and after a reload', async () => {
+    it('allows all cluster traffic when firewalld starts after Docker, and still does after a reload', async () => {
       await h2.shell(
         `ufw disable; systemctl enable --now firewalld\n${firewallScript('firewalld', nodesSubnet)}`,
       );
@@ -225,7 +308,7 @@ describe('lab: Debian 13 with systemd', function () {
       assert.match(await h2.shell('shoal doctor'), /nothing found/);
     });
 
-    it('passes all traffic of the cluster when it starts before Docker, and after a reload', async () => {
+    it('allows all cluster traffic when firewalld starts before Docker, and still does after a reload', async () => {
       await h2.reboot();
       await waitFor('nginx on h2', 2 * minuteMs, () => h2.shell('docker ps | grep "(healthy).*app_proxy"'));
       await waitForStack();
@@ -237,17 +320,17 @@ describe('lab: Debian 13 with systemd', function () {
     });
   });
 
-  describe('the service', () => {
+  describe('the systemd service', () => {
     const configure = (text: string) => h1.shell(`echo '${text}' >/etc/shoal/shoald.json`);
     const journal = (flags: string) =>
       h1.shell(`journalctl --sync; journalctl -q -o cat -t shoald --invocation 0 -u shoald ${flags}`);
 
-    it('names its processes, and protects them but not the tasks when memory runs out', async () => {
+    it('gives Shoal’s processes their own names and protects them from the OOM killer, but doesn’t protect tasks', async () => {
       await h2.shell(`shoal service create --name socket --constraint node.hostname==h1 --stop-grace-period 0s \
         --with-registry-auth --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock ${registryAddress}/nginx:2`);
       const scoreOf = (name: string) => h1.shell(`cat /proc/$(pgrep -xo ${name})/oom_score_adj`);
       assert.equal(await unit(h1, 'OOMScoreAdjust'), '-500');
-      // The unit of dockerd asks for -500 too. On a machine that withholds CAP_SYS_RESOURCE, neither unit gets it.
+      // Compares with dockerd, whose unit also requests -500: without CAP_SYS_RESOURCE, neither unit gets that score.
       const engine = await scoreOf('dockerd');
       const scores = await Promise.all(['shoald', 'shoal-names', 'shoal-relay'].map(scoreOf));
       assert.deepEqual(scores, [engine, engine, engine]);
@@ -255,16 +338,16 @@ describe('lab: Debian 13 with systemd', function () {
       assert.equal(await h1.shell('pgrep -x shoald'), await unit(h1, 'MainPID'));
     });
 
-    it('keeps its other processes through an upgrade, about which systemd does not warn', async () => {
+    it('keeps its helper processes through an upgrade, without warnings from systemd', async () => {
       const others = 'pgrep -x "shoal-(names|relay)"';
       const [daemon, before] = [await unit(h1, 'MainPID'), await h1.shell(others)];
-      await withoutFailedRequest([h1], () => h1.shell(`${installCommand()} --reinstall`));
+      await withoutFailedRequest([h1], () => h1.shell(`${installCommand} --reinstall`));
       assert.notEqual(await unit(h1, 'MainPID'), daemon);
       assert.equal(await h1.shell(others), before);
       assert.doesNotMatch(await h1.shell('journalctl -b -u shoald'), /left-over|remains running/);
     });
 
-    it('is started when its API answers, and writes text with priorities to the journal', async () => {
+    it('counts as started once the API answers, and writes text logs with priorities to the journal', async () => {
       await h1.shell('systemctl restart shoald');
       assert.match(await journal('-p info..info'), /^listening for API requests addresses=\["unix:/m);
       assert.doesNotMatch(await journal('-p warning'), /listening for API requests/);
@@ -273,19 +356,19 @@ describe('lab: Debian 13 with systemd', function () {
       assert.match(await journal('-p info..info'), /^\{"level":30,.*"msg":"listening for API requests"\}$/m);
     });
 
-    it('fails to start with invalid settings, says why, and is not started again', async () => {
+    it('fails to start when the settings are invalid, gives the reason, and is not restarted', async () => {
       await configure('{"log-levl": "warn"}');
       await assert.rejects(h1.shell('systemctl restart shoald'), /Job for shoald.service failed/);
       assert.match(await journal('-p err'), /shoald.json: "log-levl" is not a setting of shoald/);
       await assert.rejects(h1.shell('shoal node ls'), /systemctl status shoald/);
       assert.deepEqual([await unit(h1, 'ActiveState'), await unit(h1, 'NRestarts')], ['failed', '0']);
-      await assert.rejects(h1.shell(`${installCommand()} --reinstall`), /shoald did not start/);
+      await assert.rejects(h1.shell(`${installCommand} --reinstall`), /shoald did not start/);
       await configure('{}');
       await h1.shell('dpkg --configure shoal');
       assert.equal(await h1.shell('systemctl is-active shoald shoald.socket'), 'active\nactive');
     });
 
-    it('has a client that says what it waits for', async () => {
+    it('while the daemon is frozen, the client prints what it is waiting for', async () => {
       const output = await h1.shell(`systemctl kill --kill-whom main --signal STOP shoald
         shoal info >info 2>errors &
         timeout 60 sh -c 'until [ -s errors ]; do sleep 0.2; done' || true
@@ -298,7 +381,7 @@ describe('lab: Debian 13 with systemd', function () {
       assert.match(output, /Swarm: active/);
     });
 
-    it('is started by a request from a member of the group docker, but from no other user', async () => {
+    it('starts on a request from a member of the docker group, but not on a request from another user', async () => {
       await h1.shell(
         'systemctl stop shoald.socket shoald; rm /run/shoal/shoal.sock; systemctl start shoald.socket',
       );
@@ -307,10 +390,13 @@ describe('lab: Debian 13 with systemd', function () {
       await assert.rejects(as('nogroup'), /permission denied/);
       assert.match(await as('docker'), /Swarm: active/);
     });
+  });
 
-    it("serves a route over HTTPS with Debian's HAProxy, also through an upgrade", assertRouteWorks);
+  describe('getting started', tutorialTests);
+  describe('the guides', guideTests);
 
-    it('leaves only the state of a member behind when it is purged', async () => {
+  describe('the package', () => {
+    it('leaves only the node’s cluster state behind when it is purged', async () => {
       assert.match(await h1.shell('apt-get purge --yes shoal'), /is kept in \/var\/lib\/shoal/);
       const lists =
         'ps -eo comm; ps -o args -C haproxy; nft list tables; ls /run; find /etc/systemd /var/lib/systemd';
@@ -319,11 +405,11 @@ describe('lab: Debian 13 with systemd', function () {
       assert.doesNotMatch(await h1.shell('iptables -S; ip6tables -S'), /SHOAL/);
     });
 
-    it('is not started by an installation that policy-rc.d forbids, and leaves no empty directories', async () => {
+    it('does not start the daemon when policy-rc.d forbids that, and leaves no empty directories', async () => {
       await h1.shell(
         "rm -r /var/lib/shoal; printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d",
       );
-      await h1.shell(installCommand());
+      await h1.shell(installCommand);
       assert.deepEqual(
         [await unit(h1, 'ActiveState'), await unit(h1, 'UnitFileState')],
         ['inactive', 'enabled'],

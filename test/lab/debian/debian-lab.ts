@@ -21,7 +21,7 @@ export function debianLabMissing(): string | undefined {
   return labMissing() ?? (missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined);
 }
 
-/** One host. The address of h1 is 10.0.0.11, that of h2 10.0.0.12, and so on. */
+/** One host. h1 has the address 10.0.0.11, h2 has 10.0.0.12, and so on. */
 export class DebianHost {
   readonly name: string;
   readonly address: string;
@@ -46,8 +46,7 @@ export class DebianHost {
     ];
     const command = [...environment, 'bash', '-eo', 'pipefail', '-c', `cd\n${script}`];
     try {
-      const pidFile = join(this.#lab.dataDir, this.name, 'nspawn.pid');
-      return (await this.#lab.onSwitch('sh', '-ec', enter, pidFile, ...command)).stdout.trim();
+      return (await this.#lab.onSwitch('sh', '-ec', enter, this.#pidFile, ...command)).stdout.trim();
     } catch (error) {
       const { stdout, stderr } = error as Output;
       throw new Error(`${this.name}$ ${script}\n${stdout}${stderr}`);
@@ -67,12 +66,40 @@ export class DebianHost {
     await this.shell('touch /run/rebooting; systemctl --no-block reboot');
     await this.waitUntilBooted();
   }
+
+  async powerOn(): Promise<void> {
+    const log = openSync(join(this.#lab.dataDir, `${this.name}.log`), 'a');
+    const host = [join(folder, 'run-host.sh'), this.name, `${this.address}/16`, await buildRoot()];
+    const [program, ...words] = [...this.#lab.enterSwitch, ...host];
+    spawn(program!, words, { stdio: ['ignore', log, log], detached: true }).unref();
+    closeSync(log);
+    await this.waitUntilBooted();
+  }
+
+  /** Cuts the power. The link goes down first, so that other hosts don't see the connections close. */
+  async powerOff(): Promise<void> {
+    const script = `ip link set d-${this.name} down; read -r nspawn <"$0"; kill -KILL $(pgrep --newest --parent $nspawn)`;
+    await this.#lab.onSwitch('sh', '-ec', script, this.#pidFile);
+    await waitFor(`${this.name} to be off`, bootTimeoutMs, () =>
+      this.#lab.onSwitch('sh', '-c', `! ip link show d-${this.name}`),
+    );
+  }
+
+  get #pidFile(): string {
+    return join(this.#lab.dataDir, this.name, 'nspawn.pid');
+  }
+}
+
+/** Returns the hosts' root file system. The first call on a machine builds it, which takes about a minute. */
+async function buildRoot(): Promise<string> {
+  const cache = join(repositoryRoot, 'node_modules/.cache/shoal-debian-13');
+  return (await run(join(folder, 'build-root.sh'), [cache])).stdout.trim();
 }
 
 export class DebianLab {
   readonly name: string;
   readonly hosts: readonly DebianHost[];
-  /** The command that runs the words after it in the namespaces of the switch. */
+  /** A command prefix that runs a program in the namespaces of the switch. */
   readonly enterSwitch: readonly string[];
   readonly #labCommand: readonly string[];
 
@@ -98,27 +125,12 @@ export class DebianLab {
     return join(this.dataDir, 'shared');
   }
 
-  /** Boots the hosts. The first call on a machine builds their root file system, which takes about a minute. */
   async up(): Promise<void> {
-    const cache = join(repositoryRoot, 'node_modules/.cache/shoal-debian-13');
-    const root = (await run(join(folder, 'build-root.sh'), [cache])).stdout.trim();
     if (process.env.SHOAL_LAB_LIST) appendFileSync(process.env.SHOAL_LAB_LIST, `${this.name}\n`);
     await this.down();
     await runWords([...this.#labCommand, 'up', '0']);
     mkdirSync(this.sharedDir, { recursive: true });
-    for (const { name, address } of this.hosts) {
-      const log = openSync(join(this.dataDir, `${name}.log`), 'a');
-      const [program, ...words] = [
-        ...this.enterSwitch,
-        join(folder, 'run-host.sh'),
-        name,
-        `${address}/16`,
-        root,
-      ];
-      spawn(program!, words, { stdio: ['ignore', log, log], detached: true }).unref();
-      closeSync(log);
-    }
-    await Promise.all(this.hosts.map((host) => host.waitUntilBooted()));
+    await Promise.all(this.hosts.map((host) => host.powerOn()));
   }
 
   /** Makes a file of this machine readable on all hosts, and returns its path there. */

@@ -1,4 +1,4 @@
-/** `doctor` against the real ufw, firewalld and nftables service of Debian 13. Each fault is caused on h2. */
+/** Tests `doctor` against the real ufw, firewalld and nftables service of Debian 13. Each fault is caused on h2. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import { waitFor } from '../lab.ts';
@@ -34,7 +34,7 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     if (!debianLabMissing()) await lab.down();
   });
 
-  /** Waits until exactly these are found, and runs the command of each on h2 as it is printed. */
+  /** Waits until doctor reports exactly the expected findings, and runs each finding's printed command on h2. */
   async function repair(...expected: RegExp[]): Promise<void> {
     const found = await waitFor(`the findings [${expected}]`, 2 * minuteMs, async () => {
       // Without running tasks there would be nothing to find.
@@ -56,14 +56,14 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
       (port) => new RegExp(`^h2: ${port}/udp .* → to open the port, on h2: ${command}`),
     );
 
-  it('prints the commands of ufw for the closed ports', async () => {
+  it('doctor prints the ufw commands that open the closed ports', async () => {
     await h2.shell('ufw --force enable');
     await repair(...closedPorts(`ufw allow proto udp from ${h1.address} `));
     await repair();
     await h2.shell('ufw disable');
   });
 
-  it('finds the NAT rules that a restart of nftables has removed', async () => {
+  it('doctor reports that a restart of nftables has removed the NAT rules', async () => {
     await h2.shell('systemctl restart nftables');
     await repair(
       /^h2: .* NAT rules for secret are missing.* → to create them again, on h2: systemctl restart docker/,
@@ -71,7 +71,7 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     await repair();
   });
 
-  it('finds firewalld that was started after Docker, on a host without the zone of the Debian package', async () => {
+  it('doctor reports a firewalld that started after Docker and lacks the zone from Shoal’s Debian package', async () => {
     await h2.shell('rm /usr/lib/firewalld/zones/shoal.xml; systemctl start firewalld');
     await repair(...closedPorts('firewall-cmd '));
     await repair(

@@ -1,13 +1,24 @@
-/** The commands that README.md and docs/install.md show, so that a test fails when a page stops being true. */
+/** Extracts the commands from the manual, so that a test fails when a page becomes wrong. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';
 
+function sectionOf(page: string, heading: string): string {
+  const sections = readFileSync(join(repositoryRoot, page), 'utf8').split(/^##+ /m);
+  return sections.find((section) => section.startsWith(`${heading}\n`)) ?? '';
+}
+
+/** The fenced blocks below `heading`. The first line of each says where it runs, such as `# on h1`. */
+export function blocksIn(page: string, heading: string): { where: string; script: string }[] {
+  const blocks = [...sectionOf(page, heading).matchAll(/^```sh\n# (.*)\n([^`]+)```$/gm)];
+  assert.notDeepEqual(blocks, [], `${page} has no commands below "${heading}"`);
+  return blocks.map(([, where, script]) => ({ where: where!, script: script! }));
+}
+
 /** The lines of the indented code blocks below `heading` that match `pattern`, without comments. */
 function commandsIn(page: string, heading: string, pattern: RegExp): string[] {
-  const sections = readFileSync(join(repositoryRoot, page), 'utf8').split(/^#+ /m);
-  const commands = (sections.find((section) => section.startsWith(`${heading}\n`)) ?? '')
+  const commands = sectionOf(page, heading)
     .split('\n')
     .filter((line) => /^ {4}\S/.test(line))
     .map((line) => line.replace(/ +# .*/, '').trim())
@@ -16,18 +27,18 @@ function commandsIn(page: string, heading: string, pattern: RegExp): string[] {
   return commands;
 }
 
-/** The README's commands that match `pattern`. Those for one host begin with a prompt such as `h1$`. */
+/** The README's commands that match `pattern`. */
 export function readmeCommands(pattern: RegExp): string[] {
-  const commands = commandsIn('README.md', 'A cluster of three machines', pattern);
+  const commands = commandsIn('README.md', 'Everyday commands', pattern);
   assert.doesNotMatch(commands.join('\n'), /acme/, 'this command would contact a public authority');
   return commands;
 }
 
-/** The README's commands for HTTPS, without prompts, and with the flags that choose an authority of the test's own. */
+/** Returns the README's commands for HTTPS, with flags that select the test's own certificate authority. */
 export function readmeHttpsCommands(authorityFlags: readonly string[]): string[] {
   assert.ok(authorityFlags.includes('--acme-directory'));
   return commandsIn('README.md', 'A host name with HTTPS', /./).map((line) =>
-    line.replace(/^h\d\$ /, '').replace('--acme-agree', `$& ${authorityFlags.join(' ')}`),
+    line.replace('--acme-agree', `$& ${authorityFlags.join(' ')}`),
   );
 }
 

@@ -1,4 +1,4 @@
-/** Invalid requests: each is refused with an error message, changes nothing and doesn't end the daemon. */
+/** Tests that each invalid request is refused with an error message, changes nothing and doesn't crash the daemon. */
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { containerFingerprint, formCluster } from '../cluster.ts';
@@ -33,7 +33,7 @@ describe('lab: invalid requests', () => {
   let containers: string[];
   let state: string;
 
-  /** Everything that a request could have changed. */
+  /** Returns all cluster state that a request could have changed. */
   async function everything(): Promise<string> {
     const paths = ['/services', '/tasks', '/nodes', '/networks', '/secrets', '/configs', '/swarm'];
     const answers = await Promise.all(paths.map((path) => send(host, 'GET', path)));
@@ -83,7 +83,7 @@ describe('lab: invalid requests', () => {
     return message;
   }
 
-  it('refuses bodies that are not JSON or not the expected JSON', async () => {
+  it('a body that is not JSON, or has the wrong structure, is refused', async () => {
     const posts = [
       '/services/create',
       '/networks/create',
@@ -100,7 +100,7 @@ describe('lab: invalid requests', () => {
     assert.match(await refused('POST', '/services/create', '{"Name": }'), /line 1, column 10/);
   });
 
-  it('refuses fields of the wrong type, unknown values and numbers out of range', async () => {
+  it('wrongly typed fields, unknown values and out-of-range numbers are refused', async () => {
     const container = { Image: 'busybox:lab' };
     const spec = (change: object) =>
       JSON.stringify({ Name: 'bad', TaskTemplate: { ContainerSpec: container }, ...change });
@@ -137,7 +137,7 @@ describe('lab: invalid requests', () => {
     assert.deepEqual(accepted, []);
   });
 
-  it('a body with a prototype has no effect', async () => {
+  it('a JSON body that tries to set an object’s prototype has no effect', async () => {
     const body =
       '{"Name":"bad","__proto__":{"polluted":1},"constructor":{"prototype":{"polluted":1}},"TaskTemplate":7}';
     await refused('POST', '/services/create', body);
@@ -145,7 +145,7 @@ describe('lab: invalid requests', () => {
     await refused('GET', '/services/constructor');
   });
 
-  it('refuses bodies, headers and lists that are too large', async () => {
+  it('oversized bodies, headers and lists are refused', async () => {
     const big = (bytes: number) => JSON.stringify({ Name: 'bad', Data: 'A'.repeat(bytes) });
     await refused('POST', '/secrets/create', big(2 * megabyte));
     await refused('POST', '/configs/create', big(4 * megabyte));
@@ -165,7 +165,7 @@ describe('lab: invalid requests', () => {
     assert.match(await raw(host, 'NONSENSE\r\n\r\n'), /^HTTP\/1\.1 400/);
   });
 
-  it('refuses invalid paths, queries, filters and versions', async () => {
+  it('invalid paths, queries, filters and versions are refused', async () => {
     await refused('GET', '/services/no-such-service');
     await refused('GET', '/v99.9/services');
     await refused('GET', '/v1.0/services');
@@ -184,7 +184,7 @@ describe('lab: invalid requests', () => {
     await refused('GET', '/no/such/thing');
   });
 
-  it('refuses an update of an outdated version', async () => {
+  it('an update that is based on an outdated version is refused', async () => {
     const { text } = await send(host, 'GET', '/services/web');
     const { Spec } = JSON.parse(text) as { Spec: object };
     const answer = await send(host, 'POST', '/services/web/update?version=1', JSON.stringify(Spec), json);

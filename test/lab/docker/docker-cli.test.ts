@@ -1,4 +1,4 @@
-/** The stock docker command with shoald, on one host with its own engine. */
+/** Tests the stock docker command against shoald, on one host with its own engine. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -29,7 +29,7 @@ describe('lab: the stock docker command', () => {
     assert.match(stdout, /h1\s+Ready\s+Active\s+Leader/);
   });
 
-  it('creates, scales, lists, logs and removes a service', async () => {
+  it('creates, scales, lists and removes a service, and shows the service’s logs', async () => {
     const command = ['sh', '-c', 'echo hello from shoal; sleep 1000000'];
     await host.docker(
       'service',
@@ -59,7 +59,7 @@ describe('lab: the stock docker command', () => {
     );
   });
 
-  it('deploys a stack with a secret, a config and a network, and finds services by name', async () => {
+  it('deploys a stack with a secret, a config and a network, and the stack’s services resolve by name', async () => {
     const secretPath = join(folder, 'secret.txt');
     writeFileSync(secretPath, 'nobody may know');
     const compose = join(folder, 'compose.yml');
@@ -117,7 +117,7 @@ secrets:
     assert.equal((await events('--filter', 'config=other')).stdout, '');
   });
 
-  it('reports errors in Docker’s words', async () => {
+  it('reports errors with Docker’s messages', async () => {
     await assert.rejects(host.docker('service', 'inspect', 'nobody'), /no such service: nobody/);
     await assert.rejects(host.docker('swarm', 'init'), /already part of a swarm/);
     const publish = ['service', 'create', '--detach', '--publish', '8080:80'];

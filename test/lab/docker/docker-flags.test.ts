@@ -1,7 +1,6 @@
 /**
- * Every flag of every swarm command of the stock docker CLI, with shoald and a real engine. Each has its effect, or
- * is refused with a message that names it. SHOAL_WRITE_FLAGS writes the results to
- * test/conformance/docker-cli/flags.md.
+ * Tests every flag of every swarm command of the stock docker CLI, with shoald and a real engine. Each flag must have its effect,
+ * or be refused with a message that names it. SHOAL_WRITE_FLAGS writes the results to test/conformance/docker-cli/flags.md.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -20,7 +19,7 @@ import { page, type Row } from '../../conformance/docker-cli/table.ts';
 import { Lab, labMissing, repositoryRoot } from '../lab.ts';
 
 const pagePath = join(repositoryRoot, 'test/conformance/docker-cli/flags.md');
-/** The version of the client whose flags the page lists. */
+/** The version of the docker CLI whose flags are listed in flags.md. */
 const listedClient = '28.2.2';
 const parallel = 4;
 
@@ -38,7 +37,7 @@ describe('lab: the docker CLI’s flags', () => {
     this.timeout(600_000);
     if (labMissing()) return this.skip();
     lab = await Lab.up(2, 'shoal-flags');
-    // A manager joins with this port in place of 2377.
+    // Opens the port that a joining manager uses in place of 2377.
     await lab.allow(2398);
     const [first, second] = [lab.host(1), lab.host(2)];
     await Promise.all([first.startShoald(), second.startShoald()]);
@@ -49,7 +48,7 @@ describe('lab: the docker CLI’s flags', () => {
     writeFileSync(registryLog, '');
     const auths = { [registry]: { auth: credentials } };
     writeFileSync(join(folder, 'config.json'), JSON.stringify({ auths }));
-    // It ends with the host.
+    // The registry exits with the host.
     void first.exec(process.execPath, registryProgram, '5000', registryLog).catch(() => undefined);
     world = {
       client: process.env.SHOAL_DOCKER_CLI ?? 'docker',
@@ -82,7 +81,7 @@ describe('lab: the docker CLI’s flags', () => {
     await lab?.down();
   });
 
-  /** Runs the cases in order, `lanes` of them at the same time. */
+  /** Runs the cases in order, with up to `lanes` cases in parallel. */
   function start(cases: readonly FlagCase[], lanes: number): void {
     const running: Promise<unknown>[] = [];
     for (const [index, one] of cases.entries()) {
@@ -115,7 +114,7 @@ describe('lab: the docker CLI’s flags', () => {
       : stdout.includes(`${flag} `);
   }
 
-  it('flags.md has these results', async function () {
+  it('flags.md matches the results of this run', async function () {
     if (wanted !== undefined || version !== listedClient) return this.skip();
     const rows = (await Promise.all(outcomes.values())).filter((row): row is Row => !(row instanceof Error));
     const text = page(version, rows);

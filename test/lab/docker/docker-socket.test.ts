@@ -1,6 +1,6 @@
 /**
- * Services that mount the Docker socket, as Traefik and Portainer do: on every manager a task with the docker command
- * lists, scales and follows services, also while and after shoald restarts, and none of these tasks is replaced.
+ * Tests services that mount the Docker socket, as Traefik and Portainer do. On every manager, a task with the docker command
+ * lists, scales and follows services, also during and after a restart of shoald, and none of these tasks is replaced.
  */
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
@@ -17,7 +17,7 @@ const mount = ['--mount', `type=bind,source=${socket},target=${socket},readonly`
 const wait = ['sh', '-c', 'trap "exit 0" TERM; while :; do sleep 1000000 & wait; done'];
 const boundMs = 60_000;
 
-/** Makes the root directory of an image with busybox and the docker command. */
+/** Creates the root directory of an image with busybox and the docker command. */
 function makeRoot(root: string): void {
   const newer = join(repositoryRoot, 'deploy/engine/usr/bin/docker');
   const cli = existsSync(newer)
@@ -52,6 +52,8 @@ describe('lab: tasks that mount the Docker socket', () => {
     makeRoot(join(folder, 'root'));
     await lab.script('image', image, join(folder, 'root'));
     await formCluster(lab, 3);
+    // On a busy machine, a killed daemon can take longer to start than the default 3.25 s after which its tasks are replaced.
+    await lab.host(1).shoal('swarm', 'update', '--dispatcher-heartbeat', '10s');
     await create(lab.host(1), 'web', ...idle);
     await create(lab.host(1), 'tools', '--mode', 'global', '--read-only', ...mount, image, ...wait);
     await waitForRunning(lab.host(1), 'tools', 4);
@@ -76,7 +78,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     return runInContainer(host, await containerOf(host), 'docker', ...args);
   }
 
-  /** Starts a docker command in the host's task; returns its output so far. */
+  /** Starts a docker command in the host's task. The returned function gives its output so far. */
   async function follow(host: LabHost, ...args: string[]): Promise<() => string> {
     const exec = ['exec', await containerOf(host), 'docker', ...args];
     const running = spawn('docker', ['-H', `unix://${host.dockerSocket}`, ...exec]);
@@ -102,7 +104,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     );
     await waitFor('lines of the log', boundMs, () => logs().split('tick').length > 3);
     await waitFor('the event', boundMs, async () => {
-      // An event of before the command was connected is not sent to it.
+      // The update is repeated because the command misses events from before it connected.
       await docker(host, 'service', 'update', '--detach', '--label-add', `at=${performance.now()}`, 'web');
       return /service update/.test(events());
     });
@@ -114,7 +116,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     );
   }
 
-  it('on every manager they list, scale and follow services, and use the engine', async () => {
+  it('can list, scale and follow services and use the engine on every manager', async () => {
     await create(lab.host(1), 'talker', 'busybox:lab', 'sh', '-c', 'while :; do echo tick; sleep 0.2; done');
     await waitForRunning(lab.host(1), 'talker', 1);
     for (const [index, host] of managers.entries()) {
@@ -125,18 +127,18 @@ describe('lab: tasks that mount the Docker socket', () => {
     }
   });
 
-  it('on a worker they get the answers of a worker', async () => {
+  it('can list the engine’s containers on a worker, but can’t list services there', async () => {
     await assert.rejects(docker(worker, 'service', 'ls'), /This node is not a swarm manager/);
     assert.match(await docker(worker, 'ps', '--format', '{{.Image}}'), /tools:lab/);
   });
 
-  it('what a service shows of its mount is what was written', async () => {
+  it('service inspect shows the socket’s path as the user wrote it', async () => {
     const { stdout } = await lab.host(1).shoal('service', 'inspect', 'tools');
     assert.match(stdout, /"Source": ?"\/var\/run\/docker\.sock"/);
     assert.doesNotMatch(stdout, /\/run\/shoal/);
   });
 
-  it('the same tasks go on when shoald is restarted, killed, and while it is away', async () => {
+  it('keep running when shoald is restarted, killed or down', async () => {
     const before = await Promise.all(lab.hosts.map(containersOn));
     const tools = await Promise.all(lab.hosts.map((host) => containerOf(host)));
     for (const [index, host] of managers.entries()) {
@@ -151,7 +153,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     assert.ok(before.every((ids, index) => ids.includes(tools[index]!)));
   });
 
-  it('a service can have the engine’s own socket', async () => {
+  it('a service can mount the engine’s own socket instead', async () => {
     const option = ['--docker-socket', 'engine', '--constraint', 'node.hostname==h1'];
     await create(lab.host(1), 'local', ...option, ...mount, image, ...wait);
     await waitForRunning(lab.host(1), 'local', 1);
@@ -165,7 +167,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     assert.notEqual(next, container);
     assert.match(await runInContainer(lab.host(1), next, 'docker', 'service', 'ls'), /web/);
     await lab.host(1).shoal('service', 'rm', 'local');
-    // Until then its tasks use the relay, and the log of the next test would name this service too.
+    // Until this service's tasks are removed, they use the relay, and the next test's log would name this service too.
     await waitFor('its containers to be removed', boundMs, async () => {
       const left = await lab
         .host(1)
@@ -174,7 +176,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     });
   });
 
-  it('when the relay was killed, the log names the service, and a forced update gives it the socket again', async () => {
+  it('after shoal-relay is killed, the log names the affected service, and a forced update restores the tasks’ socket', async () => {
     const host = lab.host(1);
     const others = await containerFingerprint(worker);
     const started = /"process":(\d+),"msg":"shoal-relay started/.exec(readFileSync(host.logPath, 'utf8'));

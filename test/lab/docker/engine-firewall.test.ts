@@ -1,6 +1,6 @@
 /**
- * An engine that changes from iptables to nftables. Release 28.5 reports such a backend when DOCKER_FIREWALL_BACKEND asks for
- * it, but keeps writing iptables rules. The rules of release 29 that matter here are therefore added by the test.
+ * Tests an engine that changes from iptables to nftables. Release 28.5 reports the nftables backend when DOCKER_FIREWALL_BACKEND
+ * selects it, but keeps writing iptables rules. The test therefore adds the relevant rules of release 29 itself.
  */
 import assert from 'node:assert/strict';
 import { formCluster, nodesSeenBy } from '../cluster.ts';
@@ -13,7 +13,7 @@ describe('lab: an engine that changes to nftables', () => {
 
   before(async function () {
     if (labMissing() || newestEngineFolders === undefined) return this.skip();
-    // Otherwise the restarted engine would have no running containers, and its network would be created again at once.
+    // Without --live-restore, the restarted engine would have no running containers, and its network would be recreated at once.
     lab = await Lab.up(1, 'shoal-firewall', {
       LAB_ENGINE_BIN: newestEngineFolders,
       LAB_DOCKERD_FLAGS: '--live-restore',
@@ -44,7 +44,7 @@ describe('lab: an engine that changes to nftables', () => {
   const traced = async () =>
     (await host.shoal('network', 'trace', 'h1:8080').catch(({ stdout }) => ({ stdout }))).stdout;
 
-  it('says that published ports don’t answer while containers use the older network', async () => {
+  it('the node reports that published ports don’t answer while containers use a network from before the change', async () => {
     await waitFor('the port to answer', 30_000, answers);
     assert.doesNotMatch(await gatewayMode(), /gateway_mode/);
     lab.environment.DOCKER_FIREWALL_BACKEND = 'nftables';
@@ -70,11 +70,11 @@ describe('lab: an engine that changes to nftables', () => {
     await host.exec('nft', rules.join('; '));
     await waitForRunning(host, 'web', 1);
     assert.equal(await answers(), false);
-    assert.match(await traced(), /the engine's own rules drop it on the way to bridge shoal/);
+    assert.match(await traced(), /the engine's own rules drop the connection on the way to bridge shoal/);
     await host.exec('nft', 'delete table ip docker-bridges');
   });
 
-  it('creates the network again once the node is drained', async () => {
+  it('the network is recreated once the node is drained', async () => {
     await host.shoal('node', 'update', '--availability', 'drain', 'h1');
     await waitFor('the network to be created again', 60_000, async () =>
       /gateway_mode_ipv4":"nat-unprotected/.test(await gatewayMode()),

@@ -1,4 +1,4 @@
-/** The tests of engines, with a real Docker Engine on a host of the lab. */
+/** Runs the engine tests against a real Docker Engine on a lab host. */
 
 import assert from 'node:assert/strict';
 import { DockerEngine } from '../../../agent/engine/docker/docker-engine.ts';
@@ -59,7 +59,7 @@ describe('lab: images in the containerd store', function () {
   imageTests(() => lab);
 });
 
-/** Responds with HTTP 429: as Docker Hub does, with plain text, or without a body. It ends with its host. */
+/** A registry that responds with HTTP 429: with Docker Hub's body, with plain text, or without a body. It exits with its host. */
 const limitingRegistry = `
   const hub = JSON.stringify({ errors: [{ code: 'TOOMANYREQUESTS', message: 'You have reached your limit' }] });
   require('node:http').createServer(({ url }, response) => {
@@ -112,7 +112,7 @@ function imageTests(labOf: () => Lab): void {
     );
   }
 
-  it('names the digest of the index for a container’s image, also after the tag has moved', async () => {
+  it('a container’s image is reported with its index digest, even after the tag has moved', async () => {
     const engine = engineOf(host);
     const latest = `${registryAddress}/app:latest`;
     const digestsOfNew = async (name: string) => {
@@ -137,7 +137,7 @@ function imageTests(labOf: () => Lab): void {
     assert.deepEqual([await ofOld(), await (await digestsOfNew('new'))()], [[first], [second]]);
   });
 
-  it('warns when it uses its copy of a registry’s image, and not for an image that was loaded', async () => {
+  it('falling back to a local copy gives a warning for an image from a registry, but not for a loaded image', async () => {
     const engine = engineOf(host);
     const name = await pushImage(registry, host, image, 'private:1');
     await engine.pull(name, auth, signal);
@@ -149,7 +149,7 @@ function imageTests(labOf: () => Lab): void {
   });
 
   for (const body of ['json', 'text', 'empty']) {
-    it(`recognizes HTTP 429 with a body that is ${body}`, async () => {
+    it(`a registry’s HTTP 429 is recognized when the body is ${body}`, async () => {
       await assert.rejects(engineOf(host).pull(`127.0.0.1:5001/${body}:1`, undefined, signal), {
         message: /^registry 127.0.0.1:5001 limits pulls \(HTTP 429\)/,
       });

@@ -1,4 +1,4 @@
-/** Hosts on which all programs have an HTTP proxy in their environment: images are pulled through it, and nothing else uses it. */
+/** Tests hosts whose programs all have an HTTP proxy in their environment. Only image pulls may use the proxy. */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { formCluster } from '../cluster.ts';
@@ -8,7 +8,7 @@ import { create, idle, waitForReason, waitForRunning } from '../requests.ts';
 const password = 'proxy-password';
 const proxy = `http://user:${password}@sw:3128`;
 const environment = { HTTP_PROXY: proxy, HTTPS_PROXY: proxy };
-/** What makes grpc-js and Node's own clients use a proxy. */
+/** The variables that make grpc-js and Node's own clients use a proxy. */
 const ofNode = [`https_proxy=${proxy}`, 'NODE_USE_ENV_PROXY=1'];
 
 /** A proxy that refuses all requests, and appends their first lines to the file in its argument. */
@@ -36,7 +36,7 @@ describe('lab: hosts with an HTTP proxy', function () {
 
   after(() => lab?.down());
 
-  it('run tasks, and use the proxy for registries only', async () => {
+  it('tasks run, and only connections to registries use the proxy', async () => {
     await create(lab.host(2), 'present', '--mode', 'global', ...idle);
     await waitForRunning(lab.host(2), 'present', 2);
     await create(lab.host(2), 'absent', 'registry.invalid/app');
@@ -45,7 +45,7 @@ describe('lab: hosts with an HTTP proxy', function () {
       assert.match(line, /^CONNECT registry/);
   });
 
-  it('show the proxy without its password', async () => {
+  it('the proxy’s address is shown without the password', async () => {
     const { stdout: info } = await lab.host(1).shoal('info');
     const log = readFileSync(lab.host(1).logPath, 'utf8');
     assert.match(info, /^HTTPS Proxy: http:\/\/xxxxx:xxxxx@sw:3128$/m);

@@ -1,4 +1,4 @@
-/** Imports a stock Docker Swarm with a stack into a cluster of ours. The Swarm continues to run unchanged. */
+/** Imports a stock Docker Swarm with a stack into a Shoal cluster. The Swarm continues to run unchanged. */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -73,7 +73,7 @@ describe('lab: import of a Docker Swarm', () => {
     const sleeper = ['busybox:lab', 'sh', '-c', 'trap "exit 0" TERM; while :; do sleep 1000 & wait; done'];
     await swarm.engine('service', 'create', ...alone, '--label', 'of=nobody', ...sleeper);
     await ours.startShoald();
-    // Not Docker's default pool, because a host that moves is in both clusters for a while.
+    // Avoids Docker's default pool, because a migrating host is in both clusters for a while.
     const pool = ['--default-addr-pool', '10.128.0.0/16'];
     await ours.shoal('swarm', 'init', '--advertise-addr', ours.address, ...pool);
     await waitFor(
@@ -87,7 +87,7 @@ describe('lab: import of a Docker Swarm', () => {
     await lab?.down();
   });
 
-  it('prints the plan and changes nothing', async () => {
+  it('a dry run prints the plan and changes nothing', async () => {
     const { stdout } = await ours.shoal('import', '--from', from, '--dry-run');
     for (const line of [
       '+ stack app',
@@ -111,7 +111,7 @@ describe('lab: import of a Docker Swarm', () => {
     assert.deepEqual(await clientOf(ours).get('/services'), []);
   });
 
-  it('creates the same objects in one entry, while the Swarm’s containers continue', async () => {
+  it('creates copies of the Swarm’s objects in one log entry, while the Swarm’s containers keep running', async () => {
     const before = await containerFingerprint(swarm);
     const { stdout } = await ours.shoal('import', '--from', from);
     assert.match(stdout, /Done in one step: 4 objects created/);
@@ -156,7 +156,7 @@ describe('lab: import of a Docker Swarm', () => {
     assert.deepEqual(await containerFingerprint(swarm), before);
   });
 
-  it('changes nothing when repeated, and creates what was missing when a secret’s data is given', async () => {
+  it('changes nothing when repeated, but creates the skipped objects once a secret’s data is supplied', async () => {
     assert.match((await ours.shoal('import', '--from', from)).stdout, /^Nothing to do\.$/m);
     const before = (await serviceOf(ours, 'app_web')).Version.Index;
     const given = ['--secret', `app_password=${join(folder, 'password')}`];
@@ -167,7 +167,7 @@ describe('lab: import of a Docker Swarm', () => {
     assert.equal((await serviceOf(ours, 'app_web')).Version.Index, before);
   });
 
-  it('a host that moves leaves the Swarm, joins here, gets its labels and runs the tasks that waited for it', async () => {
+  it('a host that moves from the Swarm to Shoal regains its labels and runs the pending tasks', async () => {
     const waiting = await clientOf(ours).get<{ Status: { State: string } }[]>('/tasks', {
       filters: JSON.stringify({ service: { app_web: true } }),
     });
@@ -201,7 +201,7 @@ describe('lab: import of a Docker Swarm', () => {
     await waitForRunning(ours, 'alone', 2);
   });
 
-  it('the stack is then deployed from its own file without replacing unchanged tasks', async () => {
+  it('deploying the imported stack from its compose file replaces no unchanged task', async () => {
     const idsOf = async (name: string) =>
       (await waitForRunning(ours, name, name === 'app_web' ? 2 : 1)).map(({ ID }) => ID).sort();
     const before = [await idsOf('app_web'), await idsOf('app_db')];
@@ -210,10 +210,10 @@ describe('lab: import of a Docker Swarm', () => {
     assert.deepEqual([await idsOf('app_web'), await idsOf('app_db')], before);
   });
 
-  it('refuses with a reason what is not a Swarm manager or can’t be connected to', async () => {
+  it('is refused with a reason when the source is unreachable or is not a Swarm manager', async () => {
     await assert.rejects(
       ours.shoal('import', '--from', from),
-      /does not answer as a manager of a Docker Swarm: This node is not/,
+      /does not respond as a Docker Swarm manager: This node is not/,
     );
     await assert.rejects(
       ours.shoal('import', '--from', 'ssh://h1'),

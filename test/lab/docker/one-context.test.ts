@@ -1,6 +1,6 @@
 /**
- * One socket for the cluster and for the engine. The stock docker command uses the engine through shoald on a
- * manager, on a worker, outside of a cluster and without an engine.
+ * Tests one socket for both the cluster and the engine. The stock docker command uses the engine through shoald on a manager, on
+ * a worker, outside of a cluster and without an engine.
  */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -74,11 +74,11 @@ describe('lab: one docker context for the cluster and the engine', () => {
     return (await host.docker(...args)).stdout;
   }
 
-  /** The cluster's part and the engine's part of /info. */
+  /** Returns one field of /info that the cluster supplies, and one that the engine supplies. */
   const stateAndDriver = () => docker('info', '--format', '{{.Swarm.LocalNodeState}} {{.Driver}}');
   const driverOfEngine = async () => (await host.engine('info', '--format', '{{.Driver}}')).stdout;
 
-  /** The number of shoald's open sockets. Not the engine's, which may keep its end of an attach that has ended. */
+  /** Counts shoald's open sockets. The engine's sockets are not counted, because it may keep its side of a finished attach open. */
   function socketsOfShoald(): number {
     const folder = `/proc/${host.shoaldPids()[0]}/fd`;
     return readdirSync(folder).filter((name) => {
@@ -90,7 +90,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     }).length;
   }
 
-  it('outside of a cluster it is the engine’s own context', async () => {
+  it('behaves like the engine’s own context outside of a cluster', async () => {
     assert.equal((await docker('run', '--rm', image, 'echo', 'hello')).trim(), 'hello');
     assert.equal(await stateAndDriver(), `inactive ${await driverOfEngine()}`);
     const theirs = await send(host, 'GET', '/version');
@@ -98,7 +98,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     assert.equal((JSON.parse(theirs.text) as { Version: string }).Version, stdout.trim());
   });
 
-  it('is for both on a manager, and for the engine on a worker', async () => {
+  it('serves the cluster and the engine on a manager, and only the engine on a worker', async () => {
     await host.shoal('swarm', 'init', '--advertise-addr', host.address);
     const { stdout: token } = await host.shoal('swarm', 'join-token', '-q', 'worker');
     await lab.host(2).docker('swarm', 'join', '--token', token.trim(), `${host.address}:2377`);
@@ -114,7 +114,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     await assert.rejects(worker.docker('node', 'ls'), /Worker nodes can't be used to view or modify/);
   });
 
-  it('lists the containers of tasks as Swarm does, with the engine’s own', async () => {
+  it('lists the tasks’ containers together with standalone containers, as Swarm does', async () => {
     await create(host, 'web', '--constraint', 'node.hostname==h1', ...idle);
     const [task] = await waitForRunning(host, 'web', 1);
     await docker('run', '-d', '--name', 'plain', image, 'sleep', '1000');
@@ -128,7 +128,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     await docker('service', 'rm', 'web');
   });
 
-  it('a program can read its input to the end and answer after that', async () => {
+  it('lets a container read its input to EOF and then write its output', async () => {
     const input = randomBytes(4 * megabyte);
     const sum = createHash('md5').update(input).digest('hex');
     const ran = await host.dockerWithInput(
@@ -153,13 +153,13 @@ describe('lab: one docker context for the cluster and the engine', () => {
     assert.equal(sent.length, 16 * megabyte);
   });
 
-  it('provides a terminal', async () => {
+  it('gives a container a terminal', async () => {
     const command = `docker -H unix://${host.shoalSocket} exec -it plain sh -c 'tty; stty size'`;
     const { stdout } = await host.exec('script', '-qec', command, '/dev/null');
     assert.match(stdout, /\/dev\/pts\/\d/);
   });
 
-  it('follows logs, and closes the connection when the client does', async () => {
+  it('follows logs, and closes the connection to the engine when the client disconnects', async () => {
     await docker(
       'run',
       '-d',
@@ -183,8 +183,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     await follows[3]!.until(/container rename/);
     const during = socketsOfShoald();
     await Promise.all(follows.map((one) => one.end()));
-    // Each attach has one socket to the client and one to the engine. The agent may have opened another one
-    // meanwhile.
+    // Each attach has one socket to the client and one to the engine. The agent may have opened another socket meanwhile.
     await waitFor('the connections to be closed', 20_000, () => socketsOfShoald() <= during - 8 + 1);
     await docker('rm', '-f', 'speaker');
   });
@@ -219,12 +218,12 @@ describe('lab: one docker context for the cluster and the engine', () => {
     assert.match(await docker('load', '-i', join(folder, 'saved.tar')), /Loaded image: built:0/);
   });
 
-  /** Debian's docker command, because its BuildKit client needs no plugin. */
+  /** Uses Debian's docker command, because it supports BuildKit without a plugin. */
   function onSocket(): string[] {
     return ['/usr/bin/docker', '-H', `unix://${host.shoalSocket}`];
   }
 
-  it('lists the networks of both, each once', async () => {
+  it('lists both cluster networks and engine networks, without duplicates', async () => {
     await docker('network', 'create', 'mine');
     await docker('network', 'create', '-d', 'overlay', '--attachable', 'front');
     await create(host, 'api', '--network', 'front', '--constraint', 'node.hostname==h1', ...idle);
@@ -259,7 +258,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     );
   });
 
-  it('sends the events of both in one stream and in order', async () => {
+  it('sends the events of the cluster and the engine in one ordered stream', async () => {
     const since = String((Date.now() - 1_000) / 1000);
     const events = start('events', '--format', '{{.Type}} {{.Action}} {{.Scope}}');
     await waitFor('the stream to stand', 20_000, async () => {
@@ -283,7 +282,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     await docker('config', 'rm', 'c1');
   });
 
-  it('prunes, measures and lists the engine’s objects', async () => {
+  it('supports system df, system prune, and the commands for the engine’s volumes and images', async () => {
     assert.match(await docker('system', 'df'), /Images/);
     await docker('volume', 'create', 'kept');
     assert.match(await docker('volume', 'ls', '-q'), /kept/);
@@ -302,7 +301,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
     await waitFor('the engine to be back', 30_000, async () => /CONTAINER/.test(await docker('ps')));
   });
 
-  it('is the engine’s own context again after the node left', async () => {
+  it('behaves like the engine’s own context again after the node leaves', async () => {
     await host.docker('swarm', 'leave', '--force');
     assert.equal((await docker('run', '--rm', image, 'echo', 'hello')).trim(), 'hello');
     await assert.rejects(host.docker('service', 'ls'), /This node is not a swarm manager/);

@@ -1,7 +1,4 @@
-/**
- * Stock Docker Engines as workers of our managers. They join with `docker swarm join` and run the same tasks as
- * Swarm's workers.
- */
+/** Tests stock Docker Engines as workers of our managers. They join with `docker swarm join` and run the same tasks as Swarm's workers. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,7 +7,7 @@ import type { Cluster, ClusterNode, NodeDescription, Service } from '../../../pr
 import { clientOf, containersOn, leaderHost, nodesSeenBy, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 
-/** Otherwise an engine asks a registry for each image and waits for the response. The lab has no registry. */
+/** Without this setting an engine queries a registry for each image and waits for the response. The lab has no registry. */
 const offline = { DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' };
 
 const onStock = '--constraint=node.labels.kind==stock';
@@ -72,7 +69,7 @@ describe('lab: stock Docker Engines as workers', () => {
     );
   }
 
-  it('an engine with the manager token gets the reason why it can’t join', async () => {
+  it('an engine that tries to join with the manager token is refused with a reason', async () => {
     const token = await tokenFor('manager');
     await assert.rejects(
       first.engine('swarm', 'join', '--token', token, `${manager.address}:2377`),
@@ -81,7 +78,7 @@ describe('lab: stock Docker Engines as workers', () => {
     assert.equal((await nodesSeenBy(manager)).length, 3);
   });
 
-  it('an engine joins with the worker token at any manager', async () => {
+  it('an engine can join through any manager with the worker token', async () => {
     const token = await tokenFor('worker');
     await first.engine('swarm', 'join', '--token', token, `${manager.address}:2377`);
     await second.engine('swarm', 'join', '--token', token, `${lab.host(2).address}:2377`);
@@ -94,7 +91,7 @@ describe('lab: stock Docker Engines as workers', () => {
     }
   });
 
-  it('a service runs on them and on our agents', async () => {
+  it('a service runs on both stock engines and our agents', async () => {
     await create('beside', '--mode', 'global', '--network', 'host', 'busybox:lab', 'sleep', '1000000');
     await runs('beside', 5);
     const container = await containerOf(first, 'beside');
@@ -103,7 +100,7 @@ describe('lab: stock Docker Engines as workers', () => {
     await manager.docker('service', 'rm', 'beside');
   });
 
-  it('the container gets secret, config, mounts, health check, limits and host port', async () => {
+  it('a task’s container gets its secret, config, mounts, health check, limits and host port', async () => {
     const file = join(folder, 'word');
     writeFileSync(file, 'nobody may know');
     await manager.docker('secret', 'create', 'word', file);
@@ -150,7 +147,7 @@ describe('lab: stock Docker Engines as workers', () => {
     assert.deepEqual(lines.trim().split('\n').sort(), ['I am on h4', 'I am on h5']);
   });
 
-  it('an update replaces its tasks, and a drain moves them', async () => {
+  it('an update replaces the tasks on a stock engine, and a drain moves the tasks off that engine', async () => {
     await create(
       'moving',
       onStock,
@@ -167,8 +164,8 @@ describe('lab: stock Docker Engines as workers', () => {
       const isNew = tasks.filter((task) => task.Spec.ContainerSpec.Env?.includes('NEW=1'));
       return tasks.length === 2 && isNew.length === 2;
     });
-    // The service may have one task per node. With a task on each node, nothing could replace the one on h5, which
-    // would continue to run.
+    // The service allows one task per node. With a task on each node, the task on h5 could not be replaced, and would keep
+    // running.
     await manager.docker('service', 'rm', 'full');
     await manager.docker('node', 'update', '--availability=drain', 'h5');
     await waitFor('no container on h5', 60_000, async () => (await containersOn(second)).length === 0);
@@ -177,7 +174,7 @@ describe('lab: stock Docker Engines as workers', () => {
     await manager.docker('service', 'rm', 'moving');
   });
 
-  describe('an overlay network among them', () => {
+  describe('an overlay network between stock engines', () => {
     let a: string;
     let b: string;
 
@@ -189,7 +186,7 @@ describe('lab: stock Docker Engines as workers', () => {
       return / 0% packet loss/.test(await runInContainer(host, from, 'ping', '-c', '1', '-W', '2', address));
     }
 
-    it('resolves names and carries packets between them', async () => {
+    it('resolves names and carries packets between the engines', async () => {
       await manager.docker('network', 'create', '--driver', 'overlay', 'app');
       const common = ['--network=app', '--endpoint-mode=dnsrr', '--stop-grace-period=1s'];
       for (const [name, host] of [
@@ -204,7 +201,7 @@ describe('lab: stock Docker Engines as workers', () => {
       await waitFor('b to reach a', 30_000, () => reaches(second, b, 'a'));
     });
 
-    it('gets no tasks on our own nodes, which could not be reached', async () => {
+    it('a task that uses the network is not scheduled on a Shoal node, because it would be unreachable there', async () => {
       const place = '--constraint=node.hostname==h1';
       await create('far', '--network=app', place, 'busybox:lab', 'sleep', '1000000');
       const client = clientOf(manager);
@@ -221,7 +218,7 @@ describe('lab: stock Docker Engines as workers', () => {
       await manager.docker('service', 'rm', 'far');
     });
 
-    it('works during a rotation of its keys and of all certificates', async () => {
+    it('keeps working while the network keys and all certificates are rotated', async () => {
       const issuerOf = async () =>
         (await nodesSeenBy(manager)).map((node: { Description: NodeDescription }) => {
           return node.Description.TLSInfo.CertIssuerPublicKey;

@@ -1,4 +1,4 @@
-/** Users with the stock docker CLI on another host, over TLS, with a real engine. */
+/** Tests users who run the stock docker CLI on another host, over TLS, with a real engine. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { runningTasks } from '../cluster.ts';
@@ -31,7 +31,7 @@ describe('lab: users on another host', function () {
   });
   after(() => lab?.down());
 
-  it('deploy their stack, read its logs and run commands in it, but no containers', async () => {
+  it('can deploy their stack, read its logs and run commands in its tasks, but can’t run standalone containers', async () => {
     const web = { image: 'busybox:lab', command: ['sh', '-c', 'echo started; exec sleep 1000'] };
     const compose = JSON.stringify({ version: '3.8', services: { web } });
     await docker('--context ci stack deploy --resolve-image never -c - shop', compose);
@@ -45,7 +45,7 @@ describe('lab: users on another host', function () {
     );
   });
 
-  it('inspect their services and log in to a registry, but get no join token', async () => {
+  it('can inspect their services and log in to a registry, but can’t get a join token', async () => {
     assert.equal(await docker("--context ci inspect -f '{{.Spec.Name}}' shop_web"), 'shop_web');
     await assert.rejects(docker('--context ci inspect shop_none'), /no such object: shop_none/i);
     await assert.rejects(docker('--context ci image inspect busybox:lab'), /No such image.*grant engine/);
@@ -65,7 +65,7 @@ describe('lab: users on another host', function () {
     );
   });
 
-  it("an admin also uses the manager's engine", async () => {
+  it("an admin can also use the manager's engine", async () => {
     assert.equal(await docker('--context operator run -i --rm busybox:lab cat', 'typed'), 'typed');
     const { stdout } = await manager.shoal('audit', '--user', 'operator');
     assert.ok(stdout.includes(`operator from ${lab.host(2).address} on h1: POST /containers/create`), stdout);

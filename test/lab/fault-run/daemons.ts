@@ -1,7 +1,7 @@
 /**
- * The daemons of a fault run. With libfaketime, each has its own wall clock that can be set, because the kernel has
- * only one for all. Daemons are restarted as an operator would do it: a manager that refuses its damaged log joins
- * again, and its old node is removed.
+ * Manages the daemons of a fault run. libfaketime gives each daemon its own settable wall clock, because the kernel has only one.
+ * Daemons are restarted as an operator would do it: a manager that refuses its damaged log joins again, and its old node is
+ * removed.
  */
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ export function ownClock(host: LabHost): string[] {
 }
 
 export class Daemons {
-  /** The reasons of all managers that had to join again. */
+  /** The reason for each time that a manager had to join again. */
   readonly rejoined: string[] = [];
   readonly #lab: Lab;
 
@@ -41,7 +41,7 @@ export class Daemons {
     return library !== undefined;
   }
 
-  /** Starts the host's daemon. If it refuses its log, it joins again. */
+  /** Starts the host's daemon. A daemon that refuses its log joins the cluster again. */
   async start(host: LabHost): Promise<void> {
     const from = existsSync(host.logPath) ? statSync(host.logPath).size : 0;
     try {

@@ -1,7 +1,7 @@
 /**
- * A small file system for each host's data directory, in an image on a loop device, so that it can become full and
- * can fail. The image of a fragile disk is on a small tmpfs. When that is full, writes to blocks that the image does
- * not have yet fail with EIO, as on a broken disk.
+ * Gives each host's data directory a small file system in an image on a loop device, so that it can fill up or fail. The image of
+ * a fragile disk is on a small tmpfs. When the tmpfs is full, writes to unallocated blocks of the image fail with EIO, as on a
+ * broken disk.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
@@ -22,7 +22,7 @@ export class HostDisks {
     this.#folder = `/var/tmp/${lab.name}-disks`;
   }
 
-  /** Makes the disk of `host` and mounts it there. Only `isFragile` disks can fail. */
+  /** Creates and mounts the disk of `host`. Only `isFragile` disks can fail. */
   async add(host: LabHost, isFragile: boolean): Promise<HostDisk> {
     const disk = new HostDisk(host, join(this.#folder, host.name), isFragile);
     await disk.create();
@@ -69,7 +69,7 @@ export class HostDisk {
     this.#device = stdout.trim();
   }
 
-  /** Mounts the disk on its host, after every boot. */
+  /** Mounts the disk on its host. Call it after every boot. */
   async mount(): Promise<void> {
     mkdirSync(this.#host.dataDir, { recursive: true });
     await this.#host.exec('mount', this.#device, this.#host.dataDir);
@@ -87,12 +87,12 @@ export class HostDisk {
     await this.#host.exec('rm', '-f', `${this.#host.dataDir}/ballast`, `${this.#host.dataDir}/ballast2`);
   }
 
-  /** Makes writes to blocks fail that were never written before. */
+  /** Makes writes fail for blocks that were never written before. */
   async fail(): Promise<void> {
     await run('sh', ['-c', `dd if=/dev/zero of=${join(this.#folder, 'ballast')} bs=64k 2>/dev/null; true`]);
   }
 
-  /** Ends the failure and checks the file system. No process may use it. */
+  /** Ends the failure and checks the file system, which no process may be using. */
   async repair(): Promise<void> {
     rmSync(join(this.#folder, 'ballast'), { force: true });
     await this.#host.exec('umount', this.#host.dataDir);

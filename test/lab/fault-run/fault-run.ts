@@ -30,7 +30,7 @@ export interface FaultRunOptions {
 
 export interface FaultRunReport {
   readonly seconds: number;
-  /** What was violated; empty when nothing was. */
+  /** The violated guarantees; empty when all of them held. */
   readonly violations: readonly string[];
   readonly faults: Readonly<Record<string, number>>;
   readonly operations: number;
@@ -38,12 +38,12 @@ export interface FaultRunReport {
   readonly requests: Load['counts'];
   /** The managers that refused their damaged log and joined again, with the reason. */
   readonly rejoined: readonly string[];
-  /** Faults that could not be caused, or not be repaired at once. */
+  /** Faults that could not be caused, or could not be repaired immediately. */
   readonly troubles: readonly string[];
   readonly convergedAfterMs: number | undefined;
 }
 
-/** Starts and removes the lab for the run. */
+/** Runs the faults in a new lab, and removes the lab afterwards. */
 export async function runFaults(options: FaultRunOptions): Promise<FaultRunReport> {
   const { log } = options;
   const lab = await Lab.up(hosts, options.labName);
@@ -128,7 +128,7 @@ async function form(lab: Lab, daemons: Daemons): Promise<void> {
   });
 }
 
-/** Compares the clients' objects with those of every manager, because a single manager may have lost something. */
+/** Compares the objects that the clients expect with each manager's objects, because a single manager may have lost something. */
 async function lostOrWrong(lab: Lab, load: Load): Promise<string[]> {
   const found = await Promise.all(
     lab.hosts.slice(0, managers).map(async (host) => {
@@ -143,10 +143,7 @@ async function lostOrWrong(lab: Lab, load: Load): Promise<string[]> {
   return found.flat();
 }
 
-/**
- * Waits until every node is ready and every slot has one running task with one container, without any other
- * container.
- */
+/** Waits until every node is ready, each slot has one running task with one container, and no other container exists. */
 async function converged(lab: Lab): Promise<void> {
   const observer = lab.host(1);
   await waitClosely('everything to run as asked', convergenceMs, async () => {

@@ -1,10 +1,10 @@
 /**
- * Clients that use all managers of a cluster in the lab. They read and swap registers, and create and remove configs.
- * At the end, every register's history must be linearizable, and no acknowledged change may be lost.
+ * Clients that use all managers of a cluster in the lab. They read and swap registers, and create and remove configs. At the end,
+ * every register's history must be linearizable, and no acknowledged change may be lost.
  *
- * A register is a config, because its labels can be changed only with its current version. Each register is used for
- * a short time: histories of single objects can be checked separately (Herlihy and Wing's locality), and short ones
- * quickly.
+ * A register is a config, because a config's labels can be changed only with its current version. Each register is used only
+ * briefly, because each object's history can be checked separately (Herlihy and Wing's locality), and short histories are quick
+ * to check.
  */
 import { request } from 'node:http';
 import { linearizabilityFault, type RegisterOperation } from '../../simulation/invariants/linearizability.ts';
@@ -21,7 +21,7 @@ interface Answer {
   readonly body: unknown;
 }
 
-/** The outcome of a request. After `not-sent` nothing was changed; after `open` it may have been. */
+/** The outcome of a request. `not-sent` means that nothing was changed, and `open` that the result is unknown. */
 type Outcome =
   | { readonly kind: 'answered'; readonly answer: Answer }
   | { readonly kind: 'not-sent' }
@@ -50,7 +50,7 @@ export class Load {
   #isOver = false;
   #running: Promise<unknown>[] = [];
 
-  /** `hosts` returns the hosts whose manager may respond now. */
+  /** The callback `hosts` returns the hosts whose manager may currently respond. */
   constructor(hosts: () => readonly LabHost[]) {
     this.#hosts = hosts;
   }
@@ -63,7 +63,7 @@ export class Load {
     ];
   }
 
-  /** Ends the clients. Resolves when the last one has its response. */
+  /** Stops the clients. Resolves when every client has its response. */
   async stop(): Promise<void> {
     this.#isOver = true;
     await Promise.all(this.#running);
@@ -77,7 +77,7 @@ export class Load {
     return [...this.#kept.values()].filter(({ state }) => state !== 'either').length;
   }
 
-  /** Describes what clients saw and what must not happen. `names` are the configs that exist at the end. */
+  /** Describes the violations that clients observed. `names` are the configs that exist at the end. */
   faults(names: ReadonlySet<string>): string[] {
     const lost = [...this.#kept.values()].flatMap(({ name, state }) => {
       if (state === 'there' && !names.has(name)) return [`${name} was acknowledged and is gone`];
@@ -120,7 +120,7 @@ export class Load {
   }
 
   async #client(name: string): Promise<void> {
-    // Mostly uses a register, and now and then an object of its own.
+    // A client mostly uses a register, and occasionally a config of its own.
     for (let turn = 0; !this.#isOver; turn += 1) {
       await pause(thinkMs * (0.5 + Math.random()));
       const register = pick(this.#registers);
@@ -137,7 +137,7 @@ export class Load {
     this.#count(outcome);
     if (outcome.kind !== 'answered') return undefined;
     if (outcome.answer.status === 404) {
-      // The register was created before any client used it.
+      // Records a 404 as an impossible value, because the register was created before any client used it.
       register.history.push({
         kind: 'read',
         value: 'nothing',
@@ -172,12 +172,12 @@ export class Load {
     register.history.push({ kind: 'swap', value, expected, outcome: result, called, returned });
   }
 
-  // ------------------------------------------------------------ objects that are kept
+  // ------------------------------------------------------------ configs that must not be lost
 
   async #keep(client: string, turn: number): Promise<void> {
     const known = pick([...this.#kept.values()].filter(({ state }) => state === 'there'));
     if (known && Math.random() < 0.4) {
-      // Whatever the outcome is, the other clients can't rely on the config meanwhile.
+      // While the removal is pending, the other clients can't assume that the config exists.
       known.state = 'either';
       const outcome = await this.#ask('DELETE', `/configs/${known.name}`);
       this.#count(outcome);
@@ -218,7 +218,7 @@ export class Load {
   }
 }
 
-/** `unknown` when the update may have happened. undefined when it has not, which tells nothing about the register. */
+/** Returns `unknown` when the update may have been applied. Returns undefined when a failure reveals nothing about the register. */
 function outcomeOfUpdate(outcome: Outcome): RegisterOperation['outcome'] | undefined {
   if (outcome.kind === 'not-sent') return undefined;
   if (outcome.kind === 'open') return 'unknown';

@@ -1,7 +1,7 @@
 /**
- * Causes faults in the lab while clients work: killed and stopped processes, hosts without power, cut connections,
- * full and failing disks, wrong clocks, dead engines, changes of role. Each fault lasts for a while and is repaired.
- * A host has only one at a time.
+ * Causes faults in the lab while clients work: killed and stopped processes, hosts without power, cut connections, full and
+ * failing disks, wrong clocks, dead engines, changes of role. Each fault lasts for a while and is repaired. A host has only one
+ * fault at a time.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { clientOf, leaderHost, nodesSeenBy } from '../cluster.ts';
@@ -56,7 +56,7 @@ export class Nemesis {
     this.#running = this.#run();
   }
 
-  /** Ends new faults. Resolves when all are repaired. */
+  /** Stops causing faults. Resolves when all faults are repaired. */
   async stop(): Promise<void> {
     this.#isOver = true;
     await this.#running;
@@ -137,8 +137,7 @@ export class Nemesis {
       'one-way cut': { weight: 2, fits: isManager, begin: (host) => this.#cutOneWay(host) },
       'full disk': {
         weight: 2,
-        // Filling a fragile disk makes its image allocate all blocks. It could not fail any more afterwards, or not
-        // be repaired.
+        // Skips fragile disks: filling one allocates all blocks of its image, so it could no longer fail or be repaired.
         fits: (host) => isManager(host) && !disks.of(host).isFragile,
         begin: async (host) => {
           await disks.of(host).fill();
@@ -169,7 +168,7 @@ export class Nemesis {
 
   async #stopProcess(host: LabHost): Promise<Undo> {
     const pids = host.shoaldPids();
-    // nsenter waits for the daemon. It stops together with it and would not collect its exit status.
+    // The daemon's parent, nsenter, is suspended together with the daemon, and would then not collect the daemon's exit status.
     const parents = pids.map(parentOf);
     for (const pid of pids) process.kill(pid, 'SIGSTOP');
     return async () => {
@@ -205,10 +204,7 @@ export class Nemesis {
     };
   }
 
-  /**
-   * Waits until the daemon has ended because of the disk, or for some time if it writes nothing there. Then the disk
-   * is repaired.
-   */
+  /** Waits until the disk failure makes the daemon exit, or for a limited time if the daemon writes nothing. Then the disk is repaired. */
   async #failDisk(host: LabHost): Promise<Undo> {
     const { disks, daemons } = this.#options;
     await disks.of(host).fail();

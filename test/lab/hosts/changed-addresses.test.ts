@@ -1,4 +1,4 @@
-/** Hosts get other addresses, and the administrator follows docs/operations.md. h1 starts as the only manager. */
+/** Tests hosts whose addresses change, with an administrator who follows docs/operations.md. h1 starts as the only manager. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { clientOf, containerFingerprint, formCluster, isReady, nodesSeenBy } from '../cluster.ts';
@@ -7,7 +7,7 @@ import { create, nodeNamed, serviceOf, waitForRunning, webServer } from '../requ
 
 const patienceMs = 60_000;
 
-describe('lab: hosts that get another address', () => {
+describe('lab: hosts whose address changes', () => {
   let lab: Lab;
   let h1: LabHost;
   let h2: LabHost;
@@ -66,13 +66,13 @@ describe('lab: hosts that get another address', () => {
     assert.deepEqual(await fingerprints(), containers);
   }
 
-  it('a worker needs no setting, and keeps its containers', async () => {
+  it('a worker needs no change to its settings, and keeps its containers', async () => {
     await renumber(h2, '10.77.0.22');
     await h2.startShoald({ choosesAddresses: true });
     await worksAt(h2, '10.77.0.22');
   });
 
-  it('the only manager takes the new setting, and the workers keep their containers after a join', async () => {
+  it('the only manager advertises its newly configured address, and the workers rejoin without losing containers', async () => {
     await renumber(h1, '10.77.0.21');
     const logStart = readFileSync(h1.logPath, 'utf8').length;
     await restartWith(h1, '10.77.0.21');
@@ -84,11 +84,11 @@ describe('lab: hosts that get another address', () => {
     for (const worker of [h2, h3]) await worker.shoal(...command.split(' '));
     await worksAt(h1, '10.77.0.21');
     const log = readFileSync(h1.logPath, 'utf8').slice(logStart);
-    assert.match(log, /run on each worker the command/);
+    assert.match(log, /run on each worker the command that/);
     assert.doesNotMatch(log, /node is down/);
   });
 
-  it('one of three managers says that its address is gone, and follows the leader again with the new setting', async () => {
+  it('one of three managers reports its lost address, and follows the leader again once the new address is configured', async () => {
     await restartWith(h2, '10.77.0.22');
     await h1.shoal('node', 'promote', h2.name, h3.name);
     const areReachable = async () =>

@@ -1,4 +1,4 @@
-/** Machines that are cloned, renamed, slow or shut down. h1 is the only manager, h2 a worker, and h3 starts outside. */
+/** Tests machines that are cloned, renamed, slow or shut down. h1 is the only manager, h2 a worker, and h3 has not joined yet. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -51,7 +51,7 @@ describe('lab: machines that change', () => {
     (await worker.exec('curl', '-sf', '-m', '2', `${worker.address}:8080`)).stdout.trim();
   const doctor = () => manager.shoal('doctor').catch((error: { stdout: string }) => error);
 
-  it('join on a host with two interfaces advertises the address that reaches the manager', async () => {
+  it('a joining host with two interfaces advertises the address from which it reaches the manager', async () => {
     await joinAsWorker(worker);
     assert.equal(await advertisedBy(worker), worker.address);
     await third.startShoald({ choosesAddresses: true });
@@ -59,14 +59,14 @@ describe('lab: machines that change', () => {
     assert.equal(await advertisedBy(third), third.secondAddress);
   });
 
-  it('a worker that leaves is down as soon as the command returns', async () => {
+  it('a worker is listed as down as soon as its leave command returns', async () => {
     await third.shoal('swarm', 'leave');
     const { Status } = await nodeNamed(manager, third.name);
     assert.deepEqual([Status.State, Status.Message], ['down', 'it has left the swarm']);
     await manager.shoal('node', 'rm', third.name);
   });
 
-  it('a data directory in use is refused to a daemon in another network namespace', async () => {
+  it('a daemon in another network namespace can’t use a data directory that is already in use', async () => {
     const flags = ['--data-dir', worker.dataDir, '--host', `unix://${third.shoalSocket}.second`];
     await assert.rejects(
       third.exec('timeout', '30', join(third.release, 'deploy/shoald'), ...flags),
@@ -93,7 +93,7 @@ describe('lab: machines that change', () => {
     assert.equal(await page(), 'web');
   });
 
-  it('the clone becomes a node of its own with the commands of the refusal', async () => {
+  it('a cloned worker becomes a separate node after running the commands that the refusal suggests', async () => {
     await third.shoal('swarm', 'leave');
     await joinAsWorker(third);
     assert.equal((await nodesSeenBy(manager)).filter(isReady).length, 3);
@@ -102,20 +102,20 @@ describe('lab: machines that change', () => {
     await manager.shoal('node', 'rm', third.name);
   });
 
-  it('a cloned manager does not start, and its leaving does not concern the original', async () => {
+  it('a cloned manager does not start, and can leave without affecting the original', async () => {
     assert.match(
       await refusalOfCloneOf(manager),
       /two hosts have the same node id.*10\.77\.0\.11 already runs/,
     );
     await assert.rejects(third.shoal('doctor'), /two hosts have the same node id/);
     const { stdout, stderr } = await third.shoal('swarm', 'leave', '--force');
-    assert.match(stdout + stderr, /a copy of a manager, which stays in its swarm/);
+    assert.match(stdout + stderr, /a copy of a manager\. The original manager stays in its swarm/);
     await third.killShoald();
     assert.equal((await nodeNamed(manager, manager.name)).ManagerStatus?.Addr, `${manager.address}:2377`);
     assert.equal(await page(), 'web');
   });
 
-  it('a host that loses power does not get the time of a slow daemon', async () => {
+  it('a host that loses power is marked down without the grace period that a slow daemon gets', async () => {
     await third.startShoald();
     await joinAsWorker(third);
     await third.powerOff();
@@ -127,14 +127,14 @@ describe('lab: machines that change', () => {
     await manager.shoal('node', 'rm', third.name);
   });
 
-  it('a renamed host has its new name within a minute, and keeps its containers', async () => {
+  it('a renamed host is listed under its new name within a minute, and keeps its containers', async () => {
     const before = await containerFingerprint(worker);
     await worker.exec('hostname', 'renamed');
     await waitFor('the new name', 60_000, () => nodeNamed(manager, 'renamed'));
     assert.deepEqual(await containerFingerprint(worker), before);
   });
 
-  it('a daemon that stands still while its host answers is down only after 15 s', async () => {
+  it('a node is marked down only after 15 s when its daemon is frozen but its host still answers', async () => {
     const { NodeID } = await swarmOf(worker);
     const statusOf = async () => (await nodesSeenBy(manager)).find(({ ID }) => ID === NodeID)!.Status;
     const stoppedMs = performance.now();
@@ -145,7 +145,7 @@ describe('lab: machines that change', () => {
         3 * patienceMs,
         async () => (await statusOf()).State === 'down',
       );
-      // The last heartbeat was up to a second before the stop.
+      // The bound is below 15 s, because the last heartbeat was up to a second before the daemon froze.
       assert.ok(performance.now() - stoppedMs > 13_000, (await statusOf()).Message);
     } finally {
       await lab.script('thaw', worker.name);
@@ -153,7 +153,7 @@ describe('lab: machines that change', () => {
     await waitFor('the node to be ready', patienceMs, async () => (await statusOf()).State === 'ready');
   });
 
-  it('the replacement of a task on the only manager serves while that manager reboots', async () => {
+  it('when the only manager reboots, its task is replaced on a worker, and the replacement serves during the reboot', async () => {
     await manager.shoal('service', 'rm', 'web');
     const { NodeID } = await swarmOf(worker);
     await manager.shoal('node', 'update', '--availability', 'pause', NodeID);
@@ -162,7 +162,7 @@ describe('lab: machines that change', () => {
     await manager.shoal('node', 'update', '--availability', 'active', NodeID);
 
     await manager.killShoald('SIGTERM');
-    // What systemd reports while it shuts down the host.
+    // Fakes the state that systemd reports while it shuts down the host.
     const folder = join(dirname(manager.shoalSocket), 'bin');
     mkdirSync(folder, { recursive: true });
     writeFileSync(join(folder, 'systemctl'), '#!/bin/sh\necho stopping\nexit 1\n', { mode: 0o755 });

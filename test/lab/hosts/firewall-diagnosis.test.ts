@@ -1,6 +1,6 @@
 /**
- * `doctor` and `network trace` against firewalls that shoald can't open itself. Each fault is caused on h2, found by real
- * queries and connections, and gone after the command that `doctor` prints.
+ * Tests `doctor` and `network trace` against firewalls that shoald can't open itself. Each fault is caused on h2, found by real
+ * queries and connections, and repaired by the command that `doctor` prints.
  */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
@@ -51,7 +51,7 @@ describe('lab: diagnosis of firewalls', function () {
     });
   }
 
-  /** Expects exactly these findings for h2, and runs the command of each as it is printed. */
+  /** Expects exactly these findings for h2, and runs each finding's printed command. */
   async function repair(...expected: RegExp[]): Promise<void> {
     const found = await findings();
     assert.equal(found.length, expected.length, JSON.stringify(found, undefined, 2));
@@ -73,7 +73,7 @@ describe('lab: diagnosis of firewalls', function () {
     }
   }
 
-  it('calls a path good after a real query and real connections, also through WireGuard', async () => {
+  it('a trace reports a working path after a real DNS query and real connections, also through WireGuard', async () => {
     for (const name of ['web', 'vault']) {
       const { stdout, code } = await trace(`${name}.h2`, `${name}:80`);
       assert.equal(code, undefined, stdout);
@@ -86,12 +86,12 @@ describe('lab: diagnosis of firewalls', function () {
     assert.equal(stdout.match(/✔/g)?.length, 2, stdout);
   });
 
-  it('raises no alarm while tasks start and stop', async () => {
+  it('doctor reports no host problem while tasks start and stop', async () => {
     await h1.shoal('network', 'create', '-d', 'overlay', 'busy');
     const restarting = ['--restart-delay', '100ms', 'busybox:lab', 'sleep', '2'];
     await create(h1, 'brief', '--mode', 'global', '--network', 'busy', ...restarting);
     try {
-      // Tasks that end again and again are a problem of their service, not of the hosts.
+      // Tasks that exit repeatedly are a problem of their service, not of the hosts.
       const ofHosts = async () => (await findings()).filter(({ where }) => where !== 'service brief');
       for (let count = 0; count < 6; count += 1) assert.deepEqual(await ofHosts(), []);
     } finally {
@@ -99,7 +99,7 @@ describe('lab: diagnosis of firewalls', function () {
     }
   });
 
-  it('prints the rules for an nftables input chain that drops vxlan, DNS queries and tunnelled packets', async () => {
+  it('doctor prints the missing rules when an nftables input chain drops vxlan, DNS queries and tunnelled packets', async () => {
     const rules = 'iif lo accept; ct state established,related accept; tcp dport 2377 accept;';
     await withDroppingChain('input', `${rules} udp dport { 51840, 51841 } accept;`, async () => {
       const { stdout, code } = await trace('web.h2', 'web:80');
@@ -120,7 +120,7 @@ describe('lab: diagnosis of firewalls', function () {
     });
   });
 
-  it('prints the rules for an nftables forward chain that drops everything', async () => {
+  it('doctor prints the missing rules when an nftables forward chain drops everything', async () => {
     await withDroppingChain('forward', '', async () => {
       const { stdout } = await trace('web.h1', 'web:80');
       assert.match(stdout, /✘ web\S* \S+ on h2(\n {6}.*)*\n {6}✘ h1: a TCP connection .* got no answer/);
@@ -133,14 +133,14 @@ describe('lab: diagnosis of firewalls', function () {
   });
 
   for (const target of ['DROP', 'REJECT']) {
-    it(`names the ${target} rule of DOCKER-USER that stops traffic between tasks`, async () => {
+    it(`a ${target} rule in DOCKER-USER is named as the cause of blocked traffic between tasks`, async () => {
       await onH2(
         `iptables -I DOCKER-USER ! -s 192.0.2.0/24 -j ${target}; iptables -I DOCKER-USER -s 192.0.2.1 -j DROP`,
       );
       try {
         await repair(new RegExp(`^h2: .*on h1 fail .* rule "-A DOCKER-USER ! -s 192.0.2.0/24 -j ${target}`));
         await waitUntilHealthy();
-        // The published port stays closed, as the administrator wants it.
+        // The published port stays closed, as the administrator intends.
         const { stdout, code } = await trace('h2:8080');
         assert.match(stdout, /✘ h1: a TCP connection from this host to \S+:8080 (got no answer|was refused)/);
         assert.equal(code, 1);
@@ -150,7 +150,7 @@ describe('lab: diagnosis of firewalls', function () {
     });
   }
 
-  it('finds that the engine’s NAT rules are gone after the ruleset was flushed', async () => {
+  it('doctor reports that the engine’s NAT rules are missing after the ruleset was flushed', async () => {
     await h2.exec('nft', 'flush', 'ruleset');
     await waitFor('only the NAT rules to be missed', 90_000, async () => {
       const [found, ...others] = await findings();

@@ -1,4 +1,4 @@
-/** The host's firewall and ports belong to its administrator, and tasks work behind them. */
+/** Tests that Shoal respects the administrator's firewall and ports on a host, and that tasks still work. */
 import assert from 'node:assert/strict';
 import { formCluster } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -40,7 +40,7 @@ describe('lab: the firewall and ports of a host', () => {
     return /^Udp: \d+ [1-9]/m.test(stdout);
   }
 
-  it('a rule in DOCKER-USER closes published ports of tasks as it closes those of other containers', async () => {
+  it('a rule in DOCKER-USER blocks the published ports of tasks, as it does for other containers', async () => {
     await second.engine('run', '-d', '-p', '9090:80', ...webServer('container'));
     const all = async () => (await Promise.all([9090, 8080, 9091].map(fetched))).join();
     await waitFor('all ports to answer', 30_000, async () => (await all()) === 'container,mesh,direct');
@@ -51,7 +51,7 @@ describe('lab: the firewall and ports of a host', () => {
     assert.equal(await all(), 'container,mesh,direct');
   });
 
-  it('a client that sends from one UDP port since before the port was published reaches the task', async () => {
+  it('a UDP client that began sending before the port was published reaches the task from the same source port', async () => {
     const send = `const s = require('dgram').createSocket('udp4').bind(40001); let left = 300;
       setInterval(() => (left-- > 0 ? s.send('x', 5515, '${first.address}') : process.exit()), 200)`;
     const pid = await outside(
@@ -70,7 +70,7 @@ describe('lab: the firewall and ports of a host', () => {
     await outside('kill', pid);
   });
 
-  it('port 53 can be published by a container and by services, and tasks still find names', async () => {
+  it('a container and services can publish port 53, and tasks still resolve names', async () => {
     await first.engine('run', '--rm', '-p', '53:53/udp', '-p', '53:53', 'busybox:lab', 'true');
     for (const mode of ['host', 'ingress']) {
       const name = `dns-${mode}`;
@@ -93,7 +93,7 @@ describe('lab: the firewall and ports of a host', () => {
     }
   });
 
-  it('names and encrypted networks work after a firewall is turned on that opens only the documented ports', async () => {
+  it('DNS and encrypted networks keep working when a firewall is enabled with only the documented ports open', async () => {
     await lab.setName('wiki.lab.test', '192.0.2.80');
     for (const [host, peer] of [
       [first, second],

@@ -1,4 +1,4 @@
-/** Hosts on 10.0.0.0/16 with further networks of their own, which the cluster's networks must leave alone. */
+/** Tests hosts on 10.0.0.0/16 that have additional networks, which the cluster's networks must not disturb. */
 import assert from 'node:assert/strict';
 import { clientOf, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -7,7 +7,7 @@ import { create, idle, nodeNamed, waitForReason, waitForRunning, webServer } fro
 const boundMs = 60_000;
 const killed = ['--stop-signal', 'SIGKILL'];
 
-describe('lab: the networks of hosts', function () {
+describe('lab: the hosts’ own networks', function () {
   this.timeout(boundMs * 3);
   let lab: Lab;
   let h1: LabHost;
@@ -54,11 +54,11 @@ describe('lab: the networks of hosts', function () {
     await lab?.down();
   });
 
-  it('are avoided by the ingress network of a new cluster', async () => {
+  it('a new cluster picks an ingress subnet that overlaps no host network', async () => {
     assert.equal(await subnetOf('ingress'), '10.57.4.0/24');
   });
 
-  it('are named by doctor when a node joins whose LAN overlaps a network', async () => {
+  it('doctor reports the overlap when a joining node’s LAN overlaps a cluster network', async () => {
     await overlay('early', '--subnet', '10.91.7.0/24');
     const token = (await h1.shoal('swarm', 'join-token', '-q', 'worker')).stdout.trim();
     await h2.shoal('swarm', 'join', '--token', token, `${h1.address}:2377`);
@@ -70,7 +70,7 @@ describe('lab: the networks of hosts', function () {
     await h1.shoal('network', 'rm', 'early');
   });
 
-  it('keep working beside published ports and networks', async () => {
+  it('stay reachable while the cluster has published ports and overlay networks', async () => {
     const onH1 = ['--constraint', 'node.hostname==h1', ...killed];
     await h1.shoal('service', 'create', '--name', 'web', '-p', '8080:80', ...onH1, ...webServer('web'));
     for (const host of lab.hosts) await answers(host);
@@ -98,14 +98,14 @@ describe('lab: the networks of hosts', function () {
     assert.doesNotMatch(await doctor(), /subnet/);
   });
 
-  it('are avoided as soon as a route appears, even beside a route to the whole pool', async () => {
+  it('a new subnet avoids a host’s newly added route, even when another route covers the whole address pool', async () => {
     await on(h2, 'ip route add 10.0.0.0/8 via 10.0.0.1 && ip route add 10.57.6.0/23 via 10.0.0.1');
     await reported(h2, '10.57.6.0/23');
     await overlay('next');
     assert.equal(await subnetOf('next'), '10.57.8.0/24');
   });
 
-  it('make a --subnet fail that no node would accept', async () => {
+  it('a --subnet is refused when it overlaps a host network on every node', async () => {
     await assert.rejects(
       overlay('lan', '--subnet', '10.0.1.0/24'),
       /subnet 10\.0\.1\.0\/24 of network lan overlaps the host's LAN \(10\.0\.0\.1\d\/16 on eth0\)/,
@@ -116,7 +116,7 @@ describe('lab: the networks of hosts', function () {
     );
   });
 
-  it('make a node refuse a network that overlaps them, until the overlap ends', async () => {
+  it('a node refuses a cluster network for as long as that network overlaps the node’s LAN', async () => {
     const { stderr } = await overlay('partly', '--subnet', '10.91.8.0/24');
     assert.match(stderr, /Warning: on node h2, .* that node will run no tasks on this network/);
     await create(
@@ -138,7 +138,7 @@ describe('lab: the networks of hosts', function () {
     await waitForRunning(h1, 'pinned', 1);
   });
 
-  it('are given back when a network in use cuts the host off, and only then', async () => {
+  it('an overlapping cluster network that is in use loses its routes only when it contains the host’s address', async () => {
     const hasRoute = async () => /10\.91\.8\.\S+ dev shoal/.test(await on(h2, 'ip route show table all'));
     await on(h2, 'ip address add 10.91.0.12/16 dev lan');
     await reported(h2, '10.91.0.12/16');
@@ -167,7 +167,7 @@ describe('lab: the networks of hosts', function () {
       await prune('network', 'prune', '-f');
       await waitFor('the engine to have the network again', boundMs, async () => (await ingressId()) !== '');
       await prune('system', 'prune', '-af');
-      // A task that needs the network at once is not rejected.
+      // A task that needs the network right after the prune must not be rejected.
       await create(h1, 'late', '-p', '8081:80', '--constraint', 'node.hostname==h2', ...killed, ...idle);
       await waitForRunning(h1, 'late', 1);
       assert.equal((await tasksOf(h1, 'late')).length, 1);
@@ -177,7 +177,7 @@ describe('lab: the networks of hosts', function () {
     assert.match(await load, /^\d+ web$/);
   });
 
-  it('an attached container is reached at once after a power cut of its host', async () => {
+  it('an attached container is reachable immediately after its host returns from a power cut', async () => {
     await h2.docker(
       'run',
       '-d',

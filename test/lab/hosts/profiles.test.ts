@@ -1,4 +1,4 @@
-/** The lab's firewall, and hosts that differ from the lab's default: other LANs, the containerd image store, userns-remap. */
+/** Tests the lab's firewall, and hosts that differ from the lab's default: other LANs, the containerd image store, userns-remap. */
 import assert from 'node:assert/strict';
 import { formCluster } from '../cluster.ts';
 import { pushImage, startLabRegistry } from '../images/registry.ts';
@@ -34,7 +34,7 @@ describe('lab: hosts in 10.0.0.0/16 with a firewall and the containerd image sto
 
   after(() => lab?.down());
 
-  it('the firewall lets only other hosts reach the cluster port, and nobody another port until it is opened', async () => {
+  it('the firewall admits only other hosts to the cluster port, and blocks other ports until they are opened', async () => {
     const host = lab.host(1);
     assert.match((await host.exec('ip', '-o', 'address', 'show', 'eth0')).stdout, / 10\.0\.0\.11\/16 /);
     const connects = (from: string, port: number) =>
@@ -50,7 +50,7 @@ describe('lab: hosts in 10.0.0.0/16 with a firewall and the containerd image sto
     await waitFor('the opened port', 20_000, () => connects('sw', 9000));
   });
 
-  it('a service from a private registry answers by its name and on its published port', async () => {
+  it('a service with an image from a private registry is reachable by name and on its published port', async () => {
     const [manager, worker] = [lab.host(1), lab.host(2)];
     assert.match((await worker.engine('info')).stdout, /io\.containerd\.snapshotter/);
     const registry = await startLabRegistry(lab);
@@ -83,7 +83,7 @@ describe('lab: an engine with userns-remap', () => {
 
   after(() => lab?.down());
 
-  it('secrets and configs belong to the users that the service names', async () => {
+  it('the files of secrets and configs are owned by the users that the service specifies', async () => {
     await host.shoalWithInput('hush', 'secret', 'create', 'word', '-');
     await host.shoalWithInput('plain', 'config', 'create', 'settings', '-');
     const files = [
@@ -139,7 +139,7 @@ describe('lab: an engine with userns-remap', () => {
     await waitFor('its files to be removed', 60_000, async () => (await megabytes(files)) < 4);
   });
 
-  it('a task can write to a new volume, which has a marker outside of its data', async () => {
+  it('a task can write to a new volume, and Shoal’s marker file is stored outside of the volume’s data', async () => {
     await create(host, 'keeper', '--mount', 'type=volume,source=kept,target=/data', ...idle);
     const container = await containerOf(host, 'keeper');
     assert.equal(

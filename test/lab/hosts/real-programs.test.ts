@@ -1,4 +1,4 @@
-/** Real programs from a real private registry, on a host that mounts /run with noexec and has a resolver and a firewall. */
+/** Tests real programs from a real private registry, on a host with a resolver, a firewall and a noexec /run. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ describe('lab: real programs and a private registry', () => {
 
   after(() => lab?.down());
 
-  /** Runs the shoal command of somebody who is logged in as `user`. */
+  /** Runs the shoal command while logged in to the registry as `user`. */
   async function shoalAs(user: RegistryUser, ...args: string[]) {
     process.env.DOCKER_CONFIG = user.dockerConfig;
     try {
@@ -43,10 +43,10 @@ describe('lab: real programs and a private registry', () => {
     }
   }
 
-  /** An image that the engine does not have, so that a task runs only after a pull. */
+  /** Returns an image that only the registry has, so that a task must pull it. */
   const privateImage = (name: string) => pushImage(registry, host, 'busybox:lab', `private:${name}`);
 
-  it('rejects a private image without a login, and warns that none was found', async () => {
+  it('a private image is rejected without a login, and a warning says that no login was found', async () => {
     const image = await privateImage('anonymous');
     const nobody = { name: '', password: '', dockerConfig: '/nonexistent' };
     const create = ['service', 'create', '-d', '--name', 'anonymous', '--with-registry-auth', ...quickly];
@@ -59,7 +59,7 @@ describe('lab: real programs and a private registry', () => {
   });
 
   for (const index of [0, 1, 2]) {
-    it(`pulls for create, update and stack deploy with password ${index + 1} of three consecutive lengths`, async () => {
+    it(`create, update and stack deploy pull with password ${index + 1} of 3 (each has different base64 padding)`, async () => {
       const user = registry.users[index]!;
       const name = user.name;
       const flags = ['--with-registry-auth', '--update-monitor', '1ms'];
@@ -123,7 +123,7 @@ describe('lab: real programs and a private registry', () => {
     );
   }
 
-  it('pulls with credentials that an earlier client stored without padding', async () => {
+  it('a pull succeeds with credentials that an earlier client stored without base64 padding', async () => {
     const unpadded = registry.users
       .map(({ name, password }) =>
         JSON.stringify({ username: name, password, serveraddress: registryAddress }),
@@ -137,7 +137,7 @@ describe('lab: real programs and a private registry', () => {
     await host.shoal('service', 'rm', 'unpadded');
   });
 
-  it('runs a config with mode 0555 as the entrypoint although /run is noexec', async () => {
+  it('a config with mode 0555 runs as the entrypoint although /run is noexec', async () => {
     assert.match((await host.exec('findmnt', '-no', 'OPTIONS', '/run')).stdout, /noexec/);
     await host.shoalWithInput('#!/bin/sh\nexec sleep 1000000\n', 'config', 'create', 'start', '-');
     await host.shoalWithInput('#!/bin/sh\necho from a secret\n', 'secret', 'create', 'say', '-');
@@ -165,7 +165,7 @@ describe('lab: real programs and a private registry', () => {
     ).trim();
   }
 
-  it('serves with nginx, Redis and PostgreSQL, which programs with glibc and musl find by name', async () => {
+  it('nginx, Redis and PostgreSQL serve requests, and both glibc and musl programs resolve the service names', async () => {
     await host.shoal('network', 'create', '-d', 'overlay', 'app');
     const clients = ['glibc-client', 'musl-client'] as const;
     for (const name of ['postgres', 'nginx', 'redis', ...clients] as const) {

@@ -1,11 +1,11 @@
-/** Names on hosts that have a resolver, a search domain and settings of their own. */
+/** Tests name resolution on hosts that have their own resolver, search domain and settings. */
 import assert from 'node:assert/strict';
 import { formCluster, tasksOf } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, runInContainer, waitForRunning, webServer } from '../requests.ts';
 
-describe('lab: names on ordinary hosts', () => {
+describe('lab: name resolution on ordinary hosts', () => {
   let lab: Lab;
   let first: LabHost;
   let second: LabHost;
@@ -60,7 +60,7 @@ describe('lab: names on ordinary hosts', () => {
     ],
     ['neither', []],
   ] as const) {
-    it(`the first command of a task with ${what} finds the names of both networks, and outside names`, async () => {
+    it(`a task with ${what} resolves external names and the names on both its networks from its first command on`, async () => {
       const name = `app${flags.length}`;
       const once = `{ wget -qO- db && wget -qO- cache && nslookup -type=a wiki.lab.test; } >/var/www/index.html && ${serve}`;
       await create(
@@ -80,11 +80,11 @@ describe('lab: names on ordinary hosts', () => {
     });
   }
 
-  it('queries of a task bypass the engine’s resolver until the task is connected to a network of the engine', async () => {
+  it('a task’s DNS queries bypass the engine’s resolver until the task joins one of the engine’s own networks', async () => {
     await create(first, 'proxy', ...both, ...on(first), ...idle);
     const [task] = await waitForRunning(first, 'proxy', 1);
     const { ContainerID, PID } = task!.Status.ContainerStatus!;
-    // The container's kernel tracks a query to 127.0.0.11 with the address that answered it.
+    // The container's conntrack table shows which address answered a query to 127.0.0.11.
     await waitFor('a direct query', 30_000, async () => {
       assert.equal(await inTask('proxy', 'wget', '-qO-', 'db'), 'rows');
       const { stdout } = await first.exec(
@@ -108,7 +108,7 @@ describe('lab: names on ordinary hosts', () => {
     assert.equal(await inTask('proxy', 'wget', '-qO-', 'db'), 'rows');
   });
 
-  it('a container outside of services finds the names of both networks at once, and uses its own server', async () => {
+  it('a standalone container resolves names on both networks immediately, and uses its own DNS server', async () => {
     await startResolver('10.77.0.3', 'own.corp', '192.0.2.81');
     const script = 'wget -qO- db && wget -qO- cache && nslookup -type=a own.corp';
     const { stdout } = await first.docker(
@@ -135,7 +135,7 @@ describe('lab: names on ordinary hosts', () => {
     });
   }
 
-  it('a service that sets ndots finds services and outside names, and sees its settings', async () => {
+  it('a task with the option ndots resolves services and external names, and has its DNS settings in resolv.conf', async () => {
     const dns = ['--dns-search', 'lab.test', '--dns-option', 'ndots:2'];
     await create(first, 'dotted', ...both, ...dns, ...on(first), ...idle);
     assert.equal(await inTask('dotted', 'wget', '-qO-', 'db'), 'rows');
@@ -144,7 +144,7 @@ describe('lab: names on ordinary hosts', () => {
     assert.equal(file, 'nameserver 127.0.0.11\nsearch lab.test\noptions ndots:2');
   });
 
-  it('a program with musl, which does not repeat a query over TCP, gets all of 16 tasks', async () => {
+  it('a musl program gets the addresses of all 16 tasks, although musl does not retry a query over TCP', async () => {
     const name = 'shop_worker-queue';
     await create(first, name, '--network', 'front', '--endpoint-mode', 'dnsrr', '--replicas', '16', ...idle);
     await create(first, 'musl', '--network', 'front', ...on(first), 'musl-client:lab', ...idle.slice(1));
@@ -157,7 +157,7 @@ describe('lab: names on ordinary hosts', () => {
     await first.shoal('service', 'rm', name);
   });
 
-  it('tasks use the servers of the engine’s configuration, and an ndots of the host hides no service', async () => {
+  it('tasks use the DNS servers from the engine’s configuration, and resolve services despite the host’s ndots', async () => {
     await startResolver('10.77.0.2', 'git.corp', '192.0.2.82');
     await second.exec('sh', '-c', `echo '{ "dns": ["10.77.0.2"] }' >/etc/docker/daemon.json`);
     await second.killShoald('SIGTERM');

@@ -1,4 +1,4 @@
-/** Cuts off each of the agent's files in turn, with a real engine and the kernel's data plane. All can be rebuilt. */
+/** Truncates each of the agent's files in turn, with a real engine and the kernel's data plane. The agent can rebuild every file. */
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -34,7 +34,7 @@ describe('lab: a truncated file of the agent', () => {
     await answers();
     const containers = await containerFingerprint(host);
     await host.killShoald('SIGTERM');
-    // The daemon writes these only after an engine was killed, and when it has seen an unused image.
+    // The daemon would write these files only after an engine was killed, or when it has seen an unused image.
     writeFileSync(join(folder, 'engine-remnants.json'), '["shoal4097"]');
     writeFileSync(join(folder, 'unused-images.json'), '{"format":1,"since":{}}');
     assert.ok(existsSync(join(folder, 'settings-before.json')));
@@ -45,7 +45,7 @@ describe('lab: a truncated file of the agent', () => {
       cpSync(join(copy, file), join(folder, file));
       truncateSync(join(folder, file), bytes);
       const logStart = readFileSync(host.logPath, 'utf8').length;
-      // Otherwise the rules of the previous process would answer.
+      // Deletes the previous daemon's rules, which would otherwise keep forwarding traffic.
       await host.exec('nft', 'delete', 'table', 'inet', 'shoal');
       await host.startShoald();
       await waitFor(`the log to name ${file} with ${bytes} bytes`, patienceMs, async () =>

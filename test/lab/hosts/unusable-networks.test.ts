@@ -1,4 +1,4 @@
-/** Nodes on which a network or a published port does not work, and a Docker Swarm on the same hosts. */
+/** Tests nodes on which a network or a published port does not work, and a Docker Swarm on the same hosts. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { create, idle, nodeNamed, waitForReason, waitForRunning, webServer } fro
 const boundMs = 60_000;
 const killed = ['--stop-signal', 'SIGKILL', '--restart-delay', '1s'];
 
-/** Passes its input on to the real nft, with a syntax error in it while the file `FOLDER/HOSTNAME` exists. */
+/** Returns a wrapper for the real nft that adds a syntax error to its input while the file `FOLDER/HOSTNAME` exists. */
 function nftWrapper(folder: string): string {
   const real = execFileSync('sh', ['-c', 'PATH=$PATH:/usr/sbin command -v nft'], { encoding: 'utf8' }).trim();
   return `#!/bin/bash
@@ -71,7 +71,7 @@ describe('lab: networks that a node can’t use', function () {
     await lab?.down();
   });
 
-  it('a node whose rules don’t load keeps its tasks, starts no others, and the clients say why', async () => {
+  it('a node that can’t load its nftables rules keeps its tasks and starts no new tasks, and both CLIs show the reason', async () => {
     const before = (await runningTasks(h1, 'old')).map(({ ID }) => ID);
     writeFileSync(join(folder, 'h2'), '');
     const pinned = ['--network', 'app', '--constraint', 'node.hostname==h2', ...killed, ...idle];
@@ -141,7 +141,7 @@ describe('lab: networks that a node can’t use', function () {
     await noProblems();
   });
 
-  it('a vxlan id that another program has keeps tasks away from the node until it is free', async () => {
+  it('tasks stay off a node while another program there uses the network’s vxlan id', async () => {
     await h1.shoal('network', 'create', '-d', 'overlay', 'taken');
     const { Options } = await clientOf(h1).get<{ Options: Record<string, string> }>('/networks/taken');
     const id = Options['com.docker.network.driver.overlay.vxlanid_list']!;
@@ -154,7 +154,7 @@ describe('lab: networks that a node can’t use', function () {
     await h1.shoal('service', 'rm', 'both');
   });
 
-  it('a Docker Swarm that is created on the same hosts works, and so does the cluster, also after the Swarm’s end', async () => {
+  it('Docker Swarm and Shoal work side by side on the same hosts, and Shoal keeps working after the Swarm is removed', async () => {
     const bothAnswer = async () => {
       for (const { address } of [h1, h1, h2, h2]) assert.equal(await fetched(`${address}:8080`), 'old');
     };

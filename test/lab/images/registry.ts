@@ -19,19 +19,19 @@ export interface RegistryUser {
 }
 
 export interface Registry {
-  /** Engines need it as /etc/docker/certs.d/registry:5000/ca.crt. */
+  /** Engines need this certificate as /etc/docker/certs.d/registry:5000/ca.crt. */
   readonly caCertificate: string;
-  /** Their passwords have three consecutive lengths, because the padding of base64 depends on the length. */
+  /** The users' passwords have three consecutive lengths, because base64 padding depends on the length. */
   readonly users: readonly RegistryUser[];
-  /** The registry accepts connections and answers nothing until `work` has ended. */
+  /** Makes the registry accept connections without answering until `work` has finished. */
   whileFrozen<T>(work: () => Promise<T>): Promise<T>;
-  /** Ends the registry. A registry on a lab's switch also ends with the lab. */
+  /** Stops the registry. A registry on a lab's switch also stops with the lab. */
   stop(): Promise<void>;
 }
 
 /**
- * Starts a registry that keeps its files in `folder`. `enter` runs the command that follows it in the network namespace
- * that hosts know as `registry`, for example `['nsenter', '--net=/run/netns/switch']`.
+ * Starts a registry that keeps its files in `folder`. `enter` is a command prefix that enters the network namespace that hosts
+ * know as `registry`, for example `['nsenter', '--net=/run/netns/switch']`.
  */
 export async function startRegistry(folder: string, enter: readonly string[]): Promise<Registry> {
   const inside = (...command: string[]) => run(enter[0]!, [...enter.slice(1), ...command]);

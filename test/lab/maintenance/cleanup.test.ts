@@ -1,4 +1,4 @@
-/** The cleanup policy on a real engine with a small disk. Time passes by the daemon's own clock. */
+/** Tests the cleanup policy on a real engine with a small disk. The test advances time by setting the daemon's own clock. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -43,7 +43,7 @@ describe('lab: the cleanup policy', function () {
     await assert.rejects(update('--cleanup-min-free', '100%'), /must be a percentage below 100/);
   });
 
-  it('removes by age, but nothing that a service, a rollback or a container needs', async () => {
+  it('removes old objects, except those that a service, a rollback or a container needs', async () => {
     const run = (name: string, ...rest: string[]) =>
       host.engine('run', '--name', name, '--network', 'none', ...rest);
     await run('ended', 'busybox:lab', 'true');
@@ -95,13 +95,13 @@ describe('lab: the cleanup policy', function () {
     );
   });
 
-  it('stays on after a stock docker swarm update, and removes the images of a removed service', async () => {
+  it('stays enabled after the stock `docker swarm update`, and removes the images of a removed service', async () => {
     await host.docker('swarm', 'update', '--task-history-limit', '3');
     await host.shoal('service', 'rm', 'app');
     await become(images, ['busybox:lab', 'kept:1']);
   });
 
-  it('keeps an image that a service names by its digest, which has no tag', async () => {
+  it('keeps an untagged image that a service references by digest', async () => {
     await update('--cleanup-after', '0s');
     await startRegistry(host);
     const name = `${registry}/pulled`;
@@ -116,7 +116,7 @@ describe('lab: the cleanup policy', function () {
     await become(images, ['busybox:lab', 'kept:1']);
   });
 
-  it('removes the longest unused first until enough is free, by ages that outlast a restart', async () => {
+  it('removes the least recently used images until enough space is free, and remembers their ages across a restart', async () => {
     await update('--cleanup-after', '0s');
     for (const number of [1, 2, 3]) {
       const id = await addImage(host, 20, `large:${number}`);

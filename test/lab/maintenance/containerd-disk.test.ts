@@ -1,4 +1,4 @@
-/** An engine with the containerd image store, whose images are on another disk than its own directory. */
+/** Tests an engine whose containerd image store is on a different disk than the engine's directory. */
 import assert from 'node:assert/strict';
 import type { HostChecks } from '../../../proto/objects/host-checks.ts';
 import { engineDiskLabel } from '../../../proto/objects/node-labels.ts';
@@ -6,13 +6,13 @@ import { clientOf, formCluster, nodesSeenBy } from '../cluster.ts';
 import { Lab, labMissing, newestEngineFolders, waitFor } from '../lab.ts';
 import { containerdDirectory, fillDisk, useSmallDisk } from './host-faults.ts';
 
-describe('lab: a disk of its own for containerd’s images', function () {
+describe('lab: a separate disk for containerd’s images', function () {
   this.timeout(300_000);
   let lab: Lab;
 
   after(() => lab?.down());
 
-  it('is the one that the node’s label, the checks and the cleanup policy measure', async function () {
+  it('is measured by the node’s disk label, the host checks and the cleanup policy', async function () {
     if (labMissing() || newestEngineFolders === undefined) return this.skip();
     lab = await Lab.up(1, 'shoal-containerd', {
       LAB_IMAGE_STORE: 'containerd',

@@ -1,4 +1,4 @@
-/** Each fault is created, found by `shoal doctor`, and gone after its repair. The cluster grows from h1 to three managers. */
+/** Causes each fault, checks that `shoal doctor` finds it, and repairs it. The cluster grows from h1 to three managers. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import { engineDiskLabel } from '../../../proto/objects/node-labels.ts';
@@ -35,7 +35,7 @@ describe('lab: shoal doctor', function () {
     await lab?.down();
   });
 
-  /** Waits until exactly these are reported, each as `WHERE: WHAT → REMEDY`. */
+  /** Waits until doctor reports exactly the expected findings, each as `WHERE: WHAT → REMEDY`. */
   function finds(expected: readonly RegExp[], manager = h1): Promise<Finding[]> {
     return waitFor(`the findings [${expected}]`, 60_000, async () => {
       const ended: Output & { code?: number } = await manager
@@ -71,9 +71,9 @@ describe('lab: shoal doctor', function () {
 
   const firewall = (host: LabHost, rule: string) => host.exec('iptables', '-w', ...rule.split(' '));
 
-  it('finds a root certificate that expires', async () => {
+  it('finds a root certificate that expires soon', async () => {
     await h1.shoal('swarm', 'init', '--advertise-addr', h1.address);
-    // The root is valid for 7,300 days.
+    // The root certificate is valid for 7,300 days.
     setClock(h1, '+7270d');
     await restart(h1, { environment: ownClock(h1) });
 
@@ -87,13 +87,13 @@ describe('lab: shoal doctor', function () {
     setClock(h1, '+0');
   });
 
-  it('finds a worker’s wrong clock and overdue certificate, which --fix renews', async () => {
+  it('finds a worker’s wrong clock and overdue certificate, and renews the certificate with --fix', async () => {
     await h1.shoal('swarm', 'init', '--advertise-addr', h1.address, '--cert-expiry', '1h');
     await h2.shoal(...(await joinArguments()));
     await finds([]);
 
     await h1.shoal('swarm', 'update', '--cert-expiry', '2160h');
-    // By its own clock the worker has no reason to renew.
+    // Advances only the manager's clock, so that the worker sees no reason to renew its certificate.
     setClock(h1, '+52m');
     const { stdout } = await h1.shoal('doctor').catch((error) => error);
     assert.match(
@@ -109,7 +109,7 @@ describe('lab: shoal doctor', function () {
     await finds([]);
   });
 
-  it('finds a user’s certificate that expires', async () => {
+  it('finds a user’s certificate that expires soon', async () => {
     await h1.shoal('user', 'create', 'ci', '--role', 'view', '--expiry', '72h', '-o', `${h1.dataDir}.first`);
     await finds([
       /^user ci: its certificate expires in 3 days → to issue a new certificate and revoke the old one: shoal user renew ci$/m,
@@ -125,7 +125,7 @@ describe('lab: shoal doctor', function () {
       await restart(h2, { environment: withoutVxlan(h2), flags: ['--engine', `unix://${socket}`] });
       await finds([
         /^h2: its Docker Engine is 19\..*upgrade the package docker-ce or docker.io on h2/s,
-        /^h2: .*can't create vxlan.* → to add what it lacks, on h2: modprobe vxlan && systemctl restart shoald$/s,
+        /^h2: .*can't create vxlan.* → to install what is missing, on h2: modprobe vxlan && systemctl restart shoald$/s,
       ]);
     } finally {
       await restart(h2);
@@ -134,7 +134,7 @@ describe('lab: shoal doctor', function () {
     await finds([]);
   });
 
-  it('finds the blocked port of a stock engine, and says what it can’t check there', async () => {
+  it('finds a blocked port on a stock Docker Engine, and says which checks are skipped on such engines', async () => {
     const oneManager = /^cluster: there is one manager/;
     await h3.engine(...(await joinArguments()));
     await firewall(h3, '-I INPUT -p tcp --dport 7946 -j REJECT');
@@ -156,9 +156,9 @@ describe('lab: shoal doctor', function () {
     await finds([], h3);
   });
 
-  it('finds blocked ports of managers, vxlan and WireGuard, in the direction in which they are blocked', async () => {
+  it('finds blocked manager, vxlan and WireGuard ports, and reports the blocked direction', async () => {
     await h1.shoal('network', 'create', '-d', 'overlay', '--opt', 'encrypted', 'secret');
-    // Two nodes have the ports in use and are peers; the third has neither.
+    // This service makes two nodes use the overlay's ports. The third node has no peers and doesn't use those ports.
     await create(
       h1,
       'web',
@@ -193,14 +193,15 @@ describe('lab: shoal doctor', function () {
     assert.doesNotMatch((await h2.exec('nft', 'list', 'tables')).stdout, /probes/);
   });
 
-  it('finds a disk that fills up; --fix removes only images that have no tag and no service', async () => {
+  it('finds a nearly full disk, and --fix removes only untagged images that no service uses', async () => {
     const needed = await addImage(h2, 0);
     await create(h1, 'by-id', '--replicas', '0', needed);
     await addImage(h2, 0, 'tagged:1');
     const unused = await addImage(h2, 20);
     await h2.exec('fallocate', '-l', '67M', `${engineDirectory(h2)}/ballast`);
     await finds([/^h2: the disk of .*docker is \d\d % full.*shoal swarm update --cleanup-after/s]);
-    // The node reports this in a new session, which would interrupt the removal and lose its count.
+    // Waits first, because the node opens a new session to report its full disk, which would interrupt the removal and lose its
+    // count.
     await waitFor('h2 to report its full disk', 60_000, async () => {
       const node = (await nodesSeenBy(h3)).find(({ Description }) => Description.Hostname === 'h2');
       return node?.Description.Engine.Labels[engineDiskLabel] !== undefined;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { clockFile } from '../fault-run/daemons.ts';
 import type { Lab, LabHost } from '../lab.ts';
 
-/** For a daemon that runs with `ownClock`. */
+/** Sets the wall clock of a daemon that runs with `ownClock`. */
 export function setClock(host: LabHost, offset: string): void {
   writeFileSync(`${clockFile(host)}.new`, offset);
   renameSync(`${clockFile(host)}.new`, clockFile(host));
@@ -16,7 +16,7 @@ export function engineDirectory(host: LabHost): string {
   return join(host.dataDir, '..', 'docker');
 }
 
-/** The root of the engine's own containerd, which has the images on hosts in LAB_CONTAINERD_HOSTS. */
+/** Returns the root directory of the engine's containerd, which stores the images on hosts in LAB_CONTAINERD_HOSTS. */
 export function containerdDirectory(host: LabHost): string {
   return join(engineDirectory(host), 'containerd', 'daemon');
 }
@@ -32,7 +32,7 @@ export async function useSmallDisk(
     '-c',
     'pid=$(cat /run/docker.pid); kill $pid; while kill -0 $pid; do sleep 0.1; done',
   );
-  // The engine mounts its directory on itself unless it is a mount already, which would hide a disk inside of it.
+  // The engine bind-mounts its directory on itself unless it is already a mount point, and that would hide a disk mounted below.
   if (directory !== engineDirectory(host))
     await host.exec('mount', '--bind', engineDirectory(host), engineDirectory(host));
   await host.exec('mount', '-t', 'tmpfs', '-o', 'size=100m', 'tmpfs', directory);
@@ -59,7 +59,7 @@ export async function addImage(host: LabHost, megabytes: number, tag = ''): Prom
   return (await host.exec('sh', '-c', `${write} && ${load}`)).stdout.trim();
 }
 
-/** The environment of a daemon whose `ip` answers as on a kernel without the module vxlan. */
+/** Returns an environment in which `ip` behaves as if the kernel lacked the vxlan module. */
 export function withoutVxlan(host: LabHost): string[] {
   const directory = join(host.dataDir, '..', 'programs');
   const path = '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
@@ -69,7 +69,7 @@ export function withoutVxlan(host: LabHost): string[] {
   return [`PATH=${directory}:${path}`];
 }
 
-/** Serves the host's engine at the socket `path`, with 19 as its major version. */
+/** Serves the host's engine at the socket `path`, and reports 19 as its major version. */
 export function serveAsOldEngine(host: LabHost, path: string): Server {
   return createServer((client) => {
     const engine = connect(host.dockerSocket).setEncoding('latin1');

@@ -45,7 +45,7 @@ export function serve(): void {
   }).listen(5000, '127.0.0.1');
 }
 
-/** It answers a moment later, and ends with the host. */
+/** Starts the registry, which begins to answer shortly after this function returns, and exits with the host. */
 export async function startRegistry(host: LabHost): Promise<void> {
   const program = `import('${import.meta.url}').then(({ serve }) => serve())`;
   await host.exec('sh', '-c', '"$0" -e "$1" >/dev/null 2>&1 &', process.execPath, program);

@@ -19,9 +19,9 @@ const start = (host: LabHost) => host.startShoald({ flags });
 const onWorker = (script: string) => worker().exec('sh', '-ec', script);
 
 interface Fault {
-  /** The alerts that it fires, with their summaries. */
+  /** The alerts that the fault fires, with their summaries. */
   readonly alerts: Readonly<Record<string, RegExp>>;
-  /** Causes it, and returns what repairs it. */
+  /** Causes the fault, and returns a function that repairs it. */
   cause(): Promise<() => Promise<unknown>>;
 }
 
@@ -60,7 +60,8 @@ const faults: Readonly<Record<string, Fault>> = {
   'a full table of connections': {
     alerts: { ShoalConnectionsFull: /^The connection tracking table on h4 / },
     async cause() {
-      // All namespaces have the same limit, but each counts its own connections. So the limit is reached, not lowered.
+      // All namespaces share the conntrack limit, but each counts its own connections. So the test fills the table instead of
+      // lowering the limit.
       await onWorker(`cd /proc/sys/net/netfilter
         echo 600 >nf_conntrack_udp_timeout
         perl -MSocket -e 'socket(S, PF_INET, SOCK_DGRAM, 0);
@@ -148,7 +149,7 @@ describe('lab: monitoring with Prometheus', function () {
     await formCluster(lab, 3, { flags });
     prometheus = await Prometheus.start(lab, lab.host(1));
     await create(lab.host(1), 'web', '--publish', '8080:80', '--constraint', 'node.hostname==h1', ...idle);
-    // A job that is done lacks no tasks.
+    // A completed job must not count as missing tasks.
     await shoal('service', 'create', '--name', 'once', '--mode', 'replicated-job', 'busybox:lab', 'true');
     await waitForRunning(lab.host(1), 'web', 1);
     await noAlerts();
@@ -163,13 +164,13 @@ describe('lab: monitoring with Prometheus', function () {
       return true;
     });
 
-  it('has a fault for each rule', () => {
+  it('this test causes a fault for each alert rule', () => {
     const caused = new Set(Object.values(faults).flatMap(({ alerts }) => Object.keys(alerts)));
     assert.deepEqual(caused, new Set(rules.map(({ alert }) => alert)));
   });
 
   for (const [name, { alerts, cause }] of Object.entries(faults)) {
-    it(`${name} fires ${Object.keys(alerts).join(', ')} until it is repaired`, async () => {
+    it(`${name} fires ${Object.keys(alerts).join(', ')} until the fault is repaired`, async () => {
       const repair = await cause();
       try {
         await waitFor('the alerts to fire', patienceMs, async () => {
@@ -187,7 +188,7 @@ describe('lab: monitoring with Prometheus', function () {
     });
   }
 
-  it('has data for each query of the dashboard', async () => {
+  it('each query of the monitoring dashboard returns data', async () => {
     const route = ['--route', 'shop.test=80', '--constraint', 'node.hostname==h1'];
     await create(lab.host(1), 'shop', ...route, ...webServer());
     await waitFor('data for all queries', patienceMs, async () => {
@@ -200,7 +201,7 @@ describe('lab: monitoring with Prometheus', function () {
     });
   });
 
-  it('finds the metrics valid, but for names that are Docker Swarm’s', async () => {
+  it('promtool accepts the metrics, except for names inherited from Docker Swarm', async () => {
     const check = 'curl -sSf http://127.0.0.1:9323/metrics | promtool check metrics 2>&1 || true';
     const { stdout } = await lab.host(1).exec('sh', '-c', check);
     assert.equal(stdout.replace(/^swarm_manager_\w+_total .*\n/gm, ''), '');

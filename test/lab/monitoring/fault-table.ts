@@ -1,4 +1,4 @@
-/** Faults of real programs and hosts, each with the problem that names it. h1 to h3 are managers, h4 is a worker. */
+/** Faults of real programs and hosts, each with the problem that should be reported. h1 to h3 are managers, and h4 is a worker. */
 import { mkdirSync } from 'node:fs';
 import type { ProblemKind } from '../../../proto/api/problems.ts';
 import { type Lab, waitFor } from '../lab.ts';
@@ -6,16 +6,16 @@ import { containerdDirectory, fillDisk } from '../maintenance/host-faults.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
 
 export interface Fault {
-  /** The object as `shoal doctor` prints it. */
+  /** The affected object, as `shoal doctor` prints it. */
   readonly where: string;
   readonly kind: ProblemKind;
   readonly cause: RegExp;
-  /** Absent for a fault that follows from another one. */
+  /** Causes the fault. It is absent for a fault that results from another fault. */
   readonly begin?: () => Promise<unknown>;
   readonly repair?: () => Promise<unknown>;
 }
 
-/** The other hosts lose their engine, their power, or the space on their disk. */
+/** Places a service on h1, because the other hosts lose their engine, their power or their disk space. */
 export const onH1 = ['--constraint', 'node.hostname==h1'];
 
 export function faultsOfServices(lab: Lab): Fault[] {
@@ -149,7 +149,7 @@ export function faultsOfHosts(lab: Lab): Fault[] {
     {
       where: 'cluster',
       kind: 'quorum-at-risk',
-      cause: /^the next lost manager ends the quorum: h3 can’t be reached/,
+      cause: /^the cluster will lose its quorum if one more manager fails: h3 can’t be reached/,
     },
     { where: 'volume queue', kind: 'volume', cause: /^it is on node h3, which is down/ },
     { where: 'service queue', kind: 'missing-replicas', cause: /^0 of 1 replicas run: .*volume queue.*h3/ },

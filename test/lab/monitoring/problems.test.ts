@@ -1,6 +1,6 @@
 /**
- * `shoal doctor`, the dashboard's API, the metrics and a webhook name each fault of the table, and its end. The faults
- * exist at the same time, because each has to last a minute.
+ * Tests that `shoal doctor`, the dashboard's API, the metrics and a webhook report each fault of the table, and its end. The
+ * faults overlap, because each has to last a minute.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
@@ -24,7 +24,7 @@ const receiver = `require('http').createServer(async (request, response) => {
 
 type Named = Pick<Finding, 'where' | 'what' | 'kind'>;
 
-describe('lab: one list of problems', function () {
+describe('lab: the cluster’s list of problems', function () {
   this.timeout(400_000);
   let lab: Lab;
   let h1: LabHost;
@@ -91,8 +91,8 @@ describe('lab: one list of problems', function () {
     await waitFor('no problems', patienceMs, async () => (await doctor()).length === 0);
   });
 
-  it('names the cause of each fault in doctor, the dashboard, the metrics and a notification', async () => {
-    // One replica or the other is missing for more than a minute.
+  it('doctor, the dashboard, the metrics and a notification all name the cause of each fault', async () => {
+    // This rolling update leaves the service one replica short for more than a minute.
     const slowStart = ['--health-cmd', 'true', '--health-interval', '33s'];
     await h1.shoal('service', 'update', '--detach', ...slowStart, 'slow');
     const [power, ...others] = faults;
@@ -112,7 +112,7 @@ describe('lab: one list of problems', function () {
       );
   });
 
-  it('why begins with the problem, and shows the last log lines', async () => {
+  it('`why` prints the problem first, and shows the last log lines', async () => {
     const { stdout: db } = await h1.shoal('service', 'why', 'db');
     assert.match(db, /^service db: crash loop/);
     assert.match(db, /The last log lines of task .*unrecognized configuration parameter "shared_bufers"/s);
@@ -124,7 +124,7 @@ describe('lab: one list of problems', function () {
     assert.match(cache, /can't open config file/);
   });
 
-  it('reports the end of each', async () => {
+  it('reports the end of each fault', async () => {
     await Promise.all(faults.map(({ repair }) => repair?.()));
     await waitFor('the ends to be sent', patienceMs, () => {
       const ended = new Set(notifications().flatMap(({ Ended }) => Ended.map(({ ID }) => ID)));
@@ -138,7 +138,7 @@ describe('lab: one list of problems', function () {
     assert.deepEqual(await doctor(), []);
   });
 
-  it('has sent each fault once, and nothing about the rolling update or the restart', async () => {
+  it('each fault caused exactly one notification, and the rolling update and the restart caused none', async () => {
     assert.equal((await serviceOf(h1, 'slow')).UpdateStatus?.State, 'completed');
     const key = ({ where, kind }: Pick<Named, 'where' | 'kind'>) => `${where} ${kind}`;
     assert.deepEqual(began().map(named).map(key).sort(), faults.map(key).sort());

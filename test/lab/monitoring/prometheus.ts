@@ -1,4 +1,4 @@
-/** Debian's Prometheus on the lab's switch, with the configuration and the rules of deploy/monitoring. It ends with the lab. */
+/** Runs Debian's Prometheus on the lab's switch until the lab is removed, with the configuration and rules of deploy/monitoring. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { monitoringPath, type Rule } from '../../deploy/monitoring-files.ts';
@@ -22,7 +22,7 @@ export class Prometheus {
     this.#lab = lab;
   }
 
-  /** Starts it with shorter times and the lab's paths. It finds the nodes through `manager`. */
+  /** Starts Prometheus with shorter intervals and the lab's paths. It discovers the nodes through `manager`. */
   static async start(lab: Lab, manager: LabHost): Promise<Prometheus> {
     const folder = `/var/lib/${lab.name}/prometheus`;
     mkdirSync(folder);
@@ -38,7 +38,7 @@ export class Prometheus {
     return new Prometheus(lab);
   }
 
-  /** The alerts whose condition holds. */
+  /** Returns the alerts whose condition is currently true. */
   async alerts(): Promise<Alert[]> {
     return (await this.#get<{ alerts: Alert[] }>('alerts')).alerts;
   }

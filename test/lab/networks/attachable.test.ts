@@ -1,4 +1,4 @@
-/** Containers that are not tasks on the cluster's networks, by `docker run --network` of the stock CLI on any node. */
+/** Tests standalone containers on the cluster's networks, started with the stock CLI's `docker run --network` on any node. */
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { webServer } from '../requests.ts';
 const boundMs = 60_000;
 const idle = ['busybox:lab', 'sleep', '1000000'];
 
-describe('lab: other containers on the cluster’s networks', () => {
+describe('lab: standalone containers on the cluster’s networks', () => {
   let lab: Lab;
 
   before(async function () {
@@ -43,7 +43,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     return (await host.docker('inspect', '--format', format, container)).stdout.trim();
   };
 
-  it('reach services and each other by name, also on a node without tasks of the network', async () => {
+  it('reach services and each other by name, even on a node where no task uses the network', async () => {
     const [h1, h2] = [lab.host(1), lab.host(2)];
     await h2.docker(
       'run',
@@ -89,7 +89,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     assert.ok(addresses.length >= 7 && addresses.every((address) => address !== ''), addresses.join());
   });
 
-  it('keep their addresses when they, the agent or the engine restart', async () => {
+  it('keep their addresses through a restart of the container, the agent or the engine', async () => {
     const host = lab.host(2);
     const before = await addressOf(host, 'plain');
     await host.docker('restart', '-t', '0', 'plain');
@@ -103,7 +103,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     assert.equal(await addressOf(host, 'plain'), before);
   });
 
-  it('are refused on networks that are not attachable, and with an address of their own choice', async () => {
+  it('are refused on networks that are not attachable, and when they request a specific address', async () => {
     const [h1, h2] = [lab.host(1), lab.host(2)];
     for (const host of [h1, h2]) {
       await assert.rejects(host.docker('run', '--network', 'closed', ...idle), /not manually attachable/);
@@ -118,7 +118,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     }
   });
 
-  it('can join with network connect', async () => {
+  it('can join a network with `docker network connect`', async () => {
     const host = lab.host(2);
     await host.docker('run', '-d', '--name', 'late', ...idle);
     await host.docker('network', 'connect', 'open', 'late');
@@ -130,7 +130,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     });
   });
 
-  it('are not recreated by Docker Compose, whose `down` removes their network at once', async function () {
+  it('Docker Compose does not recreate its containers, and `down` removes the project’s network at once', async function () {
     if (!existsSync(composeProgram)) return this.skip();
     const host = lab.host(1);
     const file = join(host.dataDir, '..', 'compose.json');
@@ -167,7 +167,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     await assert.rejects(host.docker('network', 'inspect', 'project_own'), /not found/);
   });
 
-  it('keep the network from being removed until they are gone', async () => {
+  it('a network can’t be removed while a standalone container is attached', async () => {
     const [h1, h2] = [lab.host(1), lab.host(2)];
     await h1.shoal('service', 'rm', 'web');
     await waitFor('the tasks to be gone', boundMs, async () => {

@@ -1,6 +1,6 @@
 /**
- * Hosts with a separate address for the traffic between containers, and without br_netfilter. Also a service whose
- * tasks get the client's address in a header (shoal.ingress=proxy-protocol), with requests to a host without a task.
+ * Tests hosts with a separate address for traffic between containers, and without br_netfilter. Also tests a service whose tasks
+ * get the client's address in a header (shoal.ingress=proxy-protocol), including requests to a host without a task.
  */
 import assert from 'node:assert/strict';
 import type { Service } from '../../../proto/objects/objects.ts';
@@ -28,7 +28,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
     if (missing) return this.skip();
     lab = await Lab.up(hostCount, 'shoal-lab-path', { LAB_SECOND_NET: '192.168.77' });
     for (const host of lab.hosts) {
-      // As with a kernel without the module: bridged packets are not filtered, and the setting does not exist.
+      // Simulates a kernel without br_netfilter: bridged packets are not filtered, and the setting does not exist.
       const lacking =
         'echo 0 >/proc/sys/net/bridge/bridge-nf-call-iptables; mount -t tmpfs none /proc/sys/net/bridge';
       await host.exec('sh', '-c', lacking);
@@ -82,7 +82,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
     return (await host.engine('exec', id.split('\n')[0]!, 'sh', '-c', script)).stdout.trim();
   }
 
-  it('sends vxlan packets from the data path address to those of the other hosts', async () => {
+  it('vxlan packets travel between the hosts’ data path addresses', async () => {
     for (const host of lab.hosts) {
       const { stdout: links } = await host.exec('ip', '-d', 'link', 'show', 'type', 'vxlan');
       assert.ok(links.includes(`local ${dataPathOf(host)} `), links);
@@ -96,7 +96,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
     }
   });
 
-  it('the node reports what is missing', async () => {
+  it('each node reports that its kernel lacks br_netfilter', async () => {
     for (const { Description } of await nodesSeenBy(lab.host(1))) {
       assert.match(
         Description.Engine.Labels['shoal.dataplane.limits'] ?? '',
@@ -106,7 +106,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
     }
   });
 
-  it('every task can be reached by the virtual address from every host, also from itself', async () => {
+  it('every task is reachable through the virtual address, both from every host and from the task itself', async () => {
     for (const host of lab.hosts) {
       await waitFor(`both tasks, from ${host.name}`, boundMs, async () => {
         const answers = new Set<string>();
@@ -143,7 +143,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
       await waitForRunning(lab.host(1), 'told', 3);
     });
 
-    it('they get it on every host, with or without a task there, from outside and on 127.0.0.1', async () => {
+    it('the address arrives through every host, with or without a local task, for clients outside and on 127.0.0.1', async () => {
       for (const { name, address: asked } of lab.hosts) {
         for (const [from, to, client] of [
           ['sw', asked, '10.77.0.1'],
@@ -157,12 +157,12 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
       }
     });
 
-    it('a trace shows that the agent accepts the connection, and no rule', async () => {
+    it('a trace shows that the agent, not an nftables rule, accepts the connection', async () => {
       const [first, second] = lab.hosts as [LabHost, LabHost];
       const { stdout } = await first.shoal('network', 'trace', 'h2:8090');
       assert.match(
         stdout,
-        /h2: the TCP proxy of shoald, not nftables, accepts it and forwards it to 3 tasks/,
+        /h2: the TCP proxy of shoald, not nftables, accepts the connection and forwards it to one of 3 tasks/,
       );
       assert.match(stdout, /The connection reaches 3 of 3 tasks\./);
       const { stdout: rules } = await second.exec('nft', 'list', 'table', 'inet', 'shoal');
@@ -190,7 +190,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
       }
     });
 
-    it('the agent answers after it was killed and restarted, from its stored state', async () => {
+    it('a killed and restarted agent serves the port from its stored state', async () => {
       const [, second] = lab.hosts as [LabHost, LabHost];
       await second.killShoald();
       await second.startShoald();

@@ -1,7 +1,7 @@
 /**
- * After random operations and faults, the kernel of every host agrees with the plan, and after leaving the cluster it
- * is as before joining. SHOAL_NETWORK_FAULTS is their number and SHOAL_SEED chooses them. Normal runs have a few of
- * always the same seed.
+ * Tests that after random operations and faults, every host's kernel agrees with the plan, and that leaving the cluster restores
+ * the host's earlier state. SHOAL_NETWORK_FAULTS sets the number of faults, and SHOAL_SEED chooses them. Normal runs have a few
+ * faults from a fixed seed.
  */
 import assert from 'node:assert/strict';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -18,7 +18,7 @@ const count = Number(process.env.SHOAL_NETWORK_FAULTS ?? 15);
 const seed = Number(process.env.SHOAL_SEED ?? 7);
 const healMs = 120_000;
 const perFaultMs = 5_000;
-/** For collecting all information once, with commands that wait for managers that don't respond. */
+/** Time limit for collecting all diagnostics once. The commands may wait for managers that don't respond. */
 const evidenceMs = 600_000;
 
 describe('lab: networks under faults', () => {
@@ -31,8 +31,8 @@ describe('lab: networks under faults', () => {
     if (missing) return this.skip();
     lab = await Lab.up(hostCount, 'shoal-lab-chaos');
     for (const host of lab.hosts) {
-      // An engine's first container adds rules and addresses that remain, with or without a cluster, and so does the first one
-      // with IPv6.
+      // An engine's first container, and its first container with IPv6, add permanent rules and addresses, with or without a
+      // cluster.
       await host.engine('run', '--detach', '--name', 'first', 'busybox:lab', 'sleep', '1000');
       await host.engine('network', 'create', '--ipv6', '--subnet', 'fd00:1::/64', 'six');
       await host.engine('run', '--rm', '--network', 'six', 'busybox:lab', 'true');
@@ -66,7 +66,7 @@ describe('lab: networks under faults', () => {
     return (node?.Problems ?? []).map(({ Message }) => Message);
   }
 
-  /** Restarts engines where a node's problems say so, as an operator does. */
+  /** Restarts the engine on each node whose problem report recommends a restart, as an operator would. */
   async function startToldEngines(): Promise<void> {
     for (const host of lab.hosts) {
       if (!(await problemsOf(host)).some((message) => /restart the engine/.test(message))) continue;
@@ -78,7 +78,7 @@ describe('lab: networks under faults', () => {
 
   const steps = () => `seed ${seed}:\n${chaos.steps.join('\n')}`;
 
-  it('the kernel of every host agrees with the plan, and the plan with the managers', async function () {
+  it('each host’s kernel matches its agent’s desired state, and that state matches the managers’ objects', async function () {
     this.timeout(healMs * 3 + count * perFaultMs);
     await chaos.run(count);
     assert.deepEqual(chaos.troubles, [], steps());
@@ -139,12 +139,12 @@ describe('lab: networks under faults', () => {
     }
   });
 
-  it('after leaving, every host is as before it joined', async function () {
+  it('leaving the cluster restores each host’s network state from before it joined', async function () {
     this.timeout(healMs * 2);
     for (const host of [...lab.hosts].reverse()) await host.shoal('swarm', 'leave', '--force');
     for (const host of lab.hosts) {
-      // Other programs have deleted the engine's rules too. It adds them again when it starts, but sets the
-      // forwarding policy to drop only when it finds forwarding disabled.
+      // The faults have deleted the engine's rules too. The engine adds them again when it starts, but sets the forwarding policy
+      // to drop only when it finds forwarding disabled.
       await host.exec('sh', '-c', 'echo 0 >/proc/sys/net/ipv4/ip_forward');
       await lab.script('crash', host.name);
       await lab.script('start', host.name);
@@ -157,7 +157,7 @@ describe('lab: networks under faults', () => {
   });
 });
 
-/** The lines that only one side has, marked by side. */
+/** Returns the lines that occur only in `before` or only in `after`, each marked with its origin. */
 function difference(before: readonly string[], after: readonly string[]): string[] {
   const [had, has] = [new Set(before), new Set(after)];
   return [

@@ -1,4 +1,4 @@
-/** Services on different hosts that find and reach each other: overlays, names, virtual addresses and published ports. */
+/** Tests that services on different hosts reach each other through overlays, names, virtual addresses and published ports. */
 import assert from 'node:assert/strict';
 import { formCluster, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -9,7 +9,7 @@ const idle = ['busybox:lab', 'sleep', '1000000'];
 const reconcileMs = 30_000;
 const stopSoon = ['--stop-grace-period', '1s'];
 
-describe('lab: networks between hosts', () => {
+describe('lab: overlay networks', () => {
   let lab: Lab;
 
   before(async function () {
@@ -111,7 +111,7 @@ describe('lab: networks between hosts', () => {
     }
   });
 
-  it('tasks.NAME has the tasks’ addresses, and so has the name of a service without a virtual address', async () => {
+  it('both tasks.NAME and the name of a service without a virtual address resolve to the tasks’ addresses', async () => {
     const [host] = lab.hosts;
     const all = await runInContainer(host!, 'probe', 'nslookup', 'tasks.web');
     assert.equal(new Set(all.match(/Address[^:]*: (\d+\.\d+\.\d+\.\d+)$/gm)).size >= 3, true, all);
@@ -121,7 +121,7 @@ describe('lab: networks between hosts', () => {
     }
   });
 
-  it('services on other networks have no name and can’t be reached', async () => {
+  it('services on other networks can’t be resolved or reached', async () => {
     for (const host of lab.hosts) {
       await assert.rejects(ask(host, 'outsider', 'web'), { code: 3 });
     }
@@ -165,7 +165,7 @@ describe('lab: networks between hosts', () => {
     }
   });
 
-  it('works after the firewall was flushed and after engine and agent restarted', async () => {
+  it('a published port still answers after a firewall flush, and after restarts of the engine and the agent', async () => {
     const host = lab.host(2);
     const answers = () =>
       waitFor('the port to answer', 60_000, async () => {
@@ -181,7 +181,7 @@ describe('lab: networks between hosts', () => {
     await answers();
   });
 
-  it('a host that was cut off removes outdated rules within one reconcile interval of its return', async () => {
+  it('a partitioned host removes outdated rules within one reconcile interval after it reconnects', async () => {
     const [first, second, away] = [lab.host(1), lab.host(2), lab.host(3)];
     const moving = ['--name', 'moving', '--network', 'front', '--constraint', 'node.hostname==h2'];
     await first.shoal('service', 'create', ...moving, ...stopSoon, ...webServer());
@@ -202,7 +202,7 @@ describe('lab: networks between hosts', () => {
       const one = await current();
       return one.address !== '' && one.address !== before && one;
     });
-    // The agent can't have received it from a manager, so it uses the stored state.
+    // The host is cut off from the managers, so the agent must be using its stored state.
     assert.ok(await hasRule(before));
     assert.ok(!(await hasRule(after)));
     await lab.script('heal', away.name);
@@ -214,7 +214,7 @@ describe('lab: networks between hosts', () => {
     await first.shoal('service', 'rm', 'moving');
   });
 
-  it('a host that leaves has nothing left of it', async () => {
+  it('leaving the cluster removes every trace of the networks from the host', async () => {
     const leaving = lab.host(3);
     await leaving.shoal('swarm', 'leave');
     const links = (await leaving.exec('ip', '-o', 'link')).stdout;

@@ -1,7 +1,4 @@
-/**
- * An encrypted network between hosts. All packets on the switch are captured from before the network exists until
- * after it was removed.
- */
+/** Tests an encrypted overlay network. All packets on the switch are captured for the network's whole lifetime. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { Network } from '../../../proto/objects/objects.ts';
@@ -40,7 +37,7 @@ describe('lab: an encrypted network', () => {
   });
 
   async function makeServices(first: LabHost): Promise<void> {
-    // So that a node is not marked down while its agent restarts on a busy machine.
+    // A long heartbeat keeps a node from being marked down while its agent restarts on a busy machine.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '10s');
     const secret = ['--opt', 'encrypted', '--attachable', '--ipv6', 'secret'];
     await first.shoal('network', 'create', '-d', 'overlay', ...secret);
@@ -87,9 +84,9 @@ describe('lab: an encrypted network', () => {
     return stdout.split('\n').filter(Boolean).length;
   }
 
-  it('works like an unencrypted one', async () => {
+  it('works like an unencrypted network', async () => {
     for (const host of lab.hosts) {
-      // A task runs shortly before its server listens.
+      // A task counts as running shortly before its server listens.
       await waitFor('all servers to listen', 30_000, async () => {
         const [hidden, plain] = [
           await failures(host, 'hidden', hiddenWords, 3),
@@ -102,10 +99,7 @@ describe('lab: an encrypted network', () => {
     }
   });
 
-  /**
-   * Sends requests over both protocols and IP versions between tasks and other containers. Every answer contains the
-   * secret words.
-   */
+  /** Sends TCP and UDP requests between tasks and standalone containers, in both IP versions. Every answer has the secret text. */
   async function exchanges(from: LabHost): Promise<string[]> {
     const asked = ([4, 6] as const).flatMap((family) =>
       (['tcp', 'udp'] as const).flatMap((protocol) => [
@@ -132,7 +126,7 @@ describe('lab: an encrypted network', () => {
     });
   }
 
-  it('carries TCP and UDP, IPv4 and IPv6, of tasks and of other containers', async () => {
+  it('carries TCP and UDP for tasks and standalone containers, in both IP versions', async () => {
     for (const host of lab.hosts) {
       await serve(lab, await enterTask(host, 'hidden'), `${hiddenWords}-${host.name}`);
     }
@@ -152,7 +146,7 @@ describe('lab: an encrypted network', () => {
     for (const host of lab.hosts) await whole(host);
   });
 
-  it('loses nothing while keys are rotated', async () => {
+  it('loses no request while keys are rotated', async () => {
     const before = await Promise.all(lab.hosts.map(keysOf));
     await waitFor('new keys on every host', 60_000, async () => {
       const lost = await Promise.all(lab.hosts.map((host) => failures(host, 'hidden', hiddenWords, 30)));
@@ -162,7 +156,7 @@ describe('lab: an encrypted network', () => {
     });
   });
 
-  it('works after the agent restarts, with the keys in the kernel', async () => {
+  it('keeps working after the agent is killed and restarted', async () => {
     const host = lab.host(2);
     await host.killShoald('SIGKILL');
     await host.startShoald({ flags: rotation });
@@ -171,7 +165,7 @@ describe('lab: an encrypted network', () => {
     });
   });
 
-  it('carries nothing while its encryption is missing, and is repaired', async () => {
+  it('works again after its WireGuard interfaces are deleted', async () => {
     const host = lab.host(2);
     for (const name of ['shwg0', 'shwg1']) await host.exec('ip', 'link', 'delete', name).catch(() => {});
     await waitFor('the network to heal', 60_000, async () => {
@@ -179,9 +173,9 @@ describe('lab: an encrypted network', () => {
     });
   });
 
-  it('carries nothing while its encryption is deleted and all rules are flushed, and is repaired', async () => {
+  it('recovers after WireGuard is stopped and all rules are flushed', async () => {
     const host = lab.host(1);
-    // Without any of our rules, packets without a tunnel must still have no path.
+    // Even without our rules, unencrypted packets must have no route.
     await host.exec('nft', 'flush', 'ruleset');
     await lab.script('firewall', host.name);
     await host.exec('sh', '-c', 'for n in shwg0 shwg1; do ip link set $n down 2>/dev/null; done; true');
@@ -191,7 +185,7 @@ describe('lab: an encrypted network', () => {
     await whole(lab.host(2));
   });
 
-  it('works after the engine died, and after the host’s agent died during a rotation', async () => {
+  it('works again after a host’s engine and agent are killed during key rotation', async () => {
     const host = lab.host(2);
     await lab.script('crash', host.name);
     const asked = exchanges(lab.host(1));
@@ -204,7 +198,7 @@ describe('lab: an encrypted network', () => {
     });
   });
 
-  it('none of its packets is unencrypted on the wire', async () => {
+  it('sends no unencrypted packet on the wire', async () => {
     await lab.script('exec', 'sw', 'kill', capturePid);
     const vxlanId = async (name: string) => {
       const network = await clientOf(lab.host(1)).get<{ Options?: Record<string, string> } & Network>(
@@ -223,7 +217,7 @@ describe('lab: an encrypted network', () => {
     assert.ok(!bytes.includes(hiddenWords));
   });
 
-  it('a host that leaves has nothing left of it', async () => {
+  it('leaving the cluster removes every trace of the network from the host', async () => {
     const leaving = lab.host(3);
     await leaving.shoal('swarm', 'leave');
     const { stdout } = await leaving.exec('ip', '-o', 'link');

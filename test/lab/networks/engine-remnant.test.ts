@@ -1,4 +1,4 @@
-/** An engine that has stored a network's bridge but not the network, as after it was killed between writing the two. */
+/** Tests an engine that has stored a network's bridge but not the network, as happens when it is killed between the two writes. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -32,7 +32,7 @@ describe('lab: an engine that was killed while it created a network', function (
     await lab.script('start', host.name);
   };
 
-  it('the node reports the cause, and has the network again after a restart of the engine', async () => {
+  it('the node reports why the network is missing, and recreates the network after the engine restarts', async () => {
     const host = lab.host(1);
     await host.shoal('network', 'create', '-d', 'overlay', 'front');
     const options = ['--name', 'web', '--network', 'front', '--stop-signal', 'SIGKILL'];
@@ -49,7 +49,7 @@ describe('lab: an engine that was killed while it created a network', function (
     });
     await startAnew(host);
     await waitForHealed(host);
-    // The stored bridge comes back at each start. It causes no problem while the network exists.
+    // The engine recreates the stored bridge at each start. That causes no problem while the network exists.
     await startAnew(host);
     await waitForHealed(host);
     const left = await host.shoal('swarm', 'leave', '--force');
@@ -60,7 +60,7 @@ describe('lab: an engine that was killed while it created a network', function (
 
   async function waitForHealed(host: LabHost): Promise<void> {
     await waitFor('no problem to be left', healMs, async () => {
-      // As a service manager does, because an engine may crash just after its start (a panic on a container's event).
+      // Restarts the engine as a service manager would, because the engine may panic on a container event just after it starts.
       await lab.script('start', host.name);
       const told = await problems(host);
       if (told.length === 0) return true;
@@ -91,8 +91,8 @@ const entryBytes = 16;
 const [branch, leaf] = [1, 2];
 
 /**
- * Removes the keys with this prefix from the leaf pages of a bolt database, and returns their number. An entry has at
- * byte 4 the offset of its key from the entry, then the lengths of key and value.
+ * Removes the keys with this prefix from a bolt database's leaf pages, and returns their number. From byte 4, each entry holds
+ * the key's offset relative to the entry, then the key's length and the value's length.
  */
 function removeBoltKeys(bytes: Buffer, prefix: string): number {
   let removed = 0;

@@ -1,7 +1,7 @@
-/** The networks in a host's kernel: compared with the plan, and as plain text. */
+/** Reads a host's kernel network state, either as differences from the desired state or as plain text. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type KernelRules, kernelRulesOf } from '../../../agent/network/capability-probe.ts';
+import { type KernelRules, probeKernelRules } from '../../../agent/network/capability-probe.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../../../agent/network/desired-state.ts';
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
 import { readActual } from '../../../agent/network/plan-executor.ts';
@@ -18,7 +18,7 @@ interface ListedTask {
   readonly NetworksAttachments?: readonly { readonly Network: { readonly ID: string } }[];
 }
 
-/** These change without a cluster. */
+/** These values change even without a cluster. */
 const volatile = /nf_conntrack_count|\/neigh\/|stable_secret|\/random\/|fe80::[0-9a-f:]+ dev docker0/;
 
 /**
@@ -39,10 +39,7 @@ export async function hostState(host: LabHost): Promise<string[]> {
   return lines.filter((line) => line !== '' && !volatile.test(line)).sort();
 }
 
-/**
- * Determined once per host, as its agent does, because the test changes rules, and agents reconcile after each
- * change.
- */
+/** Caches each host's KernelRules, as the agent does: detecting them changes rules, and agents reconcile after each change. */
 const rulesOf = new WeakMap<LabHost, Promise<KernelRules>>();
 
 /** The state that the agent on `host` received last and has stored. */
@@ -50,10 +47,7 @@ export function desiredOn(host: LabHost): DesiredDataPlane {
   return readJson(join(host.dataDir, 'agent', 'network.json'), emptyDataPlane);
 }
 
-/**
- * The operations that the plan still has for `host`, one per line; none when the kernel agrees with the agent's
- * state.
- */
+/** Returns the operations that the agent on `host` still has to apply. The list is empty when the kernel has the desired state. */
 export async function planOn(lab: Lab, host: LabHost): Promise<string[]> {
   const kernel = new Kernel({
     prefix: ['env', `LAB_NAME=${lab.name}`, lab.scriptPath, 'exec', host.name],
@@ -68,14 +62,14 @@ export async function planOn(lab: Lab, host: LabHost): Promise<string[]> {
     slot: name.endsWith('1') ? (1 as const) : (0 as const),
     key,
   }));
-  const rules = rulesOf.get(host) ?? kernelRulesOf(kernel);
+  const rules = rulesOf.get(host) ?? probeKernelRules(kernel);
   rulesOf.set(host, rules);
   return planDataPlane(desired, actual, { ...(await rules), nodeId, local: '', keys }).flatMap(
     describeOperation,
   );
 }
 
-/** Where the state of the agent on `host` differs from the objects that `observer` lists; undefined when it doesn't. */
+/** Describes how the state of the agent on `host` differs from the objects that `observer` lists; undefined when they agree. */
 export async function staleness(host: LabHost, observer: LabHost): Promise<string | undefined> {
   const client = clientOf(observer);
   const [services, tasks, networks] = await Promise.all([

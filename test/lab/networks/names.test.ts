@@ -1,4 +1,4 @@
-/** Names are resolved in containers while the host's agent is dead, and not after the host has left the cluster. */
+/** Tests that containers resolve names while the host's agent is dead, but not after the host has left the cluster. */
 import assert from 'node:assert/strict';
 import { formCluster } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -26,14 +26,14 @@ describe('lab: name resolution while an agent is dead', () => {
   before(async function () {
     if (labMissing()) return this.skip();
     lab = await Lab.up(2, 'shoal-names');
-    // For the external DNS server, which runs on the second host.
+    // Opens the port of the external DNS server, which runs on the second host.
     await lab.allow('53/udp');
     await formCluster(lab, 1);
     first = lab.host(1);
     second = lab.host(2);
     const script = `nohup ${process.execPath} -e "$1" ${second.address} >/tmp/outer-dns 2>&1 & until grep -q ready /tmp/outer-dns; do sleep 0.05; done`;
     await second.exec('sh', '-c', script, 'sh', outerDns);
-    // So that the node is not marked down while its agent is dead.
+    // A long heartbeat keeps the node from being marked down while its agent is dead.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '10s');
     await first.shoal('network', 'create', '-d', 'overlay', 'front');
     const common = ['--network', 'front', '--stop-grace-period', '1s'];
@@ -76,7 +76,7 @@ describe('lab: name resolution while an agent is dead', () => {
     ].map(([, one]) => one!);
   }
 
-  /** The process ids of the host's DNS processes, in its own namespace. */
+  /** Returns the ids of the host's DNS processes, as seen inside the host's pid namespace. */
   async function answerers(host: LabHost): Promise<string[]> {
     const { stdout } = await host.exec('sh', '-c', 'grep -l "shoal-name[s].js" /proc/[0-9]*/cmdline || true');
     return [...stdout.matchAll(/\d+/g)].map(([pid]) => pid);
@@ -90,7 +90,7 @@ describe('lab: name resolution while an agent is dead', () => {
     assert.deepEqual(await ask('nobody.test'), []);
   }
 
-  it('a name on a shared network means the own stack’s service, directly and through the engine’s resolver', async () => {
+  it('an alias that two stacks share resolves to the querying task’s own stack, with or without the engine’s resolver', async () => {
     // With `--dns`, a task's queries always pass through the engine's resolver.
     const services = { app_db: [], blog_db: ['--dns', second.address] };
     for (const [name, flags] of Object.entries(services)) {
@@ -124,7 +124,7 @@ describe('lab: name resolution while an agent is dead', () => {
     await first.shoal('service', 'rm', ...Object.keys(services));
   });
 
-  it('a service, a task and an external name are resolved at once after the agent was killed', async () => {
+  it('service names, task names and external names resolve without delay after the agent was killed', async () => {
     await allAnswered();
     const before = await answerers(second);
     assert.equal(before.length, 1);
@@ -155,7 +155,7 @@ describe('lab: name resolution while an agent is dead', () => {
     await waitFor('the service’s own servers', 10_000, async () => (await ask('outside.test')).length === 1);
   });
 
-  it('after a regular end of the agent it continues where there are containers, and ends where there are none', async () => {
+  it('after a normal stop of the agent, the DNS process keeps running only on hosts that have containers', async () => {
     await second.killShoald('SIGTERM');
     assert.equal((await ask('tasks.web')).length, 3);
     await second.startShoald();
@@ -169,7 +169,7 @@ describe('lab: name resolution while an agent is dead', () => {
     await second.startShoald();
   });
 
-  it('a host that leaves has nothing left of it', async () => {
+  it('leaving the cluster removes every trace of the DNS process from the host', async () => {
     assert.equal((await answerers(first)).length, 1);
     for (const host of [second, first]) {
       await host.shoal('swarm', 'leave', '--force');

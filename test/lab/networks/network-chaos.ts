@@ -1,7 +1,7 @@
 /**
- * Random operations and faults for the networks of a lab's cluster, from a seed. Networks and services are created
- * and removed while agents and engines are killed, hosts are cut off, and other programs delete and change our rules
- * and interfaces. Each fault is repaired after a while. What other programs changed, the agents have to repair.
+ * Runs seeded random operations and faults against the networks of a lab cluster. Networks and services are created and removed
+ * while agents and engines are killed, hosts are cut off, and other programs delete and change our rules and interfaces. Each
+ * fault is repaired after a while, but the agents have to repair the other programs' changes themselves.
  */
 import type { ApiClient } from '../../../cli/client/api-client.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
@@ -37,7 +37,7 @@ export class NetworkChaos {
   readonly steps: string[] = [];
   /** Faults that could not be repaired. */
   readonly troubles: string[] = [];
-  /** The services by name, with what they were created with. */
+  /** The created services by name, with their settings. */
   readonly services = new Map<string, MadeService>();
   readonly #options: ChaosOptions;
   readonly #random: ReturnType<typeof seededRandom>;
@@ -51,7 +51,7 @@ export class NetworkChaos {
     this.#random = seededRandom(options.seed);
   }
 
-  /** Makes `count` random steps. Resolves when all faults are repaired. */
+  /** Runs `count` random steps. Resolves when all faults are repaired. */
   async run(count: number): Promise<void> {
     for (let done = 0; done < count; done += 1) {
       await this.#one();
@@ -76,7 +76,7 @@ export class NetworkChaos {
     await work();
   }
 
-  // ------------------------------------------------------------ what users do
+  // ------------------------------------------------------------ user operations
 
   async #createNetwork(): Promise<void> {
     if (this.#networks.size >= maxNetworks) return this.#removeNetwork();
@@ -161,7 +161,7 @@ export class NetworkChaos {
     }
   }
 
-  /** Returns whether the request succeeded. A request may fail because of a fault, which is noted in the story. */
+  /** Returns whether the request succeeded. A request may fail because of a fault, and the failure is recorded in `steps`. */
   async #ask(what: string, request: (client: ApiClient) => Promise<unknown>): Promise<boolean> {
     const withoutFault = this.#options.lab.hosts
       .slice(0, this.#options.managers)
@@ -178,7 +178,7 @@ export class NetworkChaos {
     }
   }
 
-  // ------------------------------------------------------------ what goes wrong
+  // ------------------------------------------------------------ faults
 
   /** Causes a fault on a host that has none, and repairs it after a while. Other steps continue meanwhile. */
   async #fault(what: string, begin: (host: LabHost) => Promise<Work>): Promise<void> {
@@ -223,7 +223,7 @@ export class NetworkChaos {
     return async () => void (await this.#options.lab.script('heal', host.name));
   }
 
-  /** Changes our rules and interfaces, as a program does that doesn't know whose they are. */
+  /** Changes our rules and interfaces, like an unrelated program that doesn't know about Shoal. */
   async #changeByOtherProgram(): Promise<void> {
     const host = this.#pick(this.#options.lab.hosts)!;
     const command = this.#pick([
@@ -249,13 +249,13 @@ export class NetworkChaos {
       'conntrack -F',
     ])!;
     this.steps.push(`${host.name}: a stranger's ${command}`);
-    // Fails when there is nothing to delete.
+    // The command fails when there is nothing to delete.
     await host.exec('sh', '-c', command).catch(() => {});
-    // As when a firewall restarts. Its policy alone, which survives a flush, would cut the host off.
+    // Reloads the host's firewall. Its drop policy survives a flush, and without the rules that policy would cut the host off.
     await this.#options.lab.script('firewall', host.name);
   }
 
-  // ------------------------------------------------------------ chance
+  // ------------------------------------------------------------ random choices
 
   #name(prefix: string): string {
     this.#count += 1;

@@ -1,4 +1,4 @@
-/** Collects information about networks that don't work before a lab is removed, to find out why a test failed. */
+/** Collects diagnostics about broken networks before a lab is removed, to find out why a test failed. */
 import { readFileSync } from 'node:fs';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Lab, LabHost } from '../lab.ts';
@@ -8,7 +8,7 @@ const engineLogLines = 12;
 /** Lines of the daemon's log with level `warn` or higher. */
 const isWarning = (line: string) => /"level":(4|5|6)0/.test(line);
 
-/** The tasks with their reasons, then the differences, tunnels and last errors of each host. Never rejects. */
+/** Returns the tasks with their reasons, then the differences, tunnels and last errors of each host. Never rejects. */
 export async function networkEvidence(lab: Lab, observer: LabHost): Promise<string> {
   const parts: string[] = [];
   const add = async (title: string, run: () => Promise<string>) => {

@@ -1,7 +1,4 @@
-/**
- * What users can see of networks between hosts: a node's problems, the endpoints that nodes have, and the path of a
- * connection.
- */
+/** Tests the diagnostics of overlay networks: a node's problems, the endpoints that nodes have, and the path of a connection. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import type { NetworkTrace } from '../../../proto/api/network-trace.ts';
@@ -12,11 +9,11 @@ import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { webServer } from '../requests.ts';
 
-/** Longer than a node's reconcile interval. */
+/** This timeout must exceed a node's reconcile interval. */
 const boundMs = 45_000;
 const flushed = 'nft flush chain inet shoal shoal_pre';
 
-describe('lab: visibility of networks', () => {
+describe('lab: network diagnostics', () => {
   let lab: Lab;
 
   before(async function () {
@@ -36,7 +33,7 @@ describe('lab: visibility of networks', () => {
     return node.Problems ?? [];
   }
 
-  it('a published port that another program uses is reported on its node and on tasks there, until it is free', async () => {
+  it('while another program occupies a published port, the node and its tasks report the conflict', async () => {
     const [first, second] = [lab.host(1), lab.host(2)];
     const hold = 'busybox nc -ll -p 8080 -e true >/dev/null 2>&1 & echo $!';
     const pid = (await second.exec('sh', '-c', hold)).stdout.trim();
@@ -86,14 +83,14 @@ describe('lab: visibility of networks', () => {
     assert.equal((await runningTasks(first, 'web')).length, 3);
   });
 
-  /** Uses a follower, which asks the leader. */
+  /** Queries a follower, which in turn queries the leader. */
   async function seen(): Promise<{ Name: string } & NetworkEndpoints> {
     const { stdout } = await lab.host(2).shoal('network', 'inspect', 'front');
     const [network] = JSON.parse(stdout) as [{ Name: string } & NetworkEndpoints];
     return network;
   }
 
-  /** Whether the rules of all three nodes have all three tasks. */
+  /** Whether each of the three nodes has rules for all three tasks. */
   async function isHeldByAll(): Promise<boolean> {
     const { Nodes, Endpoints } = await seen();
     const isHeld = Endpoints.every(
@@ -102,7 +99,7 @@ describe('lab: visibility of networks', () => {
     return isHeld && Endpoints.length === 3 && Nodes.every(({ State }) => State === 'current');
   }
 
-  it('a network lists its endpoints and the nodes that have them', async () => {
+  it('a network lists its endpoints, and which nodes have rules for each endpoint', async () => {
     const first = lab.host(1);
     const names = lab.hosts.map(({ name }) => name);
     await waitFor('every node to hold every endpoint', boundMs, isHeldByAll);
@@ -124,7 +121,7 @@ describe('lab: visibility of networks', () => {
     );
     const { stdout: pretty } = await first.shoal('network', 'inspect', '--pretty', 'ingress');
     assert.match(pretty, /web +10\.\d+\.\d+\.\d+ +8080->80\/tcp +\d+ +all 3 nodes/);
-    // A host whose agent is dead keeps its rules and gets no new ones.
+    // A host whose agent is dead keeps its rules and gets no new rules.
     await lab.host(3).killShoald('SIGKILL');
     await first.shoal('service', 'update', '--detach', '--label-add', 'shoal.ingress=local', 'web');
     await waitFor('the node to be named', boundMs, async () => {
@@ -133,11 +130,11 @@ describe('lab: visibility of networks', () => {
       return third?.State === 'down' && Endpoints.every(({ Programmed }) => Programmed.join() === 'h1,h2');
     });
     await lab.host(3).startShoald();
-    // Including its own task, which is restarted shortly after the agent.
+    // The wait includes the node's own task, which restarts shortly after the agent.
     await waitFor('it to hold everything again', boundMs, isHeldByAll);
   });
 
-  it('what a node’s kernel lacks is reported, and not changed', async () => {
+  it('`network diff` reports what a node’s kernel is missing, without changing the kernel', async () => {
     const [first, second] = [lab.host(1), lab.host(2)];
     const diff = async (name: string) => (await lab.host(3).shoal('network', 'diff', name)).stdout.trim();
     await waitFor('nothing to be left to do on every node', boundMs, async () => {
@@ -166,7 +163,7 @@ describe('lab: visibility of networks', () => {
     );
   });
 
-  it('a connection is traced to each of its ends, or to where it fails', async () => {
+  it('`network trace` follows a connection to each destination, or to the point of failure', async () => {
     const [first, second] = [lab.host(1), lab.host(2)];
     const isolated = ['service', 'create', '--name', 'hidden', '--network', 'back', ...webServer()];
     await first.shoal('network', 'create', '-d', 'overlay', 'back');
@@ -219,7 +216,10 @@ describe('lab: visibility of networks', () => {
       3,
     );
     assert.match(JSON.stringify(await trace('web:8080')), /port 8080 is published on the nodes/);
-    assert.match(JSON.stringify(await trace('hidden:80')), /service hidden is on back, the task on front/);
+    assert.match(
+      JSON.stringify(await trace('hidden:80')),
+      /service hidden is on back, but the task is on front/,
+    );
     // Removes the interface of one of the three tasks.
     const { stdout: links } = await second.exec(
       'sh',
@@ -242,8 +242,8 @@ describe('lab: visibility of networks', () => {
         return Outcome === 'partly' && isDeepStrictEqual(breaksOf({ Outcome, ...seen }), gone);
       });
       await waitFor('connections to go as the trace says', boundMs, async () => {
-        // One of three is reached. A client without an answer tries again after a second, and may then reach that one
-        // too.
+        // Only one of the three tasks is reachable. A client without an answer retries after a second, and may then reach that
+        // task too.
         const reached = (await connects()).filter((one) => one === 'yes').length;
         return reached >= 2 && reached < 6;
       });
@@ -264,9 +264,9 @@ describe('lab: visibility of networks', () => {
     assert.deepEqual(await connects(), Array(6).fill('yes'));
   });
 
-  it('metrics have what nodes have, forward and drop', async () => {
+  it('metrics count each node’s endpoints and its forwarded and dropped traffic', async () => {
     const [first, second] = [lab.host(1), lab.host(2)];
-    /** The values by name and labels. */
+    /** Returns the host's metric values, keyed by name and labels. */
     const scrape = async (host: LabHost) => {
       const { stdout } = await host.exec('curl', '-s', 'http://127.0.0.1:9323/metrics');
       const lines = stdout.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
@@ -284,7 +284,7 @@ describe('lab: visibility of networks', () => {
       async () => (await value('shoal_network_reconcile_lag_seconds')) === 0,
     );
     const own = await scrape(second);
-    // Three tasks of web and three of client; also that of hidden on the node that shares its network.
+    // There are three tasks of web and three of client, plus the task of hidden on the node that shares its network.
     assert.match(own.get('shoal_network_endpoints') ?? '', /^[67]$/);
     assert.match(own.get('shoal_network_networks') ?? '', /^[23]$/);
     assert.equal(own.get('shoal_network_problems'), '0');
@@ -313,7 +313,7 @@ describe('lab: visibility of networks', () => {
     await rises('shoal_network_connections_total{to="virtual_address"}', 3, () =>
       second.engine('exec', id.trim(), 'sh', '-c', ask),
     );
-    // The switch is not a peer of the network.
+    // Packets from the switch are dropped, because the switch is not a member of the overlay network.
     await rises('shoal_network_drops_total{reason="stranger"}', 4, () =>
       lab.script(
         'exec',
@@ -334,7 +334,7 @@ describe('lab: visibility of networks', () => {
     });
   });
 
-  it('a node without networks between hosts reports that, and no other problem', async () => {
+  it('a node with --data-plane off shows that setting, and reports no problem', async () => {
     const [first, third] = [lab.host(1), lab.host(3)];
     await third.killShoald('SIGTERM');
     await third.startShoald({ flags: ['--data-plane', 'off'] });
@@ -344,7 +344,7 @@ describe('lab: visibility of networks', () => {
     });
     await assert.rejects(
       first.shoal('network', 'diff', 'h3'),
-      /node h3 can't be asked: it has no networks between hosts: shoald runs with --data-plane off/,
+      /can't query node h3: it has no overlay networks: shoald runs with --data-plane off/,
     );
   });
 });

@@ -1,7 +1,7 @@
 /**
- * Which tasks can reach each other, over IPv4 and IPv6, TCP and UDP. A stack has four services on three networks.
- * Every task on every host sends requests to every task of every other service, by the service's name and virtual
- * address, by the tasks' own names and by an alias. Without a shared network, none of these may work.
+ * Tests which tasks can reach each other, with TCP and UDP in both IP versions. A stack has four services on three networks.
+ * Every task sends requests to every task of every other service: by service name, virtual address, task name and alias. Without
+ * a shared network, all of these requests must fail.
  */
 import assert from 'node:assert/strict';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
@@ -50,7 +50,7 @@ networks:
 describe('lab: which tasks can reach each other', () => {
   let lab: Lab;
   let addresses: Record<string, { virtual: string[]; tasks: string[] }>;
-  /** By host and service: the arguments that run a command in the task's network. */
+  /** Maps each host and service to the arguments that run a command in the task's network namespace. */
   const enters = new Map<string, readonly string[]>();
 
   before(async function () {
@@ -82,7 +82,7 @@ describe('lab: which tasks can reach each other', () => {
   const serverOf = (host: LabHost, service: string) => `${service}@${host.name}`;
   const allServersOf = (service: string) => lab.hosts.map((host) => serverOf(host, service));
 
-  /** The virtual addresses and task addresses of every service, which a task on other networks could have learnt. */
+  /** Returns every service's virtual addresses and task addresses, so that tasks on other networks can try to reach them. */
   async function addressesOf(host: LabHost) {
     const client = clientOf(host);
     const found: Record<string, { virtual: string[]; tasks: string[] }> = {};
@@ -112,8 +112,7 @@ describe('lab: which tasks can reach each other', () => {
     check: (from: string, asked: ExchangeRequest, answered: ExchangeResult) => void,
   ): Promise<void> {
     const all = lab.hosts.map(async (host) => {
-      // One service after the other, because parallel clients on the same host would each get only some of the
-      // servers.
+      // Tests one service at a time, because parallel clients on the same host would each reach only some of the servers.
       for (const from of services) {
         const asked = questions(from);
         const answers = await ask(lab, enters.get(`${host.name} ${from}`)!, asked);
@@ -127,7 +126,7 @@ describe('lab: which tasks can reach each other', () => {
   const shared = (from: string) => services.filter((to) => to !== from && mayTalk(from, to));
 
   for (const protocol of protocols) {
-    it(`with a shared network: every task by the name’s virtual address, over ${protocol}`, async () => {
+    it(`with a shared network, every task is reachable through the service’s virtual address over ${protocol}`, async () => {
       let checked = 0;
       await fromEverywhere(
         (from) =>
@@ -142,7 +141,7 @@ describe('lab: which tasks can reach each other', () => {
           const service = services.find((name) => to.endsWith(name))!;
           const what = `${from} to ${to}, IPv${family}: ${JSON.stringify({ found, servers, errors })}`;
           assert.deepEqual(errors, [], what);
-          // One virtual address for each shared network.
+          // A service has one virtual address for each shared network.
           assert.equal(found.length, 1, what);
           assert.ok(addresses[service]!.virtual.includes(found[0]!), what);
           assert.deepEqual(servers[found[0]!], allServersOf(service), what);
@@ -152,7 +151,7 @@ describe('lab: which tasks can reach each other', () => {
       assert.equal(checked, hostCount * 6 * families.length * 3);
     });
 
-    it(`with a shared network: every task by its own name and address, over ${protocol}`, async () => {
+    it(`with a shared network, every task is reachable by its own name and address over ${protocol}`, async () => {
       let checked = 0;
       await fromEverywhere(
         (from) =>
@@ -170,7 +169,7 @@ describe('lab: which tasks can reach each other', () => {
     });
   }
 
-  it('without a shared network: no name of any kind', async () => {
+  it('without a shared network, no name of any kind resolves', async () => {
     await fromEverywhere(
       (from) =>
         services
@@ -192,7 +191,7 @@ describe('lab: which tasks can reach each other', () => {
     );
   });
 
-  it('without a shared network: no virtual address and no task', async () => {
+  it('without a shared network, no virtual address and no task is reachable', async () => {
     for (const { virtual, tasks } of Object.values(addresses)) {
       assert.ok(virtual.length >= 2 && tasks.length >= 2 * hostCount);
     }
@@ -211,7 +210,7 @@ describe('lab: which tasks can reach each other', () => {
     );
   });
 
-  it('a virtual address answers nothing outside its network, not even on the host', async () => {
+  it('a virtual address is unreachable from outside of its network, even from the host', async () => {
     const asked = addresses.db!.virtual.flatMap((to) => protocols.map((protocol) => ({ to, protocol })));
     for (const answered of await ask(lab, ['exec', lab.host(1).name], asked)) {
       assert.deepEqual(Object.values(answered.servers).flat(), []);

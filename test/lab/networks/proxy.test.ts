@@ -1,6 +1,6 @@
 /**
- * Hosts without nft. A TCP proxy answers published ports on each of them, and what a proxy can't do is refused with a
- * reason. Then a host with nft joins: connections to published ports reach its tasks, and it answers them too.
+ * Tests hosts without nft. A TCP proxy serves published ports on each host, and features that a proxy can't support are refused
+ * with a reason. Then a host with nft joins: connections to published ports reach its tasks, and it serves the ports too.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
@@ -56,7 +56,7 @@ describe('lab: published ports without nft', () => {
     await lab?.down();
   });
 
-  /** Sends `count` requests to a host's port, and returns who answered each; '' for a refused one. */
+  /** Sends `count` requests to a host's port, and returns the servers that answered; '' stands for a refused request. */
   async function answers(host: LabHost, port: number, count: number, from = 'sw'): Promise<Set<string>> {
     const address = from === 'sw' ? host.address : '127.0.0.1';
     const script = `for i in $(seq ${count}); do curl -s -m 5 http://${address}:${port}/ || echo; done`;
@@ -106,7 +106,7 @@ describe('lab: published ports without nft', () => {
     });
   }
 
-  it('the node reports what it supports, the reason, and what would add the rest', async () => {
+  it('the node reports that it uses a proxy, gives the reason, and advises installing nftables', async () => {
     const { Labels } = (await nodeNamed(first, 'h2')).Description.Engine;
     assert.equal(Labels['shoal.dataplane'], 'proxy');
     assert.equal(Labels['shoal.dataplane.cause'], 'nftables');
@@ -122,11 +122,11 @@ describe('lab: published ports without nft', () => {
     );
   });
 
-  it('every host answers for all tasks, from outside and on 127.0.0.1', async () => {
+  it('every host forwards to all tasks, for clients outside and on 127.0.0.1', async () => {
     await answersEverywhere(without, 8080, 3);
   });
 
-  it('tasks on both hosts get the client’s address where the service asks for it', async () => {
+  it('tasks on both hosts get the client’s address when the service requests it', async () => {
     const flags = ['--replicas', '2', '--replicas-max-per-node', '1', '--publish', '8087:80'];
     await create(first, 'told', ...flags, ...proxyProtocolTasks);
     await waitForRunning(first, 'told', 2);
@@ -142,7 +142,7 @@ describe('lab: published ports without nft', () => {
     await first.shoal('service', 'rm', 'told');
   });
 
-  it('a port on 127.0.0.1 answers only there, and so does the engine’s port behind it', async () => {
+  it('a port published on 127.0.0.1 answers only there, and the engine binds the task’s port to 127.0.0.1 too', async () => {
     const host = without[1]!;
     await create(
       first,
@@ -161,7 +161,7 @@ describe('lab: published ports without nft', () => {
     await first.shoal('service', 'rm', 'private');
   });
 
-  it('what a proxy can’t do is refused with a reason', async () => {
+  it('features that a proxy can’t support are refused with a reason', async () => {
     await create(first, 'dns', '--publish', '5353:53/udp', ...idle);
     await waitForReason(
       first,
@@ -175,14 +175,17 @@ describe('lab: published ports without nft', () => {
     await first.shoal('service', 'rm', 'pair');
     await assert.rejects(
       first.docker('run', '--rm', '--network', 'front', 'busybox:lab', 'true'),
-      /it has no networks between hosts \(nftables can't be used/,
+      /the node has no overlay networks \(nftables can't be used/,
     );
   });
 
-  it('a port that another program uses is reported, and opened when it is free', async () => {
+  it('a port that another program occupies is reported, and is published once it is free', async () => {
     const holder = `require('node:net').createServer().listen(8085, '0.0.0.0')`;
     const script = `nohup ${process.execPath} -e "$1" >/dev/null 2>&1 & echo $!`;
     const { stdout: pid } = await without[1]!.exec('sh', '-c', script, 'sh', holder);
+    await waitFor('the other program to listen', boundMs, async () =>
+      (await without[1]!.exec('ss', '-Hltn')).stdout.includes(':8085 '),
+    );
     await create(first, 'held', '--publish', '8085:80', ...server);
     await waitFor('the reason', boundMs, async () =>
       /port 8085\/tcp is held by another program on this node/.test(await problemsOf('h2')),
@@ -195,7 +198,7 @@ describe('lab: published ports without nft', () => {
     await waitFor('the port to be free', boundMs, async () => (await answers(without[1]!, 8085, 1)).has(''));
   });
 
-  it('no request fails in rolling updates, start-first and stop-first, and when the service is scaled', async () => {
+  it('no request fails during start-first updates, stop-first updates or scaling', async () => {
     await withoutLoss(8080, () => update('web', 3, '--update-order', 'start-first'));
     await withoutLoss(8080, () => update('web', 3, '--update-order', 'stop-first'));
     await withoutLoss(8080, async () => {
@@ -206,14 +209,14 @@ describe('lab: published ports without nft', () => {
     });
   });
 
-  it('a restarted agent answers from its stored state', async () => {
+  it('a restarted agent serves published ports from its stored state', async () => {
     const [, second] = without;
     await second!.killShoald();
     await second!.startShoald({ environment: [`PATH=${path}`] });
     await answersEverywhere([second!], 8080, 3);
   });
 
-  it('a host with nft reports that it can’t reach tasks behind proxies; published ports reach its tasks, and answer everywhere', async () => {
+  it('a host with nft reports that it can’t reach tasks on proxy hosts, but once the tasks move to it, every host serves them', async () => {
     await withNft.startShoald();
     const { stdout: token } = await first.shoal('swarm', 'join-token', '-q', 'worker');
     await withNft.shoal('swarm', 'join', '--token', token.trim(), `${first.address}:2377`);
@@ -237,7 +240,7 @@ describe('lab: published ports without nft', () => {
     await withoutLoss(8080, () => update('web', 3, '--update-order', 'start-first'));
   });
 
-  it('a service that asks for each node’s own tasks answers on the nodes that have one', async () => {
+  it('a service that routes only to local tasks answers on the nodes that have a task', async () => {
     const flags = ['--mode', 'global', '--publish', '8086:80', '--label', 'shoal.ingress=local'];
     await create(first, 'own', ...flags, '--hostname', '{{.Node.Hostname}}', ...server);
     await waitForRunning(first, 'own', 3);
@@ -249,7 +252,7 @@ describe('lab: published ports without nft', () => {
     }
   });
 
-  it('nothing listens after the host left', async () => {
+  it('the published ports are closed after the host leaves the cluster', async () => {
     const [, second] = without;
     await second!.shoal('swarm', 'leave');
     assert.deepEqual([...(await answers(second!, 8080, 1))], ['']);

@@ -1,7 +1,7 @@
 /**
- * How services are reached (overlay-pairs.test.ts tests by whom): over TCP and UDP, IPv4 and IPv6, by published ports
- * of nodes with and without a task, with the client's address, by SRV and PTR records, and from other containers on
- * an encrypted network. Also what a trace shows of it, and connections that are idle for long.
+ * Tests the ways to reach a service: over TCP and UDP, IPv4 and IPv6, through published ports of nodes with and without a task,
+ * with the client's address, by SRV and PTR records, and from standalone containers on an encrypted network. Also tests traces
+ * and long idle connections. overlay-pairs.test.ts tests who can reach a service.
  */
 import assert from 'node:assert/strict';
 import type { NetworkTrace } from '../../../proto/api/network-trace.ts';
@@ -25,20 +25,17 @@ const outside = ['exec', 'sw'];
 const protocols = ['tcp', 'udp'] as const;
 /** In Docker Swarm, idle connections are lost after 15 minutes. */
 const idleSeconds = 1_200;
-/**
- * With SHOAL_IDLE_MINUTES=20, connections are left idle for this time. Otherwise the test reads when the kernel would
- * forget them.
- */
+/** With SHOAL_IDLE_MINUTES=20, connections stay idle for that long. Otherwise the test only reads their timeouts from the kernel. */
 const idleMinutes = Number(process.env.SHOAL_IDLE_MINUTES ?? 0);
 
 function ipv6Of(host: number): string {
   return `fd77::${host}`;
 }
 
-describe('lab: how services are reached', () => {
+describe('lab: reaching services', () => {
   let lab: Lab;
   let first: LabHost;
-  /** It has no task of web. */
+  /** This host has no task of web. */
   let third: LabHost;
   let virtual: { ipv4: string; ipv6: string };
 
@@ -52,7 +49,7 @@ describe('lab: how services are reached', () => {
       await host.exec('ip', 'address', 'add', `${ipv6Of(index + 1)}/64`, 'dev', 'eth0', 'nodad');
     }
     await formCluster(lab, 1);
-    // So that a node is not marked down while its agent restarts on a busy machine.
+    // A long heartbeat keeps a node from being marked down while its agent restarts on a busy machine.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '10s');
     await first.dockerWithInput('y\n', 'network', 'rm', 'ingress');
     await waitFor('the ingress network to be gone', boundMs, async () => {
@@ -111,14 +108,14 @@ describe('lab: how services are reached', () => {
   });
   const addressesOfHosts = () => lab.hosts.flatMap(({ address }, index) => [address, ipv6Of(index + 1)]);
 
-  it('by a published port of every node, TCP and UDP, IPv4 and IPv6, with and without a task there', async () => {
+  it('a published TCP or UDP port answers in both IP versions on every node, even a node without a task', async () => {
     const asked = addressesOfHosts().flatMap((to) => protocols.map((protocol) => published(to, protocol)));
     for (const [at, answered] of (await ask(lab, outside, asked)).entries()) {
       assert.deepEqual(namesIn(answered), ['h1', 'h2'], JSON.stringify([asked[at], answered]));
     }
   });
 
-  it('by a published port from the node itself, on 127.0.0.1 and by the node’s addresses', async () => {
+  it('a node reaches its own published port on 127.0.0.1 and on its other addresses', async () => {
     for (const [index, host] of lab.hosts.entries()) {
       const asked = ['127.0.0.1', host.address, ipv6Of(index + 1)].flatMap((to) =>
         protocols.map((protocol) => published(to, protocol)),
@@ -133,7 +130,7 @@ describe('lab: how services are reached', () => {
     }
   });
 
-  it('by a port with an address only on that address, as with docker run', async () => {
+  it('a port that is published with an address answers only on that address, as with docker run', async () => {
     const short = (from: number) => [
       `127.0.0.1:${from}:${exchangePort}`,
       `127.0.0.1:${from}:${exchangePort}/udp`,
@@ -151,14 +148,14 @@ describe('lab: how services are reached', () => {
     const create = (name: string, ...more: string[]) =>
       first.shoal('service', 'create', '--detach', '--name', name, ...more, ...idle);
     const random = `127.0.0.1::${exchangePort}`;
-    // The number of the mesh's port 8111 stays free on other addresses.
+    // A container can still publish the routing mesh's port 8111 on another address.
     const beside = `[::1]:8111:${exchangePort}`;
     await Promise.all([
       create('meshed', '--constraint', 'node.hostname==h1', ...flags([...short(8110), random])),
-      // Only the third host has the addresses.
+      // Only the third host has the addresses on which these ports are published.
       create('hosted', ...flags(short(8120).map(inHostMode))),
       third.engine('run', '-d', '--name', 'plain', ...flags([...short(8130), beside]), ...idle),
-      // The engine's own proxy accepts its IPv6 ports, behind the host's firewall.
+      // Opens the IPv6 ports in the host's firewall, because the engine's own proxy accepts those connections.
       lab.allow(8122, 8132),
     ]);
     await first.docker('service', 'update', '--detach', '--label-add', 'team=db', 'meshed');
@@ -179,7 +176,7 @@ describe('lab: how services are reached', () => {
     assert.ok(assigned, listed);
     assert.match((await first.shoal('service', 'ps', 'hosted')).stdout, /\[::1\]:8120->7000\/tcp/);
 
-    /** The destinations that answer, as `ADDRESS +OFFSET/PROTOCOL`, for each of the three. */
+    /** Returns the destinations that answer, as `ADDRESS +OFFSET/PROTOCOL`, for each of the three base ports. */
     const answering = async (from: string, addresses: string[]) => {
       const asked = [8110, 8120, 8130].flatMap((base) =>
         addresses.flatMap((to) =>
@@ -232,11 +229,11 @@ describe('lab: how services are reached', () => {
       ['reached', 'reached', 'reached', 'broken'],
       JSON.stringify(traced.map(wordsOf)),
     );
-    assert.match(wordsOf(traced[3]!).join(), /on 10\.77\.0\.13: it does not have this address/);
+    assert.match(wordsOf(traced[3]!).join(), /on 10\.77\.0\.13: the node does not have this address/);
     await Promise.all([first.shoal('service', 'rm', 'meshed', 'hosted'), third.engine('rm', '-f', 'plain')]);
   });
 
-  it('by the virtual address, TCP and UDP, IPv4 and IPv6, from every node', async () => {
+  it('the virtual address answers TCP and UDP from every node, in both IP versions', async () => {
     const asked = [virtual.ipv4, virtual.ipv6].flatMap((to) =>
       protocols.map((protocol) => ({ to, protocol, servers: 2 })),
     );
@@ -249,7 +246,7 @@ describe('lab: how services are reached', () => {
     }
   });
 
-  it('by name only on their own networks: the ingress network has no names', async () => {
+  it('a service’s name resolves only on its own networks, and never on the ingress network', async () => {
     const asked = ['web', 'web.secret', 'web.mesh'].map((to) => ({ to, servers: 0 }));
     const answers = await ask(lab, await enterTask(lab.host(1), 'web'), asked);
     const onSecret = await virtualAddresses('web', 'secret');
@@ -259,7 +256,7 @@ describe('lab: how services are reached', () => {
     );
   });
 
-  it('by SRV and PTR records', async () => {
+  it('SRV and PTR records resolve', async () => {
     const probe = await enterTask(first, 'probe');
     const tasks = await runningTasks(first, 'web');
     const nameOf = (slot: number) => `web.${slot}.${tasks.find(({ Slot }) => Slot === slot)?.ID}`;
@@ -281,7 +278,7 @@ describe('lab: how services are reached', () => {
     }
   });
 
-  it('from other containers on an encrypted network, over IPv4 and IPv6', async () => {
+  it('standalone containers reach a service on an encrypted network, over IPv4 and IPv6', async () => {
     for (const host of [lab.host(2), third]) {
       await host.docker('run', '-d', '--name', `plain-${host.name}`, '--network', 'secret', ...idle);
       await serve(lab, await enterContainer(host, `plain-${host.name}`), `plain@${host.name}`);
@@ -316,7 +313,7 @@ describe('lab: how services are reached', () => {
       ({ Text }) => Text,
     );
 
-  it('as a trace from outside shows', async () => {
+  it('`network trace` shows the path from an outside client to a service', async () => {
     for (const host of lab.hosts) {
       for (const flags of [[], ['--ipv6'], ['/udp']]) {
         const isUdp = flags[0] === '/udp';
@@ -348,7 +345,7 @@ describe('lab: how services are reached', () => {
     ['IPv4', '10.77.0.1'],
     ['IPv6', ipv6Of(100)],
   ] as const) {
-    it(`with the client’s address when the requested node has a task, over ${family}`, async () => {
+    it(`over ${family}, a task sees the client’s address when the client contacts a node that runs a task`, async () => {
       const asked = lab.hosts.map(({ address }, index) =>
         published(family === 'IPv4' ? address : ipv6Of(index + 1), 'tcp'),
       );
@@ -368,7 +365,7 @@ describe('lab: how services are reached', () => {
     });
   }
 
-  it('always with the client’s address with shoal.ingress=local, on nodes with a task', async () => {
+  it('with shoal.ingress=local, a task always sees the client’s address when the contacted node runs a task', async () => {
     await first.shoal('service', 'update', '--detach', '--label-add', 'shoal.ingress=local', 'web');
     const asked = addressesOfHosts().flatMap((to) =>
       protocols.map((protocol) => ({ ...published(to, protocol, 1), host: to })),
@@ -397,7 +394,7 @@ describe('lab: how services are reached', () => {
     });
   });
 
-  /** For how many seconds the host will remember each idle connection. */
+  /** Returns the remaining conntrack timeout of each idle connection, in seconds. */
   async function tracked(host: LabHost): Promise<number[]> {
     const established = ['-p', 'tcp', '--state', 'ESTABLISHED'];
     const listings = await Promise.all([
@@ -412,7 +409,7 @@ describe('lab: how services are reached', () => {
     );
   }
 
-  /** Removes the host's entries for its neighbours, as minutes without packets do. */
+  /** Removes the host's neighbour entries, as several minutes without traffic would. */
   async function forgetNeighbours(host: LabHost): Promise<void> {
     await host.exec('sh', '-c', 'ip neigh flush all; ip -6 neigh flush all');
     const vxlans = "for v in $(ip -o link show type vxlan | sed -n 's/^[0-9]*: \\([^:]*\\):.*/\\1/p'); do";
@@ -420,7 +417,7 @@ describe('lab: how services are reached', () => {
     await host.exec('sh', '-c', `${vxlans} ${forget}`);
   }
 
-  it('with only a few connections to the new version during an update with a share', async () => {
+  it('only a few connections reach the new version during an update with shoal.rollout.share', async () => {
     const shared = [
       '--label',
       'shoal.rollout.share=10%',
@@ -460,12 +457,12 @@ describe('lab: how services are reached', () => {
     });
     assert.match(
       wordsOf(await trace('probe.h3', `shared:${exchangePort}`)).join(),
-      /2 tasks, in proportion to their weights/,
+      /2 tasks, chosen by weight/,
     );
     await first.shoal('service', 'rm', 'shared');
   });
 
-  it(`by connections that are idle for ${idleMinutes || 20} minutes, through a virtual address and a published port`, async function () {
+  it(`connections through a virtual address or a published port survive ${idleMinutes || 20} idle minutes`, async function () {
     if (idleMinutes > 0) this.timeout(idleMinutes * 120_000);
     const probe = await enterTask(third, 'probe');
     const held = await Promise.all([
@@ -481,7 +478,7 @@ describe('lab: how services are reached', () => {
       const idleMs = idleMinutes * 60_000;
       await waitFor('the time to pass', idleMs * 2, () => performance.now() - began >= idleMs);
     } else {
-      // Until its last data is acknowledged, a connection has a shorter time.
+      // A connection has a shorter timeout until its last data is acknowledged.
       await waitFor('all connections to be remembered for long enough', boundMs, async () => {
         const left = await Promise.all(lab.hosts.map(tracked));
         assert.ok(left[2]!.length >= 4 && left[0]!.length >= 1, JSON.stringify(left));
@@ -490,7 +487,7 @@ describe('lab: how services are reached', () => {
       });
       await Promise.all(lab.hosts.map(forgetNeighbours));
     }
-    // Meanwhile the rules are read and replaced many times.
+    // While the connections are idle, the agents read and replace their rules many times.
     const another = ['--name', 'another', '--publish', '8100:8100', ...idle];
     await first.shoal('service', 'create', '--detach', ...another);
     await third.killShoald();

@@ -14,14 +14,11 @@ export interface VirtualAddressRequest {
   readonly host: LabHost;
   readonly containerId: string;
   readonly service: string;
-  /** IPv4 or IPv6, without prefix length. */
+  /** An IPv4 or IPv6 address, without prefix length. */
   readonly address: string;
 }
 
-/**
- * A request for every pair of a running task and a service with running tasks on a shared network, including the
- * task's own service.
- */
+/** Returns one request from each running task to each running service that shares a network with it, including its own service. */
 export async function virtualAddressRequests(
   lab: Lab,
   observer: LabHost,
@@ -65,13 +62,13 @@ export async function requestFrom(
   { host, containerId }: VirtualAddressRequest,
   to: string,
 ): Promise<string | undefined> {
-  // wget in the image does not work with its C library.
+  // Avoids wget, which does not work with the image's C library.
   const script = `a=${to}; case $a in *[.:]*) ;; *) a=$(nslookup $a. | sed -n 's/^Address: //p' | head -1);; esac; printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80`;
   const { stdout } = await host.engine('exec', containerId, 'sh', '-c', script);
   return stdout.trim().split('\n').at(-1)?.trim();
 }
 
-/** Collects information about the path of a request without an answer. Never rejects. */
+/** Collects diagnostics about the path of an unanswered request. Never rejects. */
 export async function pathEvidence({ host, containerId, service }: VirtualAddressRequest): Promise<string> {
   const runInContainer = (script: string) => host.engine('exec', containerId, 'sh', '-c', script);
   const outside = (...command: string[]) => host.exec(...command);

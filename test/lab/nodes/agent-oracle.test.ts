@@ -1,7 +1,7 @@
 /**
- * Our agent with Docker's managers (a stock Swarm) and with ours. The stock docker CLI runs the same cases with both,
- * and Docker's managers define the right results. Two cases are only for Docker's managers: features of a stock Swarm
- * that our agent refuses with an error message.
+ * Tests our agent with Docker's managers (a stock Swarm) and with our managers. The stock docker CLI runs the same cases with
+ * both, and Docker's managers define the right results. Two cases run only with Docker's managers: they use features of a stock
+ * Swarm that our agent refuses with an error message.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { runInContainer, swarmOf } from '../requests.ts';
 type Side = 'docker' | 'shoal';
 
 const patienceMs = 40_000;
-/** Ends at once on SIGTERM. */
+/** A container that exits immediately on SIGTERM. */
 const sleeper = ['busybox:lab', 'sh', '-c', 'trap "exit 0" TERM; while :; do sleep 1000 & wait; done'];
 
 /** A cluster of three managers without tasks and one worker, which is our agent. */
@@ -22,7 +22,7 @@ class Setting {
   readonly lab: Lab;
   readonly managers: LabHost[];
   readonly worker: LabHost;
-  /** The manager that gets the requests. */
+  /** The manager that receives the test's commands. */
   asked: LabHost;
 
   constructor(side: Side, lab: Lab) {
@@ -33,12 +33,12 @@ class Setting {
     this.asked = lab.host(1);
   }
 
-  /** Runs the stock CLI with the manager on `host`. */
+  /** Runs the stock CLI against the manager on `host`. */
   on(host: LabHost, ...command: string[]): Promise<Output> {
     return this.side === 'docker' ? host.engine(...command) : host.docker(...command);
   }
 
-  /** Runs a command with a manager, and returns its output. */
+  /** Runs a command against a manager, and returns its output. */
   async ask(...command: string[]): Promise<string> {
     return (await this.on(this.asked, ...command)).stdout.trim();
   }
@@ -48,8 +48,8 @@ class Setting {
     await Promise.all(daemons.map((host) => host.startShoald()));
     const [first, ...others] = this.managers;
     const drained = ['--availability', 'drain'];
-    // Docker's default, for both: on a busy machine a daemon needs longer to start than our default of a second
-    // allows.
+    // Both clusters use Docker's default heartbeat, because our default of 1 s is too short for a daemon to start on a busy
+    // machine.
     const heartbeat = ['--dispatcher-heartbeat', '5s'];
     await this.on(first!, 'swarm', 'init', '--advertise-addr', first!.address, ...drained, ...heartbeat);
     const token = await this.token('manager');
@@ -67,7 +67,7 @@ class Setting {
     return this.ask('swarm', 'join-token', '-q', role);
   }
 
-  /** `docker service create` without waiting, and without asking a registry for the digest. */
+  /** Runs `docker service create` without waiting, and without querying a registry for the digest. */
   create(name: string, ...rest: string[]): Promise<string> {
     const flags = ['--detach', '--no-resolve-image', '--name', name, '--stop-grace-period', '2s'];
     return this.ask('service', 'create', ...flags, ...rest);
@@ -86,7 +86,7 @@ class Setting {
       });
   }
 
-  /** Waits until `count` tasks of the service run and no other is meant to run. */
+  /** Waits until `count` tasks of the service run and no other task is meant to run. */
   running(name: string, count = 1): Promise<string[]> {
     let seen = '';
     return waitFor(`${count} tasks of ${name} to run under ${this.side}`, patienceMs, async () => {
@@ -136,7 +136,7 @@ class Setting {
 
 interface Case {
   readonly name: string;
-  /** The only side that has the case; undefined for both. */
+  /** Restricts the case to Docker's managers or to ours; undefined runs it with both. */
   readonly only?: Side;
   run(at: Setting): Promise<void>;
 }
@@ -315,7 +315,7 @@ const cases: readonly Case[] = [
   {
     name: 'pauses, drains and comes back',
     async run(at) {
-      // No other node can run the tasks. By default our managers would leave them running, and Docker's would not.
+      // No other node can run the tasks. Without this label, a drain would stop them under Docker's managers but not under ours.
       const leaving = ['--label', 'shoal.drain=at-once'];
       await at.create('moves', '--network', 'host', '--replicas', '2', ...leaving, ...sleeper);
       await at.running('moves', 2);
@@ -463,7 +463,7 @@ const cases: readonly Case[] = [
   },
 ];
 
-describe('lab: our agent under Docker’s managers and under ours', () => {
+describe('lab: our agent with Docker’s managers and with our managers', () => {
   let lab: Lab;
 
   before(async function () {
@@ -486,7 +486,7 @@ describe('lab: our agent under Docker’s managers and under ours', () => {
 
       after(async () => {
         if (!setting || side === 'shoal') return;
-        // The other side uses the same hosts.
+        // Powers the host on again, because the tests with the other kind of managers use the same hosts.
         await setting.managers[0]!.powerOn();
         for (const host of setting.managers) await host.engine('swarm', 'leave', '--force');
         await setting.worker.killShoald('SIGTERM');

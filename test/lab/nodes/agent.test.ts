@@ -1,4 +1,4 @@
-/** The agent with a real Docker Engine on a host of the lab. The test takes the managers' part. */
+/** Tests the agent with a real Docker Engine on a lab host. The test acts as the managers. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -66,7 +66,7 @@ describe('lab: the agent on a Docker Engine', function () {
   before(async function () {
     if (labMissing()) return this.skip();
     lab = await Lab.up(1);
-    // In memory, and visible to the host's engine.
+    // The directory must be in memory, and visible to the host's engine.
     runDir = mkdtempSync('/dev/shm/shoal-agent-');
     folder = mkdtempSync(join(tmpdir(), 'shoal-agent-'));
     engine = new DockerEngine({ address: lab.host(1).dockerSocket, clock, random: seededRandom(1) });
@@ -140,7 +140,7 @@ describe('lab: the agent on a Docker Engine', function () {
     }
   }
 
-  it('continues with the running task after a restart', async () => {
+  it('keeps the running task after the agent restarts', async () => {
     const { id } = task('a');
     const containerId = idOf(id!);
     const before = await engine.inspect(containerId);
@@ -151,7 +151,7 @@ describe('lab: the agent on a Docker Engine', function () {
     assert.deepEqual(await engine.inspect(containerId), before);
   });
 
-  it('starts a container with its name that was only created', async () => {
+  it('starts a task’s container when that container was already created but never started', async () => {
     const own = task('b', { slot: '2', networks: [] });
     await engine.create({
       name: `web.2.${own.id}`,
@@ -168,7 +168,7 @@ describe('lab: the agent on a Docker Engine', function () {
     );
   });
 
-  it('reports why a task failed that exits, is killed or is removed by hand', async () => {
+  it('reports why a task failed when its container exits, is killed or is removed by hand', async () => {
     const command = ['/bin/sh', '-c', 'exit 3'];
     const exits = task('c', { slot: '3', networks: [], spec: { container: { image, command } } });
     managers.assign(exits);
@@ -179,7 +179,7 @@ describe('lab: the agent on a Docker Engine', function () {
     assert.match(managers.last(task('b').id!)!.err!, /^(task: non-zero exit \(137\)|No such container: )/);
   });
 
-  it('fails a task whose health check fails, with the last output', async () => {
+  it('fails a task whose health check fails, and reports the check’s last output', async () => {
     const command = ['/bin/sleep', '1000'];
     const healthcheck = {
       test: ['CMD-SHELL', 'echo no good; exit 1'],
@@ -194,7 +194,7 @@ describe('lab: the agent on a Docker Engine', function () {
     assert.equal(managers.last(sick.id!)!.err, 'task: non-zero exit (137): unhealthy container: no good');
   });
 
-  it('leaves nothing behind', async () => {
+  it('leaves nothing behind when its tasks are removed', async () => {
     await agent.leave();
     assert.deepEqual(await engine.list({ 'com.docker.swarm.node.id': nodeId }), []);
     const names = (await engine.listNetworks({})).map(({ name }) => name);

@@ -1,7 +1,6 @@
 /**
- * A manager's wall clock was a year ahead for a while, and its daemon was restarted meanwhile. After the clock is
- * right again, its own node, a worker of ours and a stock worker run tasks again, and times that were stored
- * meanwhile delay nothing.
+ * A manager's wall clock was a year ahead for a while, and its daemon was restarted meanwhile. Once the clock is correct, the
+ * manager's node, a Shoal worker and a stock worker must run tasks again, and the wrong stored times must delay nothing.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -52,7 +51,7 @@ describe('lab: a manager whose clock was a year ahead', function () {
       throw new Error(`ready: ${ready}`);
     });
 
-  it('has all its nodes when the clock is right again, and completes what began meanwhile', async () => {
+  it('regains all its nodes once the clock is corrected, and completes an update that began under the wrong clock', async () => {
     setClock('+365d');
     await manager.killShoald();
     await manager.startShoald({ environment: ownClock(manager) });

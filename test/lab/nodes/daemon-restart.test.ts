@@ -1,6 +1,6 @@
 /**
- * Daemons that restart. After an announced restart no task moves while the host is up, and published ports keep
- * answering. Without an announcement, and when the host itself ends, tasks are replaced at once.
+ * Tests daemons that restart. After an announced restart no task moves while the host is up, and published ports keep answering.
+ * Without an announcement, or when the host shuts down, tasks are replaced at once.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, nodeNamed } from '../requests.ts';
 
 const replicas = 8;
-/** Much less than the grace period of 90 s, and enough for a busy machine. */
+/** This limit is far below the grace period of 90 s, but long enough for a busy machine. */
 const soonMs = 30_000;
 
 describe('lab: daemons that restart', () => {
@@ -56,7 +56,7 @@ describe('lab: daemons that restart', () => {
     return (await nodeNamed(lab.host(1), host.name)).Status.RestartingUntil !== undefined;
   }
 
-  it('no task moves when all are stopped with SIGTERM and started one after the other', async () => {
+  it('no task moves when all daemons are stopped with SIGTERM and started one after the other', async () => {
     const tasks = await everyReplicaRuns(lab.host(1));
     const containers = await Promise.all(lab.hosts.map(containerFingerprint));
     const loads = lab.hosts.map(({ address }) =>
@@ -85,7 +85,7 @@ describe('lab: daemons that restart', () => {
     assert.deepEqual(await Promise.all(lab.hosts.map(containerFingerprint)), containers);
   });
 
-  it('the managers wait for a daemon that announced its restart, and not for one that was killed', async () => {
+  it('the managers wait for a daemon that announced its restart, but not for a killed daemon', async () => {
     const [restarting, killed] = [lab.host(4), lab.host(3)];
     const before = await everyReplicaRuns(lab.host(1));
     const { ID } = await nodeNamed(lab.host(1), restarting.name);
@@ -100,7 +100,7 @@ describe('lab: daemons that restart', () => {
     await allReady();
   });
 
-  it('the tasks of a host are replaced when it loses power while its daemon restarts', async () => {
+  it('a host’s tasks are replaced when the host loses power during a restart of its daemon', async () => {
     const host = lab.host(4);
     await host.killShoald('SIGTERM');
     await waitFor('the node to be shown as restarting', soonMs, () => isRestarting(host));
@@ -118,7 +118,7 @@ describe('lab: daemons that restart', () => {
   it('the tasks of a host that shuts down are replaced at once', async () => {
     const host = lab.host(4);
     await host.killShoald('SIGTERM');
-    // What systemd reports while it shuts down the host.
+    // Fakes the state that systemd reports while it shuts down the host.
     const folder = join(dirname(host.shoalSocket), 'bin');
     mkdirSync(folder, { recursive: true });
     writeFileSync(join(folder, 'systemctl'), '#!/bin/sh\necho stopping\nexit 1\n', { mode: 0o755 });
@@ -128,7 +128,7 @@ describe('lab: daemons that restart', () => {
     await host.killShoald('SIGTERM');
     await waitFor('the node to be down', soonMs, async () => {
       const { Status } = await nodeNamed(lab.host(1), host.name);
-      return Status.State === 'down' && /shuts down/.test(Status.Message ?? '');
+      return Status.State === 'down' && /was shut down/.test(Status.Message ?? '');
     });
     await everyReplicaRuns(lab.host(1), host);
   });

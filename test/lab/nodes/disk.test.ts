@@ -1,4 +1,4 @@
-/** Full disks and damaged logs: three managers on h1 to h3, and a single manager on h4. */
+/** Tests full disks and damaged logs, with three managers on h1 to h3 and a single manager on h4. */
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -59,8 +59,8 @@ describe('lab: full disks and damaged logs', () => {
     });
 
   /**
-   * Creates services until the disk is full, large ones first, and returns the last error message. The log reserves
-   * space in advance, which lasts longer than that of the disk.
+   * Creates services until the disk is full, large services first, and returns the last error message. The log preallocates
+   * space, so it still accepts entries for a while after the disk is full.
    */
   async function refusal(host: LabHost, name: string): Promise<string> {
     const client = clientOf(host);
@@ -89,7 +89,7 @@ describe('lab: full disks and damaged logs', () => {
   }
 
   describe('a single manager with a full disk', () => {
-    it('acknowledges nothing, reports the reason, keeps its containers, and continues by itself when there is space', async () => {
+    it('refuses writes with the reason, keeps its containers, and resumes by itself once there is space', async () => {
       await create(alone, 'web', '--replicas', '2', ...idle);
       await waitForRunning(alone, 'web', 2);
       const before = await containerFingerprint(alone);
@@ -114,13 +114,13 @@ describe('lab: full disks and damaged logs', () => {
       );
     });
 
-    it('can be started on the full disk: it refuses changes until there is space', async () => {
+    it('can start on the full disk, and refuses changes until there is space', async () => {
       const before = await containerFingerprint(alone);
       await fill(alone);
       assert.match(await refusal(alone, 'full'), diskFull);
       await alone.killShoald('SIGKILL');
       await alone.startShoald();
-      // The start removes an incomplete record, and the space that this frees is used up too.
+      // The daemon frees space at startup by removing an incomplete record, so the test fills that space too.
       assert.match(await refusal(alone, 'early'), diskFull);
       assert.equal((await swarmOf(alone)).LocalNodeState, 'active');
       await makeRoom(alone);
@@ -134,7 +134,7 @@ describe('lab: full disks and damaged logs', () => {
   });
 
   describe('a leader with a full disk', () => {
-    it('hands over to another manager, and follows again when there is space', async () => {
+    it('hands leadership to another manager, and becomes a follower when there is space again', async () => {
       const [first, second] = [group[0]!, group[1]!];
       await create(second, 'web', '--replicas', '3', ...idle);
       await waitForRunning(second, 'web', 3);
@@ -170,13 +170,13 @@ describe('lab: full disks and damaged logs', () => {
   });
 
   describe('a damaged Raft log', () => {
-    it('is refused with file, place and what to do; doing that works, and the cluster continues meanwhile', async () => {
+    it('keeps its manager from starting, with an error that names the file, the position and a working remedy', async () => {
       const [first, third] = [group[0]!, group[2]!];
       const old = await nodeNamed(first, 'h3');
       await third.killShoald('SIGKILL');
       const path = join(third.dataDir, 'raft', 'log-0000000001');
       const bytes = readFileSync(path);
-      // In the middle of the written part. Zeros follow it, which are reserved for later records.
+      // Flips a bit in the middle of the written part. The zeros after that part are reserved for later records.
       bytes[Math.floor(bytes.findLastIndex((byte) => byte !== 0) / 2)]! ^= 1;
       writeFileSync(path, bytes);
 

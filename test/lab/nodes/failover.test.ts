@@ -1,7 +1,4 @@
-/**
- * Five hosts with their own engines: hosts lose power and return, daemons are killed, and the service continues to
- * run.
- */
+/** Tests that a service on five hosts keeps running while hosts lose power and return, and while daemons are killed. */
 import assert from 'node:assert/strict';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import {
@@ -47,7 +44,7 @@ describe('lab: a cluster of five hosts', () => {
     await lab?.down();
   });
 
-  /** Another manager than `host`. */
+  /** Returns a manager other than `host`. */
   const witnessBeside = (host: LabHost): LabHost => (host === lab.host(1) ? lab.host(2) : lab.host(1));
 
   async function everyTaskRunsOnce(observer: LabHost, lost?: LabHost): Promise<ListedTask[]> {
@@ -65,7 +62,7 @@ describe('lab: a cluster of five hosts', () => {
   });
 
   it('restarts no container when shoald is killed with -9 and started again on every host in turn', async () => {
-    // So that no node is marked down while its daemon starts on a busy machine.
+    // A long heartbeat keeps nodes from being marked down while their daemons start on a busy machine.
     await lab.host(1).shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     for (const host of lab.hosts) {
       const before = await containerFingerprint(host);
@@ -81,7 +78,7 @@ describe('lab: a cluster of five hosts', () => {
     await everyTaskRunsOnce(lab.host(1));
   });
 
-  it('moves the tasks of a worker that lost power, and has none twice after its return', async () => {
+  it('moves the tasks of a worker that lost power, and runs no task twice after the worker returns', async () => {
     const worker = lab.host(5);
     await worker.powerOff();
     await everyTaskRunsOnce(lab.host(1), worker);
@@ -97,7 +94,7 @@ describe('lab: a cluster of five hosts', () => {
     });
   });
 
-  it('elects another leader when the leader’s host loses power, and keeps it when the host returns', async () => {
+  it('elects a new leader when the leader’s host loses power, and keeps the new leader when the host returns', async () => {
     const leader = await leaderHost(lab, lab.host(1));
     const observer = witnessBeside(leader);
     await leader.powerOff();
@@ -115,7 +112,7 @@ describe('lab: a cluster of five hosts', () => {
     assert.equal(new Set(slots).size, slots.length, 'two tasks in a slot');
   });
 
-  it('acknowledges no write without a majority, and continues when there is one again', async () => {
+  it('acknowledges no write without a majority, and continues when the majority is back', async () => {
     const [first, second, third] = [lab.host(1), lab.host(2), lab.host(3)];
     await second.killShoald('SIGKILL');
     await third.killShoald('SIGKILL');

@@ -4,7 +4,7 @@ import { runFaults } from '../fault-run/fault-run.ts';
 import { labMissing } from '../lab.ts';
 
 describe('lab: faults under load', () => {
-  it('every history is linearizable, nothing acknowledged is lost, and the cluster reaches its desired state', async function () {
+  it('every client history is linearizable, no acknowledged change is lost, and the cluster reaches its desired state', async function () {
     if (labMissing()) return this.skip();
     const told: string[] = [];
     const report = await runFaults({

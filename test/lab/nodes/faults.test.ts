@@ -1,4 +1,4 @@
-/** Engines that die or hang, hosts that freeze, and partitions: three managers on h1 to h3, a worker on h4. */
+/** Tests engines that die or hang, hosts that freeze, and partitions. h1 to h3 are managers, and h4 is a worker. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import {
@@ -33,10 +33,7 @@ describe('lab: engines, hosts and networks that fail', () => {
     await lab?.down();
   });
 
-  /**
-   * Waits until every slot has one running task with one container, on all hosts that respond, without any other
-   * container.
-   */
+  /** Waits until each slot has one running task with one container, and the responding hosts have no other containers. */
   async function converged(observer: LabHost): Promise<void> {
     await waitFor('every slot to have exactly one task and one container', 90_000, async () => {
       const nodes = await nodesSeenBy(observer);
@@ -61,10 +58,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       /container engine does not answer/.test((await nodeNamed(first, host.name)).Status.Message ?? ''),
     );
 
-  /**
-   * When an engine has not responded for half a minute, the node's tasks run on other nodes, and the old ones have
-   * the reason.
-   */
+  /** Checks that the node's tasks move after its engine has not responded for half a minute, and that the old tasks show the reason. */
   async function movedFrom(host: LabHost): Promise<void> {
     assert.match((await first.shoal('node', 'ls')).stdout, new RegExp(`${host.name} .*unavailable`));
     assert.match((await first.docker('node', 'inspect', '--pretty', host.name)).stdout, /does not answer/);
@@ -85,8 +79,8 @@ describe('lab: engines, hosts and networks that fail', () => {
     assert.match((await first.docker('service', 'ps', '--no-trunc', 'web')).stdout, /engine unavailable/);
   }
 
-  describe('an engine', () => {
-    it('that hangs for a moment: the node reports it, and no container is restarted', async () => {
+  describe('engine faults', () => {
+    it('when an engine hangs briefly, the node reports it and no container is restarted', async () => {
       const before = await containersOn(worker);
       assert.ok(before.length > 0);
       const pid = readFileSync(`/run/${lab.name}/${worker.name}/engine.pid`, 'utf8').trim();
@@ -100,7 +94,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       assert.deepEqual(await containersOn(worker), before);
     });
 
-    it('that is stopped: tasks that exit with 0 have failed, also when shoald was stopped too', async () => {
+    it('tasks that exit with 0 because their engine stops count as failed, even if shoald was stopped too', async () => {
       const server = ['busybox:lab', 'sh', '-c', 'trap "exit 0" TERM; sleep 9999 & wait'];
       const options = [
         '--restart-condition',
@@ -137,7 +131,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       await restartEngine();
       await worker.startShoald();
       await hasFailed(2);
-      // The engine's last start does not affect a task that ends by itself while shoald is away.
+      // The earlier engine restart must not fail a task that exits by itself while shoald is down.
       const [job] = (await tasksOf(first, 'job')).filter(({ Status }) => Status.State === 'running');
       await worker.killShoald('SIGTERM');
       await worker.engine('stop', job!.Status.ContainerStatus!.ContainerID);
@@ -149,7 +143,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       await converged(first);
     });
 
-    it('that was killed: the node reports it and its tasks move; after its return each slot runs once', async () => {
+    it('when an engine is killed, the node reports that and its tasks move; no slot has two tasks after the engine returns', async () => {
       await lab.script('crash', worker.name);
       await saysSo(worker);
       await movedFrom(worker);
@@ -162,8 +156,8 @@ describe('lab: engines, hosts and networks that fail', () => {
     });
   });
 
-  describe('a host', () => {
-    it('that freezes: its tasks move; after its return it stops those that were replaced', async () => {
+  describe('host faults', () => {
+    it('a frozen host’s tasks are replaced elsewhere, and the host stops the old tasks when it resumes', async () => {
       await lab.script('freeze', worker.name);
       try {
         await waitFor('every slot to run elsewhere', 60_000, async () => {
@@ -180,7 +174,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       await converged(first);
     });
 
-    it('that leads and freezes: another one leads, and it follows after its return', async () => {
+    it('when the leader’s host freezes, another manager leads, and the old leader returns as a follower', async () => {
       const leader = await leaderHost(lab, first);
       const observer = lab.hosts.find((host) => host !== leader && host !== worker)!;
       await lab.script('freeze', leader.name);
@@ -196,8 +190,8 @@ describe('lab: engines, hosts and networks that fail', () => {
     });
   });
 
-  describe('a network', () => {
-    it('that separates the leader from the majority: it acknowledges nothing, the others continue, and it follows in the end', async () => {
+  describe('network faults', () => {
+    it('a leader that is cut off acknowledges no write while the majority continues, and later rejoins as a follower', async () => {
       const leader = await leaderHost(lab, first);
       const others = lab.hosts.filter((host) => host !== leader && host !== worker);
       const observer = others[0]!;
@@ -237,7 +231,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       await converged(observer);
     });
 
-    it('that works in one direction only: a leader that receives nothing steps down', async () => {
+    it('a leader that can send but not receive steps down', async () => {
       const leader = await leaderHost(lab, first);
       const others = lab.hosts.filter((host) => host !== leader && host !== worker);
       for (const host of others) await lab.script('cut', '--oneway', host.name, leader.name);

@@ -26,7 +26,7 @@ describe('lab: the only manager leaves', () => {
 
   after(() => lab?.down());
 
-  it('while another process uses its port: only by force, and it can be undone', async () => {
+  it('leaving needs --force while another process occupies the manager’s port, and --undo restores the swarm', async () => {
     const before = await containerFingerprint(worker);
     await manager.killShoald('SIGTERM');
     const listen = `${process.execPath} -e 'require("net").createServer().listen(2377)' >/dev/null 2>&1 & echo $!`;

@@ -19,7 +19,7 @@ describe('lab: a number that is too large', () => {
     await lab?.down();
   });
 
-  it('of replicas is refused by every manager; the leader stays, and the next command succeeds', async () => {
+  it('every manager refuses an excessive replica count, the leader stays the same, and the next command succeeds', async () => {
     const leader = await leaderHost(lab, lab.host(1));
     for (const host of lab.hosts) {
       await assert.rejects(

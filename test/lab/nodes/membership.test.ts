@@ -1,4 +1,4 @@
-/** Nodes that join, leave and change their roles, autolock, and a cluster that is recovered from one manager. */
+/** Tests nodes that join, leave and change their roles. Also tests autolock, and the recovery of a cluster from one manager. */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,7 +16,7 @@ import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { networkEvidence } from '../networks/network-evidence.ts';
 import { create, idle, nodeNamed, serviceOf, swarmOf, waitForReason, waitForRunning } from '../requests.ts';
 
-/** For collecting all information once, with commands that wait for managers that don't respond. */
+/** Time limit for collecting all diagnostics once. The commands may wait for managers that don't respond. */
 const evidenceMs = 600_000;
 
 /** Commands that a locked manager refuses. */
@@ -88,7 +88,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
   }
 
   describe('joining', () => {
-    it('is refused with a reason with an invalid token, one of another cluster and an old one', async () => {
+    it('is refused with a reason when the token is invalid, outdated or from another cluster', async () => {
       const old = await tokenOf('worker');
       await assert.rejects(join_(h4, 'SWMTKN-nonsense'), /invalid join token/);
       const parts = old.split('-');
@@ -98,7 +98,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       const { stdout } = await h1.shoal('swarm', 'join-token', '--rotate', 'worker');
       assert.match(stdout, /Successfully rotated worker join token/);
       assert.notEqual(await tokenOf('worker'), old);
-      await assert.rejects(join_(h4, old), /no longer\) valid.*rotated/);
+      await assert.rejects(join_(h4, old), /not valid for the cluster.*rotated/);
       await assert.rejects(h4.docker('swarm', 'join', '--token', old, `${h1.address}:2377`), /rotated/);
       await assert.rejects(
         h4.shoal('swarm', 'join', '--token', old, '10.77.0.99:2377'),
@@ -108,7 +108,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       assert.equal((await nodesSeenBy(h1)).length, 1);
     });
 
-    it('succeeds with the current token, and is refused a second time', async () => {
+    it('succeeds with the current token, and is refused for a node that has already joined', async () => {
       const token = await tokenOf('worker');
       for (const host of [h2, h3, h4]) await join_(host, token);
       await managersAre(h1, h1);
@@ -120,7 +120,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
   });
 
   describe('roles', () => {
-    it('a promoted worker is a member of the group, and its API responds', async () => {
+    it('a promoted worker joins the Raft group and answers API requests as a manager', async () => {
       await assert.rejects(
         h2.shoal('node', 'ls'),
         /Worker nodes can't be used to view or modify cluster state/,
@@ -135,7 +135,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       assert.ok(existsSync(join(h3.dataDir, 'raft', 'log-0000000001')));
     });
 
-    it('a demoted manager is no member, its API is a worker’s, its log is deleted, and its containers stay', async () => {
+    it('a demoted manager leaves the Raft group, answers as a worker, deletes its log and keeps its containers', async () => {
       const before = await containerFingerprint(h3);
       await h1.shoal('node', 'demote', 'h3');
       await becomes(h3, 'worker');
@@ -147,7 +147,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await managersAre(h1, h1, h2, h3);
     });
 
-    it('the leader can be demoted: another one leads, and nothing stops', async () => {
+    it('when the leader is demoted, another manager takes over and no container stops', async () => {
       const leader = await leaderHost(lab, h2);
       const observer = leader === h2 ? h3 : h2;
       const before = await Promise.all(lab.hosts.map(containerFingerprint));
@@ -162,7 +162,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await managersAre(observer, h1, h2, h3);
     });
 
-    it('a worker replaces a manager in one step, and that manager stays until the worker has caught up', async () => {
+    it('`node promote --demote` swaps a worker and a manager, and demotes the manager only after the worker has caught up', async () => {
       await assert.rejects(h1.shoal('node', 'promote', 'h2', '--demote', 'h3'), /h2 is a manager already/);
       await assert.rejects(h1.shoal('node', 'promote', 'h4', '--demote', 'h4'), /the same node/);
       await assert.rejects(h1.shoal('node', 'promote', 'h4', 'h3', '--demote', 'h2'), /name one node/);
@@ -179,7 +179,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       assert.deepEqual(await Promise.all(lab.hosts.map(containerFingerprint)), before);
     });
 
-    it('what would lose the quorum is refused, and so is removing a node that is up or a manager', async () => {
+    it('a change is refused when it would lose the quorum, or would remove a running node or a manager', async () => {
       await h3.killShoald('SIGKILL');
       await waitFor(
         'h3 to be unreachable',
@@ -207,7 +207,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       return (await runningTasks(h1, 'web')).filter((task) => task.NodeID === ID).length;
     };
 
-    it('drain moves a node’s tasks, and active allows new ones', async () => {
+    it('drain moves a node’s tasks away, and active lets the node get tasks again', async () => {
       assert.ok((await countOn(h4)) > 0);
       await h1.docker('node', 'update', '--availability', 'drain', 'h4');
       await waitFor('h4 to be empty', 40_000, async () => (await countOn(h4)) === 0);
@@ -226,7 +226,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await waitForRunning(h1, 'web', 8);
     });
 
-    it('pause keeps running tasks and allows no new ones', async () => {
+    it('pause keeps running tasks and allows no new tasks', async () => {
       const before = await containersOn(h4);
       await h1.shoal('node', 'update', '--availability', 'pause', 'h4');
       await create(h1, 'pinned', '--constraint', 'node.hostname==h4', ...idle);
@@ -239,7 +239,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
   });
 
   describe('leaving', () => {
-    it('a worker that leaves removes its containers, its tasks move, and it can be removed and join again', async () => {
+    it('when a worker leaves, its containers are removed and its tasks move; the node can then be removed and join again', async () => {
       const old = await nodeNamed(h1, 'h4');
       assert.match((await h4.shoal('swarm', 'leave')).stdout, /Node left the swarm/);
       assert.deepEqual((await h4.engine('ps', '-aq')).stdout, '');
@@ -253,7 +253,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       assert.ok(!nodes.some(({ ID }) => ID === old.ID));
     });
 
-    it('a manager can leave only by force; the others continue, and it can join again', async () => {
+    it('a manager can leave only with --force and can then join again, while the other managers keep working', async () => {
       await assert.rejects(h3.shoal('swarm', 'leave'), /participating as a manager.*`--force`/s);
       await h3.shoal('swarm', 'leave', '--force');
       assert.equal((await swarmOf(h3)).LocalNodeState, 'inactive');
@@ -273,7 +273,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
   });
 
   describe('autolock', () => {
-    it('a restarted manager is locked until it gets the key, and its containers continue', async () => {
+    it('a restarted manager stays locked until it gets the unlock key, and its containers keep running', async () => {
       // A locked node sends no heartbeats. On a slow machine it would be marked down.
       await h1.shoal('swarm', 'update', '--dispatcher-heartbeat', '1m');
       const { stdout } = await h1.shoal('swarm', 'update', '--autolock', 'true');
@@ -308,28 +308,25 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await h2.shoalWithInput(`${key}\n`, 'swarm', 'unlock');
       await managersAre(h1, h1, h2, h3);
       await h2.shoal('node', 'ls');
+      const underFormerKey = nodeKeyOf(h2);
       const rotated =
         /SWMKEY-1-\S+/.exec((await h1.shoal('swarm', 'unlock-key', '--rotate')).stdout)?.[0] ?? '';
       assert.notEqual(rotated, key);
-      await waitFor('h2 to be sealed under the new key', 40_000, async () => {
-        await h2.killShoald('SIGKILL');
-        await h2.startShoald();
-        return h2.shoalWithInput(`${rotated}\n`, 'swarm', 'unlock').then(
-          () => true,
-          // It has not received the new key yet. It does after it was unlocked with the old one.
-          () => h2.shoalWithInput(`${key}\n`, 'swarm', 'unlock').then(() => false),
-        );
-      });
+      // The node's key file is written last. A manager that is killed before that write still needs the former unlock key.
+      await waitFor('h2 to be sealed under the new key', 20_000, () => nodeKeyOf(h2) !== underFormerKey);
+      await h2.killShoald('SIGKILL');
+      await h2.startShoald();
+      await h2.shoalWithInput(`${rotated}\n`, 'swarm', 'unlock');
       await managersAre(h1, h1, h2, h3);
       await h1.shoal('swarm', 'update', '--autolock', 'false');
-      await waitFor('h2 to need no key', 20_000, async () =>
-        /no unlock key|^$/.test((await h2.shoal('swarm', 'unlock-key', '-q')).stdout.trim()),
+      await waitFor('h2 to unseal its keys', 20_000, () => /BEGIN PRIVATE KEY/.test(nodeKeyOf(h2)));
+      await h2.killShoald('SIGKILL');
+      await h2.startShoald();
+      await waitFor(
+        'h2 to start without a key',
+        40_000,
+        async () => (await swarmOf(h2)).LocalNodeState === 'active',
       );
-      await waitFor('h2 to start without one', 40_000, async () => {
-        await h2.killShoald('SIGKILL');
-        await h2.startShoald();
-        return (await swarmOf(h2)).LocalNodeState === 'active';
-      });
       await managersAre(h1, h1, h2, h3);
       const after = await containerFingerprint(h2);
       assert.deepEqual(
@@ -340,8 +337,8 @@ describe('lab: nodes that join, leave and change their roles', () => {
     });
   });
 
-  describe('a quorum that is lost for good', () => {
-    it('one of three managers starts a new group; workers and their containers stay', async () => {
+  describe('a permanently lost quorum', () => {
+    it('one of three managers starts a new Raft group, and the workers keep their containers', async () => {
       await waitForRunning(h1, 'web', 8);
       const before = await Promise.all([h1, h4].map(containerFingerprint));
       await Promise.all([h2.powerOff(), h3.powerOff()]);

@@ -1,6 +1,6 @@
 /**
- * Managers that are lost for good: a new group is started from any one remaining manager, and a backup that was taken
- * while clients write is restored on new hosts with other addresses. Workers and their containers are not affected.
+ * Tests the permanent loss of managers: a new group is started from any one remaining manager, and a backup that was taken while
+ * clients write is restored on new hosts with other addresses. Workers and their containers are not affected.
  */
 import assert from 'node:assert/strict';
 import { rmSync, statSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ const patienceMs = 40_000;
 
 type Moment = 'before' | 'meanwhile' | 'after';
 
-/** What clients wrote around a backup and which responses they got. They create configs and remove some of them again. */
+/** Records the clients' writes around a backup, and the responses. The clients create configs and remove some of them again. */
 class WriteHistory {
   acknowledged = 0;
   #isOver = false;
@@ -64,9 +64,9 @@ class WriteHistory {
   }
 
   /**
-   * Checks that `restored` has all changes that were acknowledged before the backup was requested, and none that
-   * began after it was complete. Of the configs that the lost cluster still had (`versions` has their indexes) it
-   * must have exactly those up to `index`.
+   * Checks that `restored` has every change acknowledged before the backup was requested, and no change that began after the
+   * backup ended. `versions` has the log indexes of the lost cluster's configs: exactly those up to `index` must be in
+   * `restored`.
    */
   check(restored: ReadonlyMap<string, number>, versions: ReadonlyMap<string, number>, index: number): void {
     const names = [...restored.keys()].filter((name) => name.startsWith('load-'));
@@ -85,7 +85,7 @@ class WriteHistory {
   }
 }
 
-describe('lab: managers that are lost for good', () => {
+describe('lab: permanently lost managers', () => {
   let lab: Lab;
   let managers: LabHost[];
   let workers: LabHost[];
@@ -102,7 +102,7 @@ describe('lab: managers that are lost for good', () => {
     fresh = lab.hosts.slice(5);
     file = join('/var/lib', lab.name, 'cluster.backup');
     await formCluster({ hosts: lab.hosts.slice(0, 5) } as Lab, 3);
-    // On a busy machine a worker may need longer to find its new leader. It would be marked down otherwise.
+    // On a busy machine a worker may need longer to find its new leader, and would be marked down with the default heartbeat.
     await managers[0]!.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     for (const { name } of managers)
       await managers[0]!.shoal('node', 'update', '--availability', 'drain', name);
@@ -117,7 +117,7 @@ describe('lab: managers that are lost for good', () => {
   const tokenOf = async (role: 'worker' | 'manager', observer: LabHost) =>
     (await observer.shoal('swarm', 'join-token', '-q', role)).stdout.trim();
 
-  /** Changes when a worker's container is restarted. */
+  /** Returns a fingerprint that changes when a worker's container is restarted. */
   const containers = async () => (await Promise.all(workers.map(containerFingerprint))).flat();
 
   const workersReady = (observer: LabHost) =>
@@ -141,7 +141,7 @@ describe('lab: managers that are lost for good', () => {
     });
   }
 
-  /** All at once: each waits for its turn to join, but not until the previous one has a vote. */
+  /** Joins all hosts at once. Each host waits for its turn to join, but not for the previous host to become a voter. */
   async function joinAsManagers(hosts: readonly LabHost[], observer: LabHost): Promise<void> {
     const flags = ['--token', await tokenOf('manager', observer), '--availability', 'drain'];
     await Promise.all(
@@ -165,9 +165,9 @@ describe('lab: managers that are lost for good', () => {
     await threeManagers(observer);
   }
 
-  describe('a new group from one manager', () => {
+  describe('a new Raft group that starts from one manager', () => {
     for (const number of [1, 2, 3]) {
-      it(`which is h${number}: the workers, their containers and the tokens stay`, async () => {
+      it(`keeps the workers, their containers and the tokens when h${number} is the surviving manager`, async () => {
         const survivor = lab.host(number);
         const others = managers.filter((host) => host !== survivor);
         const before = await containers();
@@ -222,7 +222,7 @@ describe('lab: managers that are lost for good', () => {
       await assert.rejects(follower.shoal('backup', 'create', file), /already exists/);
     });
 
-    it('can be checked on a host without a daemon, and is refused with another key', async () => {
+    it('can be verified on a host without a daemon, and is refused with the wrong key', async () => {
       const { stdout } = await fresh[0]!.shoalWithInput(key, 'backup', 'verify', file);
       assert.match(stdout, /Managers: +3 \(h\d, h\d, h\d\)/);
       assert.match(stdout, /Workers: +2 \(h[45], h[45]\)/);
@@ -235,7 +235,7 @@ describe('lab: managers that are lost for good', () => {
       );
     });
 
-    it('is restored at another address as the same cluster, with all acknowledged changes, its workers and their tasks', async () => {
+    it('restores the same cluster at another address, with all acknowledged changes, workers and tasks', async () => {
       const [first] = fresh as [LabHost];
       const cluster = await clientOf(managers[0]!).get<{ ID: string; JoinTokens: unknown }>('/swarm');
       const before = await containers();
@@ -259,7 +259,7 @@ describe('lab: managers that are lost for good', () => {
         /already part of a swarm/,
       );
 
-      // The command exactly as restore printed it.
+      // Runs the join command exactly as the restore printed it.
       const told = /shoal (swarm join --token \S+ \S+)/.exec(stdout)![1]!.split(' ');
       await Promise.all(workers.map((worker) => worker.shoal(...told)));
       await workersReady(first);
@@ -268,7 +268,7 @@ describe('lab: managers that are lost for good', () => {
       await assert.rejects(workers[0]!.shoal(...told), /already part of a swarm/, 'it has found them');
     });
 
-    it('new managers join the restored one with the old token; that one is lost, and nothing stops', async () => {
+    it('after a restore, new managers join with the old token, and losing the restored manager stops no container', async () => {
       const [first, second, third] = fresh as [LabHost, LabHost, LabHost];
       const before = await containers();
       await joinAsManagers([second, third], first);
@@ -285,7 +285,7 @@ describe('lab: managers that are lost for good', () => {
       await create(second, 'reads', '--mode', 'global', '--secret', 'hush', '--network', 'host', ...idle);
       await second.shoal('service', 'scale', '--detach', 'web=6');
       await Promise.all([waitForRunning(second, 'web', 6), waitForRunning(second, 'reads', 2)]);
-      // The old containers are still among the present ones.
+      // The old containers must still be running.
       const now = await containers();
       assert.deepEqual(
         before.filter((line) => !now.includes(line)),

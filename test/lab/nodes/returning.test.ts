@@ -1,6 +1,6 @@
 /**
- * Nodes that are away while certificates change: the root is replaced without waiting for a worker of ours, but with
- * waiting for a stock one. When all certificates have expired, nodes re-enrol by themselves, or report what to do.
+ * Tests nodes that are offline while certificates change. A root rotation waits for a stock worker, but not for a Shoal worker.
+ * When all certificates have expired, nodes re-enrol by themselves, or report what to do.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { create, idle, nodeNamed, swarmOf, waitForRunning } from '../requests.ts
 const patienceMs = 60_000;
 const offline = { DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' };
 
-describe('lab: nodes that are away when certificates expire', () => {
+describe('lab: nodes that are offline when certificates expire', () => {
   let lab: Lab;
   let managers: LabHost[];
   let manager: LabHost;
@@ -75,11 +75,11 @@ describe('lab: nodes that are away when certificates expire', () => {
       if (names.every((name) => ready.includes(name))) return true;
       throw new Error(`ready: ${ready}`);
     });
-  /** As `swarm ca --rotate` without --detach: waits until the rotation is complete. */
+  /** Waits until the rotation is complete, like `swarm ca --rotate` without --detach. */
   const replaced = () =>
     waitFor('the root to be replaced', patienceMs, async () => !(await cluster()).RootRotationInProgress);
 
-  it('the root is replaced while a worker of ours is away, which then re-enrols by itself', async () => {
+  it('the root certificate is rotated while a Shoal worker is offline, and that worker later re-enrols by itself', async () => {
     await worker.killShoald();
     await isDown('h4');
     const before = (await cluster()).TLSInfo.TrustRoot;
@@ -96,7 +96,7 @@ describe('lab: nodes that are away when certificates expire', () => {
     await waitForRunning(manager, 'web', 2);
   });
 
-  it('a rotation waits for a stock worker that is away, and ends after its return', async () => {
+  it('a root rotation waits for an offline stock Docker worker, and completes when that worker returns', async () => {
     await stock.powerOff();
     await isDown('h5');
     await manager.docker('swarm', 'ca', '--rotate', '--detach');
@@ -111,7 +111,7 @@ describe('lab: nodes that are away when certificates expire', () => {
     await allReady('h1', 'h2', 'h3', 'h4', 'h5');
   });
 
-  it('managers and workers of ours re-enrol by themselves when all certificates have expired after two hours', async () => {
+  it('Shoal managers and workers re-enrol by themselves when all certificates have expired after two hours', async () => {
     await stock.engine('swarm', 'leave');
     await Promise.all([...managers, worker].map((host) => host.killShoald()));
     await Promise.all([...managers, worker].map((host) => startAt(host, '+2h')));
@@ -121,7 +121,7 @@ describe('lab: nodes that are away when certificates expire', () => {
     await waitForRunning(manager, 'web', 3);
   });
 
-  it('a node that returns later than the cluster allows gets the reason, and joins again', async () => {
+  it('a node that was offline for longer than the cluster allows is refused with the reason, and can join again', async () => {
     await manager.shoal('swarm', 'update', '--return-within', '30m');
     await Promise.all([...managers, worker].map((host) => host.killShoald()));
     await Promise.all(managers.map((host) => startAt(host, '+5h')));

@@ -1,4 +1,4 @@
-/** Compares the data, the containers that run and what the CLI reports with the model. */
+/** Compares the stored data, the running containers and the CLI's reports with the model. */
 import assert from 'node:assert/strict';
 import { waitFor } from '../lab.ts';
 import { nowMs } from './client.ts';
@@ -18,7 +18,7 @@ import {
 import type { Operator } from './operator.ts';
 import { projectName, webReplicas } from './project.ts';
 
-/** How long the cluster may take to reach the model's state, and its reports to follow. */
+/** How long the cluster may take to reach the model's state and to report that state. */
 export const settleMs = 120_000;
 
 interface VolumeRow {
@@ -34,7 +34,7 @@ function assertSame(what: string, actual: readonly string[], expected: readonly 
   return true;
 }
 
-/** Also learns the hosts that the cluster has chosen, and the names of the volumes. */
+/** Checks the cluster against the model. Also records the hosts that the cluster has chosen, and the names of the volumes. */
 export async function checkState(operator: Operator): Promise<void> {
   await waitForNodes(operator);
   operator.model = await waitFor('the containers and their status', settleMs, async () => {
@@ -67,12 +67,12 @@ export async function waitForNodes(operator: Operator): Promise<void> {
   });
 }
 
-/** Checks the rows of `volume ls`, and returns the model with the names and hosts that they show. */
+/** Checks the rows of `volume ls`, and returns the model updated with the listed names and hosts. */
 function withVolumes(model: Model, rows: readonly VolumeRow[]): Model {
   const listed = rows
     .map(({ Name, Node, Users, State }) => `\n  ${Name} on ${Node}, ${State}, used by ${Users}`)
     .join('');
-  // The record of a directory replaces the pin that its service has until then.
+  // A service's temporary pin to a node (`slot:…`) must have been replaced by the record of its directory.
   assert.ok(!rows.some(({ Name }) => Name.startsWith('slot:')), `volume ls shows a pin:${listed}`);
   return withStores(model, model.stores, (store) => {
     const user = new RegExp(`\\b${projectName}_${model.settings[store.name]!.service}\\b`);
@@ -91,7 +91,7 @@ function withVolumes(model: Model, rows: readonly VolumeRow[]): Model {
   });
 }
 
-/** The engines say which containers run, and `compose ps` has to agree with them. */
+/** Checks which containers the engines run, and that `compose ps` agrees with the engines. */
 async function checkContainers(operator: Operator, model: Model): Promise<void> {
   const onHosts = liveHosts(model).map(async (host) => {
     const format = '{{.Label "com.docker.swarm.service.name"}}';
@@ -124,7 +124,7 @@ async function checkContainers(operator: Operator, model: Model): Promise<void> 
 async function checkData({ model, client }: Operator, { name, contents }: Store): Promise<void> {
   const { release, setting } = model.settings[name]!;
   const sinceMs = nowMs();
-  // Later steps have nothing to lose unless writes are acknowledged.
+  // Without acknowledged writes, later steps could not detect data loss.
   await waitFor(`${name} to acknowledge a write`, settleMs, () =>
     client.writesTo(name).some(({ sentMs, answer }) => answer && sentMs > sinceMs),
   );
@@ -151,7 +151,7 @@ async function checkData({ model, client }: Operator, { name, contents }: Store)
   }
 }
 
-/** No store may have served between the two models with empty or half loaded data. */
+/** Checks that no store has answered from empty or partly loaded data since `sinceMs`. */
 export function checkAnswersSince({ model, client }: Operator, before: Model, sinceMs: number): void {
   for (const { name, contents } of model.stores) {
     const writes = writesToPartialData(

@@ -1,4 +1,4 @@
-/** The project's client: it writes rows to all stores through the route all the time, and records the answers. */
+/** The project's client. It continuously writes rows to all stores through the route, and records the answers. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { get } from 'node:http';
@@ -13,7 +13,7 @@ const pauseMs = 500;
 const writeTimeoutMs = 3_000;
 const readTimeoutMs = 10_000;
 
-/** Only the switch reaches the hosts. This program runs there, and connects a socket file to port 80 of each host. */
+/** A relay that connects a socket file to port 80 of each host. It runs on the switch, because only the switch reaches the hosts. */
 const relay = `
   const { connect, createServer } = require('node:net');
   const { pipeline } = require('node:stream');
@@ -21,7 +21,7 @@ const relay = `
     createServer((client) => pipeline(client, connect(80, host), client, () => {})).listen(process.argv[1] + host);
   console.log('listening');`;
 
-/** The clock of writes and of the model. */
+/** The clock for the timestamps of writes and of the model. */
 export function nowMs(): number {
   return Math.round(performance.now());
 }
@@ -35,7 +35,7 @@ export class Client {
     this.#sockets = sockets;
   }
 
-  /** The relay ends with the lab. */
+  /** Starts the client and its relay, which exits with the lab. */
   static async start(lab: Lab, stores: readonly string[]): Promise<Client> {
     const client = new Client(labFile(lab, 'route-'));
     const words = ['exec', 'sw', process.execPath, '-e', relay, client.#sockets, ...hostNames];
@@ -51,7 +51,7 @@ export class Client {
     return this.#writes.get(store)!;
   }
 
-  /** Asks a store for its state through the route of `host`. */
+  /** Queries a store's state through the route on `host`. */
   async read(store: string, host: string) {
     const [version, file, ...rows] = await this.#request(host, store, readTimeoutMs);
     return { version, isDamaged: file !== 'intact', rows: rows.map(Number) };
@@ -83,7 +83,7 @@ export class Client {
       agent: false,
       signal: AbortSignal.timeout(timeoutMs),
     });
-    // An error after the response has begun also fails the reading of its body.
+    // Errors are ignored here, because an error after the response has begun also makes reading the body fail.
     request.on('error', () => {});
     const [response] = await once(request, 'response');
     const lines = (await text(response)).trim().split('\n');

@@ -1,11 +1,11 @@
-/** Which combinations of operation, image, mount and condition have run, and the choice of the next step. Pure. */
+/** Pure functions that track which combinations of operation, image, mount and condition have run, and choose the next step. */
 import type { SeededRandom } from '../../simulation/effects/random.ts';
 import type { Model, StoreKind } from './model.ts';
 import { type OperationName, operations, type Step, storesOf } from './operations.ts';
 
 const conditions = ['all up', 'one down'] as const;
 const names = Object.keys(operations) as OperationName[];
-/** The weight of a step with a new combination. That of other steps is 1. */
+/** The weight of a step whose combination has not run yet. Other steps have the weight 1. */
 const newWeight = 12;
 
 export type Coverage = ReadonlySet<string>;
@@ -19,14 +19,14 @@ export function combinationsOf(model: Model, step: Step): string[] {
   return stores.map((store) => keyOf(step.operation, store, conditions[model.off ? 1 : 0]));
 }
 
-/** Chooses an operation and then one of its steps, and prefers those with combinations that have not run. */
+/** Chooses an operation and then one of its steps, preferring combinations that have not run yet. */
 export function nextStep(
   model: Model,
   covered: Coverage,
   random: SeededRandom,
   without: readonly string[],
 ): Step {
-  // The cluster knows a directory only after a service has started on it.
+  // Always begins with `up`, because the cluster knows a directory only after a service has started with it.
   if (covered.size === 0) return { operation: 'up' };
   // Most operations need a project that is up, and `up` may need the node that is off.
   const urgent = model.isUpRefused ? 'power on' : 'up';

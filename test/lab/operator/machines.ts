@@ -20,7 +20,7 @@ export class Machines {
     this.workstation = workstation;
   }
 
-  /** `lab` has four hosts. Afterwards the first three are a cluster with a backup target. */
+  /** Turns the first three of the lab's four hosts into a cluster with a backup target. */
   static async prepare(lab: Lab, model: Model): Promise<Machines> {
     const machines = new Machines(lab, await Workstation.on(lab, lab.host(4)));
     await Promise.all([machines.#fillRegistry(model), machines.#formCluster()]);
@@ -49,7 +49,7 @@ export class Machines {
     await this.lab.script('stop', name);
   }
 
-  /** Gives a host that is off an empty disk. */
+  /** Erases the disk of a host that is powered off. */
   erase(name: string): void {
     const folder = dirname(this.host(name).dataDir);
     for (const part of ['shoal', 'docker', 'own']) rmSync(join(folder, part), { recursive: true });
@@ -62,7 +62,7 @@ export class Machines {
 
   async #startDaemon(name: string): Promise<void> {
     const host = this.host(name);
-    // The hosts of a lab share their files. At the path of the project, each host needs files of its own.
+    // The hosts of a lab share their files, but each host needs separate files at the project's path.
     const own = join(dirname(host.dataDir), 'own');
     mkdirSync(own, { recursive: true });
     await host.exec('mount', '--bind', own, this.workstation.home);
@@ -73,7 +73,7 @@ export class Machines {
   async #formCluster(): Promise<void> {
     const [programs, share] = [labFile(this.lab, 'bin'), labFile(this.lab, 'share')];
     for (const folder of [programs, share]) mkdirSync(folder);
-    // A daemon is stopped only when its host shuts down, which it learns from this program.
+    // In this run a daemon is stopped only when its host shuts down. This fake `runlevel` reports the shutdown to the daemon.
     writeFileSync(join(programs, 'runlevel'), '#!/bin/sh\necho 5 6\n', { mode: 0o755 });
     await this.lab.allow(80, 443);
     await Promise.all(hostNames.map((name) => this.#startDaemon(name)));

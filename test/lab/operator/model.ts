@@ -1,6 +1,6 @@
 /**
- * What must be true of the project after a sequence of operations: where each store's data is, and which of the
- * client's writes it contains. Pure.
+ * A pure model of what must be true after a sequence of operations: where each store's data is, and which of the client's writes
+ * it contains.
  */
 
 export const images = ['registry', 'built'] as const;
@@ -13,12 +13,12 @@ export const mounts = [
 ] as const;
 export const hostNames = ['h1', 'h2', 'h3'] as const;
 
-/** A service that keeps rows in one mount. */
+/** A store is a service that keeps database rows in one mount. */
 export interface StoreKind {
   readonly name: string;
   readonly image: (typeof images)[number];
   readonly mount: (typeof mounts)[number];
-  /** Other stores use SQLite. */
+  /** Whether the store uses PostgreSQL instead of SQLite. */
   readonly isPostgres?: true;
   /** The host that has the store's directory before the first deploy. */
   readonly firstHost?: string;
@@ -27,7 +27,7 @@ export interface StoreKind {
 /** One row that the client has sent. The time of sending is the row's value. */
 export interface Write {
   readonly sentMs: number;
-  /** Absent unless the store has acknowledged the write. `rows` is the number of rows that the store had then. */
+  /** The store's acknowledgement of the write, if any. `rows` is the store's row count at that moment. */
   readonly answer?: { readonly atMs: number; readonly rows: number };
 }
 
@@ -36,23 +36,26 @@ export interface Interval {
   readonly toMs: number;
 }
 
-/** Data contains the acknowledged writes of its certain periods, and may contain the writes of its other periods. */
+/**
+ * The periods whose writes a store's data covers. Acknowledged writes must be present if the period `isCertain`, and may be
+ * present otherwise.
+ */
 export type Contents = readonly (Interval & { readonly isCertain: boolean })[];
 
 export interface Store extends StoreKind {
-  /** `lost`: its node was removed from the cluster. */
+  /** The state of the store's data. `lost` means that the data's node was removed from the cluster. */
   readonly data: 'absent' | 'present' | 'lost';
-  /** Undefined while the cluster may choose the host. */
+  /** The host with the data; undefined while the cluster may choose the host. */
   readonly host: string | undefined;
-  /** The name that `volume ls` has last shown. */
+  /** The volume's name, as last shown by `volume ls`. */
   readonly volume?: string;
   readonly contents: Contents;
-  /** The latest comes first. */
+  /** The store's snapshots, newest first. */
   readonly snapshots: readonly { readonly id: string; readonly contents: Contents }[];
   /** Whether the volume was removed or assigned since its last restore. A restore then has to name its snapshot. */
   readonly hasStartedAgain?: boolean;
   readonly archive?: Contents;
-  /** The hosts that kept their data when the store got other data on another host. */
+  /** The hosts that still have outdated data, because the store got new data on another host. */
   readonly outdatedOn?: readonly string[];
 }
 
@@ -71,9 +74,9 @@ export interface Model {
   /** The project's directory on the workstation. */
   readonly folder: string;
   readonly isUp: boolean;
-  /** The project is down, and `up` was refused because of the host that is off. */
+  /** Whether the project is down because `up` was refused while a host is off. */
   readonly isUpRefused?: boolean;
-  /** The last deployments with different settings, the current one first. */
+  /** The last deployments with different settings, newest first. */
   readonly deployments: readonly { readonly number: string; readonly settings: Settings }[];
   readonly off?: string | undefined;
   readonly drained?: string | undefined;
@@ -162,7 +165,7 @@ export function stopped(model: Model): Model {
   return { ...model, isUp: false, deployments: [] };
 }
 
-/** `down -v` keeps what Compose would keep as a directory. */
+/** Returns the stores that `down -v` removes. The command keeps data that Compose would store in a directory. */
 export function removedWithVolumes({ stores }: Model): Store[] {
   return stores.filter(({ mount }) => mount === 'named volume' || mount === 'image VOLUME');
 }
@@ -178,8 +181,8 @@ export function removed(model: Model, stores: readonly Store[], { toMs }: Interv
 }
 
 /**
- * A drain leaves the directories of the host. While the project is down, the cluster can't tell which volumes are
- * mounted with them, so the drain may also leave the volumes that its `output` names.
+ * Applies a drain, which doesn't move the host's directories. While the project is down, the cluster can't tell which volumes are
+ * mounted with those directories, so the volumes that `output` names may stay too.
  */
 export function drained(model: Model, host: string, output: string): Model {
   const left = output
@@ -190,7 +193,7 @@ export function drained(model: Model, host: string, output: string): Model {
   return withStores({ ...model, drained: host }, moved, () => ({ host: undefined }));
 }
 
-/** A new machine has taken the place of `host`. */
+/** Returns the model after a new machine has replaced `host`. */
 export function withNewMachine(model: Model, host: string): Model {
   const [off, drained] = [model.off, model.drained].map((one) => (one === host ? undefined : one));
   return withStores({ ...model, off, drained }, storesOn(model, host), () => ({
@@ -199,26 +202,26 @@ export function withNewMachine(model: Model, host: string): Model {
   }));
 }
 
-/** The contents of a copy that was made at some time of `interval`. */
+/** Returns the contents of a copy that was made at an unknown time within `interval`. */
 export function copied(contents: Contents, { fromMs, toMs }: Interval): Contents {
   const before = contents.map((period) => ({ ...period, toMs: Math.min(period.toMs, fromMs) }));
   return [...before, { fromMs, toMs, isCertain: false }];
 }
 
-/** The model at the beginning of a step, or of a recommended command. */
+/** The model at the start of a step, or at the start of a command that doctor recommended. */
 export interface Moment {
   readonly atMs: number;
   readonly model: Model;
 }
 
-/** The contents of a copy that is said to have all changes up to `untilMs`. It has none of a later step. */
+/** Returns the contents of a copy that reportedly has all changes up to `untilMs`. The copy has no changes from later steps. */
 export function contentsAt(history: readonly Moment[], { name }: Store, untilMs: number): Contents {
   const at = history.findLastIndex(({ atMs }) => atMs <= untilMs);
   const { contents } = storeNamed(history[at]!.model, name);
   return copied(contents, { fromMs: untilMs, toMs: history[at + 1]!.atMs });
 }
 
-/** `output` is that of `volume backup`. */
+/** Returns the model after a backup. `output` is the output of `volume backup`. */
 export function backedUp(model: Model, store: Store, result: Interval & { readonly output: string }): Model {
   const id = /saved as snapshot (\w+)/.exec(result.output)![1]!;
   return withStores(model, [store], ({ contents, snapshots }) => ({
@@ -226,7 +229,7 @@ export function backedUp(model: Model, store: Store, result: Interval & { readon
   }));
 }
 
-/** At some time of `interval`, the store has got `contents` on `host`. */
+/** Returns the model after the store's data was replaced by `contents` on `host`, at some time within `interval`. */
 export function replaced(
   model: Model,
   store: Store,
@@ -256,7 +259,7 @@ export function requiredRows(contents: Contents, writes: readonly Write[], atMs:
   return writes.filter(isRequired).map(({ sentMs }) => sentMs);
 }
 
-/** Compares the rows that a store has returned with its contents. The request for them was sent at `atMs`. */
+/** Compares the rows that a store has returned with its expected contents. The request was sent at `atMs`. */
 export function wrongRows(
   contents: Contents,
   writes: readonly Write[],
@@ -273,7 +276,7 @@ export function wrongRows(
   };
 }
 
-/** The writes since `sinceMs` that a store has acknowledged with less data than it had before and has afterwards. */
+/** Returns the writes since `sinceMs` that a store acknowledged while it had too few rows for both `before` and `after`. */
 export function writesToPartialData(
   before: Contents,
   after: Contents,

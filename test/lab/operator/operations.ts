@@ -1,4 +1,4 @@
-/** What an operator does, as the manual describes it. A new feature adds its operations to the table `operations`. */
+/** The operations that an operator performs, as the manual describes them. Add each new feature to the table `operations`. */
 import assert from 'node:assert/strict';
 import { renameSync } from 'node:fs';
 import { join } from 'node:path';
@@ -32,26 +32,26 @@ import type { Operator } from './operator.ts';
 import { projectName, releases, webReplicas } from './project.ts';
 import { followAdvice } from './remedies.ts';
 
-/** An operation with what it is applied to. */
+/** An operation together with its target. */
 export interface Step extends Target {
   readonly operation: OperationName;
 }
 
 interface Target {
   readonly store?: string;
-  /** All stores with this kind of image. */
+  /** Targets all stores with this kind of image. */
   readonly image?: Store['image'];
   readonly host?: string;
 }
 
 interface Operation {
-  /** What it can be applied to now. */
+  /** Returns the targets to which the operation can currently be applied. */
   targets(model: Model): Target[];
-  /** The stores that a step counts for in the coverage. By default, those of its target. */
+  /** Returns the stores that a step covers. The default is the stores of the step's target. */
   concerns?(model: Model): Store[];
-  /** Set if the operation exists in only one of the two conditions. */
+  /** Restricts the operation to clusters with all nodes up, or with one node down. */
   readonly condition?: 'all up' | 'one down';
-  /** `store` is the first of the step's `stores`. */
+  /** Performs the operation. `store` is the first element of `stores`. */
   run(operator: Operator, on: { store: Store; stores: readonly Store[]; host: string }): Promise<unknown>;
 }
 
@@ -68,7 +68,7 @@ const hasSnapshot = ({ snapshots }: Store) => snapshots.length > 0;
 const drainable = (model: Model) => (model.drained ? [] : eachHost(liveHosts(model)));
 const fullName = ({ settings }: Model, { name }: Store) => `${projectName}_${settings[name]!.service}`;
 
-/** Each store with its own host if that can run it, or else with each host that can. */
+/** Pairs each store with its current host if that host can run the store, and otherwise with each host that can. */
 function placesFor(model: Model, isPossible: (store: Store) => unknown): Target[] {
   const usable = usableHosts(model);
   return model.stores
@@ -78,10 +78,10 @@ function placesFor(model: Model, isPossible: (store: Store) => unknown): Target[
     );
 }
 
-/** Deploys the project as `next` has it. After a refusal, the operator takes the change of the files back. */
+/** Deploys the project as `next` describes it. After a refusal, the operator reverts the files. */
 async function up(operator: Operator, next: Model, flags = '', mayBeRefused = false): Promise<void> {
   const model = started(next);
-  // `up` waits for the replicas that can't run, and has deployed the project when it gives up.
+  // `up` times out waiting for replicas that can't run, but has deployed the project by then.
   const waits = model.stores.some((store) => !runs(model, store));
   const command =
     `shoal compose up --with-registry-auth --wait ${waits ? '--wait-timeout 5 ' : ''}${flags}`.trim();
@@ -109,7 +109,7 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
   const next = withSettings(operator.model, [store], () => ({ service }));
   const flags = `${build} --remove-orphans`;
   if (store.mount !== 'image VOLUME') return up(operator, next, flags, !isReachable(next, store));
-  // Such a volume is named after its service. As with Compose, the new service would start empty.
+  // This volume is named after its service, so the renamed service would start empty, as with Compose.
   await up(operator, next, `${flags} --scale ${service}=0`);
   const volume = `${projectName}_${service}.data.1`;
   await operator.run(
@@ -122,7 +122,7 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
 
 function move(operator: Operator, store: Store, host: string): Promise<boolean> {
   const mayBeRefused = !isReachable(operator.model, store) || !usableHosts(operator.model).includes(host);
-  // The host may still have data from before a restore, which a move replaces only when it is told to.
+  // The host may still have data from before a restore, which a move replaces only with --force.
   const force = store.outdatedOn?.includes(host) ? ' --force' : '';
   return operator.attempt(`shoal volume move ${store.volume} ${host}${force}`, mayBeRefused, (model) =>
     withStores(model, [store], () => ({ host })),
@@ -270,7 +270,7 @@ const table = {
   'back up': {
     targets: (model) => eachStore(model, hasVolume),
     run(operator, { store }) {
-      // A dump needs a task.
+      // A PostgreSQL backup is a dump, and so needs a running task.
       const isPossible = (store.isPostgres ? runs : isReachable)(operator.model, store);
       return operator.attempt(`shoal volume backup ${store.volume}`, !isPossible, (model, result) =>
         backedUp(model, store, result),
@@ -282,7 +282,7 @@ const table = {
     run(operator, { store, host }) {
       const { id, contents } = store.snapshots[0]!;
       const command = `shoal volume restore ${store.volume} ${store.hasStartedAgain ? id : 'latest'} --force${host === store.host ? '' : ` --node ${host}`}`;
-      // A dump is loaded by the service.
+      // The service itself loads a dump, so the restore may be refused while the project is down.
       const mayBeRefused = store.isPostgres === true && !operator.model.isUp;
       return operator.attempt(command, mayBeRefused, (model, interval) =>
         replaced(model, store, contents, interval, host),
@@ -330,7 +330,7 @@ const table = {
     async run(operator, { host }) {
       operator.log(`${host} loses power`);
       await operator.machines.host(host).powerOff();
-      // A second host comes back at once, because the cluster has no quorum without it.
+      // If another host is already off, this host boots again at once, because the cluster would have no quorum.
       if (operator.model.off) await operator.machines.boot(host);
       else operator.model = { ...operator.model, off: host };
     },
@@ -360,7 +360,7 @@ const table = {
 export type OperationName = keyof typeof table;
 export const operations: Readonly<Record<OperationName, Operation>> = table;
 
-/** The stores that a step names, or else those of its host, or else all. */
+/** Returns the stores that a step names. The default is the stores on the step's host, or all stores if it has no host. */
 export function storesOf(model: Model, { store, image, host }: Step): readonly Store[] {
   if (store) return [storeNamed(model, store)];
   if (image) return model.stores.filter((one) => one.image === image);

@@ -20,7 +20,7 @@ export class OperatorRun {
     this.#log = log;
   }
 
-  /** `lab` has four hosts. */
+  /** Starts a run on `lab`, which must have four hosts. */
   static async start(
     lab: Lab,
     stores: readonly StoreKind[],

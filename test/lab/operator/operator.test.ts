@@ -1,4 +1,4 @@
-/** A fixed sequence of the steps that `npm run operator` chooses at random, with four of its stores. */
+/** Runs a fixed sequence of the steps that `npm run operator` chooses at random, with four of its stores. */
 import { workstationMissing } from '../clients/workstation.ts';
 import { Lab } from '../lab.ts';
 import { isOldestRsyncMissing } from '../volumes/rsync-versions.ts';
@@ -6,8 +6,8 @@ import { hostNames, storeNamed } from './model.ts';
 import { OperatorRun } from './operator-run.ts';
 import { allStores } from './project.ts';
 
-describe('lab: an operator', function () {
-  // Each test continues with the cluster of the one before.
+describe('lab: an operator’s routine operations', function () {
+  // Each test continues with the previous test's cluster.
   this.bail(true);
   let lab: Lab;
   let run: OperatorRun;
@@ -28,17 +28,17 @@ describe('lab: an operator', function () {
   });
 
   for (const host of hostNames) {
-    it(`loses no write, and doctor finds nothing, when ${host} is drained and rebooted`, () =>
+    it(`draining and rebooting ${host} loses no write, and doctor finds no problem`, () =>
       run.step({ operation: 'drain and reboot', host }));
   }
 
-  it('keeps a directory on its new node when the stack is rolled back to before the move', async () => {
+  it('a moved directory stays on its new node when the stack is rolled back to a version from before the move', async () => {
     await run.step({ operation: 'deploy', image: 'built' });
     await run.step({ operation: 'move', store: 'app', host: otherHost('app') });
     await run.step({ operation: 'roll back' });
   });
 
-  it('restores a dump while its node is off, and keeps that data when the node returns', async () => {
+  it('a database is restored from a dump while its node is off, and keeps the restored data when that node returns', async () => {
     await run.step({ operation: 'back up', store: 'db' });
     const host = hostOf('db');
     await run.step({ operation: 'lose power', host });
@@ -46,7 +46,7 @@ describe('lab: an operator', function () {
     await run.step({ operation: 'power on', host });
   });
 
-  it('starts with the directory and with empty volumes after down -v', async () => {
+  it('after down -v, a bind-mounted directory keeps its data, but volumes start empty', async () => {
     await run.step({ operation: 'down -v' });
     await run.step({ operation: 'up' });
   });

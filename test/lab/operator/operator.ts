@@ -1,4 +1,4 @@
-/** The operator: runs `shoal` on the workstation, and keeps the model of what the commands must have done. */
+/** The operator runs `shoal` on the workstation, and keeps a model of what the commands must have done. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
@@ -8,7 +8,7 @@ import { type Interval, liveHosts, type Model, type Moment } from './model.ts';
 import { projectFiles } from './project.ts';
 
 const commandLimitSeconds = 240;
-/** A refusal names a command, a flag, or what to do with a node. */
+/** Matches the remedy that every refusal must have: a command, a flag, or what to do with a node. */
 const wayOut = /\bshoal [a-z]+ |\s--[a-z]+|\b(start (the |that )?node|start it|choose node|try again)\b/i;
 
 export interface Result extends Interval {
@@ -18,7 +18,7 @@ export interface Result extends Interval {
   readonly output: string;
 }
 
-/** The model after a command that has worked. */
+/** Returns the model after a successful command. */
 type Effect = (model: Model, result: Result) => Model;
 
 export class Operator {
@@ -42,13 +42,13 @@ export class Operator {
     return moment;
   }
 
-  /** Writes the project's files as `model` has them. */
+  /** Writes the project's files as `model` describes them. */
   edit(model = this.model): void {
     const { home } = this.machines.workstation;
     writeFiles(join(home, model.folder), projectFiles(model, home));
   }
 
-  /** Runs a command line in the project's directory, with a manager that is up. */
+  /** Runs a command line in the project's directory, against a manager that is up. */
   async shell(command: string): Promise<Result> {
     const { model, machines } = this;
     const manager = machines.host(liveHosts(model).find((host) => host !== model.drained)!);
@@ -68,14 +68,14 @@ export class Operator {
     return { isDone: ended.code === undefined, stdout: ended.stdout, output, fromMs, toMs: nowMs() };
   }
 
-  /** The rows of a command that lists objects. */
+  /** Runs a list command, and returns its rows. */
   async list<Row>(command: string): Promise<Row[]> {
     const { isDone, stdout, output } = await this.shell(`${command} --format json`);
     assert.ok(isDone, `\`${command}\` has failed:\n${output}`);
     return stdout.split('\n').flatMap((line) => (line ? [JSON.parse(line) as Row] : []));
   }
 
-  /** Runs a command that has to work. Resolves with its output. */
+  /** Runs a command that must succeed. Resolves with its output. */
   async run(command: string, effect: Effect = (model) => model): Promise<string> {
     this.log(`$ ${command}`);
     const result = await this.shell(command);
@@ -85,8 +85,8 @@ export class Operator {
   }
 
   /**
-   * Runs a command, and resolves with whether it has worked. It may be refused only if `mayBeRefused` is set, and then
-   * it must change nothing and name a way out. `hasWorked` recognizes a command that has made its change and then failed.
+   * Runs a command, and resolves with whether it succeeded. A refusal is allowed only with `mayBeRefused`; it must change nothing
+   * and name a remedy. `hasWorked` recognizes a command that made its change and then failed.
    */
   async attempt(
     command: string,
@@ -114,7 +114,7 @@ export class Operator {
     return false;
   }
 
-  /** What a refused command must leave as it is. The checks after the step look at the data. */
+  /** Returns the configuration that a refused command must not change. The data is checked after the step. */
   async #configuration(): Promise<string[]> {
     const { isDone, stdout, output } = await this.shell(
       [

@@ -8,7 +8,7 @@ import type { Model, ServiceSettings, StoreKind } from './model.ts';
 export const projectName = 'shop';
 export const routeHost = 'shop.example.com';
 export const webReplicas = 2;
-/** The tags that the registry has of each image. */
+/** The tags of each image in the registry. */
 export const releases = [1, 2];
 
 export const allStores: readonly StoreKind[] = [
@@ -25,8 +25,8 @@ export const allStores: readonly StoreKind[] = [
 ];
 
 /**
- * A store that is stopped overwrites the end of the file `tail` with zeros. In a move, that happens between the
- * passes of rsync, and rsync before 3.3.0 skips such zeros when it writes sparse files in place.
+ * When a store is stopped, it overwrites the end of the file `tail` with zeros. In a move this happens between the passes of
+ * rsync, and rsync before 3.3.0 skips such zeros when it writes sparse files in place.
  */
 const serve = `#!/bin/sh
 cd /data
@@ -46,7 +46,7 @@ server=$!
 wait $server
 `;
 
-/** With a query string it adds that row and prints the number of rows. Without one it prints its state and all rows. */
+/** With a query string, this script adds that row and prints the number of rows. Otherwise it prints the store's state and all rows. */
 const rows = `#!/bin/sh
 sql() {
   set -- "create table if not exists rows (n bigint); $1"
@@ -67,7 +67,7 @@ printf 'Content-Type: text/plain\\r\\n\\r\\n'
 exec timeout 20 wget -qO- "http://\${PATH_INFO#/}.store/cgi-bin/rows?$QUERY_STRING"
 `;
 
-/** The context of the images that the registry has. The project's built stores start from the same image. */
+/** The build context of the images in the registry. The project's built stores start from the same image. */
 export const storeImageFiles = {
   serve,
   rows,

@@ -1,4 +1,4 @@
-/** Asks `shoal doctor`, runs the commands that it recommends, and checks that they end the problems. */
+/** Runs `shoal doctor` and the commands that it recommends, and checks that they fix the problems. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import type { Remedy } from '../../../proto/api/problems.ts';
@@ -20,8 +20,8 @@ import type { Operator, Result } from './operator.ts';
 import { projectName } from './project.ts';
 
 /**
- * What a recommended command does to the model. The checks show whether another command changes anything. `copyOf`
- * returns the contents that a copy must have, according to the age that doctor has stated.
+ * Applies a recommended command's effect to the model. Unknown commands are assumed to change nothing, which the checks verify.
+ * `copyOf` returns the contents that a copy must have, according to the age that doctor has stated.
  */
 function effectOf(command: string, model: Model, result: Result, copyOf: (store: Store) => Contents): Model {
   const [, noun, verb, ...words] = command.split(' ');
@@ -77,7 +77,7 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
   const allowed = isHealthy(model) ? [] : [...required, ...volumes, 'cluster'];
   return waitFor('doctor to report what is wrong, and nothing else', settleMs, async () => {
     const findings = await askDoctor(operator);
-    // The model does not know backups that have failed. Their remedies must still end them.
+    // The model does not track failed backups, but their remedies must still fix them.
     const untrue = findings.filter(({ where, kind }) => kind !== 'backup' && !allowed.includes(where));
     const missing = required.filter(
       (one) => !findings.some(({ where, planned }) => where === one && !planned),
@@ -92,8 +92,8 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
 }
 
 /**
- * The first remedy with a command that changes something. Starting a host and removing it are operations of their own,
- * and the model can't say what a copy of unknown age has.
+ * Returns the first remedy whose command changes something. It skips remedies that start or remove a host, which are separate
+ * operations. It also skips copies of unknown age, because the model can't predict their contents.
  */
 function bestRemedy({ off }: Model, advice: Finding['advice'], waitsForNode: boolean): Remedy | undefined {
   const remedy = advice.find(
@@ -108,8 +108,8 @@ function bestRemedy({ off }: Model, advice: Finding['advice'], waitsForNode: boo
 }
 
 /**
- * Runs the best command of each problem, until no problem has one. An operator who `waitsForNode` leaves the data of
- * a host that is off where it is, and keeps that host in the cluster.
+ * Runs the best command for each problem, until no problem has a command left. With `waitsForNode`, a host that is off keeps its
+ * data and stays in the cluster.
  */
 export async function followAdvice(
   operator: Operator,

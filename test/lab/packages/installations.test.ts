@@ -1,7 +1,7 @@
 /**
- * Every way to install Shoal outside of a checkout: the npm package, a git URL, the Debian package in a clean Debian
- * without Node, and the container image. In each, a cluster of one node with a simulated engine runs a service.
- * The Debian package also runs under systemd, and the image with a real engine.
+ * Tests every way to install Shoal outside of a checkout: the npm package, a git URL, the Debian package in a clean Debian
+ * without Node, and the container image. Each installation runs a service on one node with a simulated engine. The Debian package
+ * also runs under systemd, and the image with a real engine.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -15,7 +15,7 @@ const run = promisify(execFile);
 const packages = join(repositoryRoot, 'dist', 'packages');
 const minuteMs = 60_000;
 
-/** Ends with the number of running replicas. */
+/** A script that runs a one-node cluster, and finally prints the number of running replicas. */
 const oneNodeCluster = `set -e
 shoald --check-config >&2
 shoald --engine simulated --metrics-addr '' --log-level warn >&2 &
@@ -26,7 +26,7 @@ shoal service ls --format '{{.Replicas}}'
 kill $!
 wait`;
 
-/** Runs a script with a network, processes, /run and /var/lib/shoal of its own. */
+/** Runs a script with its own network, process namespace, /run and /var/lib/shoal. */
 async function apart(script: string, path = process.env.PATH): Promise<string> {
   const ownPlaces = `ip link set lo up
 mkdir -p /var/lib/shoal
@@ -57,13 +57,13 @@ describe('lab: installations', () => {
     return join(packages, name ?? ending);
   };
   const debianPackage = () => packageOf(process.arch === 'arm64' ? 'arm64.deb' : 'amd64.deb');
-  // As on a server without a compiler: the optional native modules of the development tools are not built.
+  // Simulates a server without a compiler, where the optional native modules of the development tools are not built.
   const env = { ...process.env, CC: 'false', CXX: 'false' };
   const install = (...words: string[]) =>
     run('npm', ['install', '--no-audit', '--no-fund', ...words], { env });
   const withPrograms = (path: string) => apart(oneNodeCluster, `${path}:${process.env.PATH}`);
 
-  it('the npm package', async function () {
+  it('the npm package runs a service', async function () {
     this.timeout(2 * minuteMs);
     const prefix = join(folder, 'npm');
     await install('--global', '--prefix', prefix, packageOf('.tgz'));
@@ -71,7 +71,7 @@ describe('lab: installations', () => {
     assert.ok(existsSync(join(prefix, 'share/man/man1/shoal.1')));
   });
 
-  it('a git URL', async function () {
+  it('an installation from a git URL runs a service', async function () {
     this.timeout(10 * minuteMs);
     const prefix = join(folder, 'git');
     await install('--prefix', prefix, `git+file://${repositoryRoot}`);
@@ -86,14 +86,16 @@ describe('lab: installations', () => {
       this.timeout(10 * minuteMs);
       debian = join(folder, 'debian');
       const needed = 'nftables,iptables,iproute2,conntrack,kmod,wireguard-tools,systemd';
-      await run('debootstrap', ['--variant=minbase', `--include=${needed}`, 'bookworm', debian]);
+      const options = ['--variant=minbase', `--include=${needed}`, '--dpkgopt=force-unsafe-io'];
+      // The mount namespace keeps an interrupted run from leaving mounts behind.
+      await run('unshare', ['--mount', 'mmdebstrap', ...options, 'bookworm', debian]);
       await run('tar', ['-C', debian, '--exclude=*.deb', '-cf', join(folder, 'debian.tar'), '.']);
       lab = await Lab.up(1, 'shoal-image');
       await engine('import', join(folder, 'debian.tar'), 'debian:lab');
     });
     after(() => lab?.down());
 
-    it('the Debian package', async function () {
+    it('the Debian package runs a service', async function () {
       this.timeout(3 * minuteMs);
       copyFileSync(debianPackage(), join(debian, 'shoal.deb'));
       const script = `! command -v node\ndpkg -i /shoal.deb >&2\n${oneNodeCluster}`;
@@ -102,7 +104,7 @@ describe('lab: installations', () => {
       assert.ok(existsSync(join(debian, 'usr/lib/systemd/system/shoald.socket')));
     });
 
-    it('the Debian package under systemd', async function () {
+    it('the Debian package’s daemon runs under systemd', async function () {
       this.timeout(5 * minuteMs);
       // Older engines let only privileged containers write their cgroups.
       if (!newestEngineFolders) return this.skip();
@@ -126,7 +128,7 @@ describe('lab: installations', () => {
       await waitFor('a restart', minuteMs, async () => (await unit('NRestarts')) === '1');
       assert.match(await shell('systemctl stop shoald; shoal info'), /Swarm: active/);
 
-      // An upgrade restarts the daemon, which serves the socket of systemd beside those of its settings.
+      // An upgrade restarts the daemon, which serves systemd's socket in addition to the sockets in its settings.
       await configure({ host: 'unix:///run/other.sock' });
       await shell('dpkg -i /shoal.deb; shoal info; shoal -H unix:///run/other.sock info');
 
@@ -139,7 +141,7 @@ describe('lab: installations', () => {
       assert.equal(await shell('find /etc/systemd -name "shoald*"'), '');
     });
 
-    it('the image', async function () {
+    it('the container image runs a service', async function () {
       this.timeout(5 * minuteMs);
       const host = lab.host(1);
       const built = await run(process.execPath, ['dist/deploy/package/package.js', 'image'], {
@@ -155,7 +157,7 @@ describe('lab: installations', () => {
       const simulated = ['--network', 'none', '--entrypoint', 'sh', image, '-c', oneNodeCluster];
       assert.equal(await engine('run', '--rm', ...simulated), '2/2');
 
-      // With the host's engine, as in docs/install.md.
+      // Runs the image with the host's engine, as docs/install.md describes.
       const flags = `-d --name shoald --privileged --network host --pid host -v ${host.dataDir}:/var/lib/shoal
         -v /var/run/docker.sock:/var/run/docker.sock -v /run/shoal:/run/shoal`;
       await engine('run', ...flags.split(/\s+/), image);

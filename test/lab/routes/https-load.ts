@@ -1,8 +1,8 @@
 /**
- * A load of HTTPS requests and websockets to one host name at several addresses, with Node's clients, which verify
- * each certificate and never repeat a request. Every other request is a POST. Most requests use kept connections, and
- * the others a new connection each. The file is also the program, which runs on a lab's switch and answers each line
- * of its standard input with a line of JSON.
+ * Generates HTTPS requests and websockets to one host name at several addresses. It uses Node's clients, which verify each
+ * certificate and never retry. Every second request is a POST. Most requests use keep-alive connections, and the others a new
+ * connection each. The file is also the program, which runs on a lab's switch and answers each line of its standard input with a
+ * line of JSON.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -30,12 +30,12 @@ export interface AddressCounts {
   readonly certificates: string[];
 }
 
-/** Everything since the load began. */
+/** The request results since the load began. */
 export interface HttpsReport {
   /** The successful requests, by address. */
   readonly succeeded: Record<string, AddressCounts>;
   readonly failures: string[];
-  /** Whether each websocket has just echoed a message, and the task at its other end. */
+  /** For each websocket, whether it has just echoed a message, and the task that it is connected to. */
   readonly websockets: readonly { address: string; task: string; isOpen: boolean }[];
 }
 
@@ -43,11 +43,11 @@ export interface HttpsLoad {
   /** Opens one more websocket at each address. */
   openWebsockets(path: string): Promise<unknown>;
   report(): Promise<HttpsReport>;
-  /** Waits for the requests that are under way, and ends the load. */
+  /** Waits for the requests in progress, and stops the load. */
   finish(): Promise<HttpsReport>;
 }
 
-/** For each address. The pauses leave CPU time for the cluster. */
+/** The number of keep-alive and new-connection clients for each address. Their pauses leave CPU time for the cluster. */
 const clients = { kept: { count: 10, pauseMs: 10 }, new: { count: 1, pauseMs: 50 } } as const;
 const timeoutMs = 20_000;
 const posted = Buffer.alloc(200, 'x');
@@ -106,7 +106,7 @@ function send(agent: Agent, address: string, host: string, counts: AddressCounts
 
 async function run({ host, addresses, rootFiles }: HttpsTarget): Promise<void> {
   const secureContext = createSecureContext({ ca: rootFiles.map((path) => readFileSync(path)) });
-  // A resumed session would not show a renewed certificate.
+  // Disables TLS session resumption, because a resumed session would not show a renewed certificate.
   const newAgent = (keepAlive: boolean) =>
     new Agent({ secureContext, servername: host, keepAlive, maxCachedSessions: 0, timeout: timeoutMs });
   const succeeded: HttpsReport['succeeded'] = {};

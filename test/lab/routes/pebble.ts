@@ -1,4 +1,7 @@
-/** Debian's pebble, an ACME server for tests, on the switch of a lab. It validates on port 80 of the addresses that the lab's resolver gives. */
+/**
+ * Runs Debian's pebble, an ACME server for tests, on a lab's switch. It validates challenges on port 80 of the addresses from the
+ * lab's resolver.
+ */
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,22 +19,22 @@ export function routesLabMissing(): string | undefined {
 export interface Pebble {
   /** The flags of `shoal swarm update` that choose this authority. */
   readonly flags: readonly string[];
-  /** The file with which clients verify the certificates that it issues. */
+  /** The root certificate file with which clients verify pebble's certificates. */
   readonly rootFile: string;
-  /** How many orders it has accepted. */
+  /** Returns how many orders pebble has accepted. */
   orders(): number;
-  /** How many requests for challenges it has begun. */
+  /** Returns how many challenge requests pebble has started. */
   validations(): number;
 }
 
 export interface PebbleOptions {
-  /** A directory for its files. */
+  /** A directory for pebble's files. */
   readonly folder: string;
   /** Runs a command on the switch. */
   readonly onSwitch: (...command: string[]) => Promise<Output>;
   readonly switchAddress?: string;
   readonly port?: number;
-  /** Of the certificates. The default is 90 days. */
+  /** Lifetime of the issued certificates. The default is 90 days. */
   readonly lifetimeSeconds?: number;
 }
 
@@ -44,7 +47,7 @@ export async function selfSigned(path: string, name: string): Promise<{ certific
   return files;
 }
 
-/** Starts pebble. It ends with the lab. */
+/** Starts pebble, which exits with the lab. */
 export async function startPebble(options: PebbleOptions): Promise<Pebble> {
   const { folder, onSwitch, switchAddress = '10.77.0.1', port = 14_000 } = options;
   mkdirSync(folder, { recursive: true });
@@ -65,7 +68,7 @@ export async function startPebble(options: PebbleOptions): Promise<Pebble> {
     certificateValidityPeriod: options.lifetimeSeconds ?? 90 * 86_400,
   };
   writeFileSync(config, JSON.stringify({ pebble }));
-  // By default it waits up to 15 s before a validation, and skips the validation for half of the renewals.
+  // By default pebble waits up to 15 s before a validation, and skips the validation for half of the renewals.
   const settings = 'PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0';
   await onSwitch('sh', '-c', `${settings} pebble -config "$0" </dev/null >"$1" 2>&1 &`, config, log);
   const curl = ['curl', '-sSf', '--noproxy', '*', '--cacert', certificate, '-o', rootFile];

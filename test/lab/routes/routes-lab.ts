@@ -1,4 +1,4 @@
-/** Three managers with open ports 80 and 443, and curl on the switch as their client. */
+/** Sets up three managers with open ports 80 and 443, and uses curl on the switch as their client. */
 import { join } from 'node:path';
 import { formCluster } from '../cluster.ts';
 import { Lab, type LabHost, waitFor } from '../lab.ts';
@@ -35,13 +35,13 @@ export async function pointAtAllHosts(lab: Lab, name: string): Promise<void> {
   await lab.setName(name, ...lab.hosts.map(({ address }) => address));
 }
 
-/** Runs curl on the switch, with all connections to `host`. Rejects when an answer's status is an error. */
+/** Runs curl on the switch, and directs all its connections to `host`. Rejects on an HTTP error status. */
 export async function curl(lab: Lab, host: LabHost, ...words: string[]): Promise<string> {
   const flags = ['-sSf', '--noproxy', '*', '-m', '10', '--connect-to', `::${host.address}:`];
   return (await lab.script('exec', 'sw', 'curl', ...flags, ...words)).stdout;
 }
 
-/** The serial number of the certificate with which `host` answers, which curl has verified with `rootFile`. */
+/** Returns the serial number of the certificate that `host` serves, after curl has verified it with `rootFile`. */
 export async function serialAt(lab: Lab, host: LabHost, url: string, rootFile: string): Promise<string> {
   const certificates = await curl(lab, host, '--cacert', rootFile, '-o', '/dev/null', '-w', '%{certs}', url);
   return /^Serial Number:(.+)/m.exec(certificates)![1]!;

@@ -1,7 +1,4 @@
-/**
- * Routes on three hosts as users meet them, with pebble as the authority and curl as the client. The tests build on
- * each other.
- */
+/** Tests routes on three hosts from a user's view, with pebble as the authority and curl as the client. The tests build on each other. */
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -55,7 +52,7 @@ async function outputOf(command: Promise<Output>): Promise<string> {
   return stdout + stderr;
 }
 
-/** Makes a new certificate for all names below example.org, and returns the file that has it with its key. */
+/** Creates a wildcard certificate for example.org, and returns the file with the certificate and its key. */
 async function newOwnCertificate(name: string): Promise<string> {
   ownFiles = await selfSigned(labFile(lab, name), 'DNS:*.example.org');
   const both = labFile(lab, `${name}.pem`);
@@ -85,7 +82,7 @@ describe('lab: routes', function () {
 });
 
 function readmeTests(): void {
-  it('gives a valid certificate on every node within 30 s, from one order', async () => {
+  it('gets a valid certificate on every node within 30 s, from a single ACME order', async () => {
     assert.deepEqual(await hostsWithHaproxy(), []);
     const commands = readmeHttpsCommands(pebble.flags);
     const request = commands.pop()!;
@@ -102,7 +99,7 @@ function readmeTests(): void {
     assert.match((await lab.script('exec', 'sw', ...trusting, 'sh', '-c', request)).stdout, /^\w{12}\n$/);
   });
 
-  it('redirects to HTTPS, speaks HTTP/2, and lists the route', async () => {
+  it('redirects to HTTPS, supports HTTP/2, and appears in the list of routes', async () => {
     const redirect = await curl(
       lab,
       h1,
@@ -118,7 +115,7 @@ function readmeTests(): void {
     assert.match((await h3.shoal('route', 'ls')).stdout, /shop\.example\.com .*shop/);
   });
 
-  it('only an unprivileged HAProxy has the ports', async () => {
+  it('only an unprivileged HAProxy listens on ports 80 and 443', async () => {
     for (const host of lab.hosts) {
       const { stdout } = await host.exec('ss', '-Hltnp', 'sport = :80 or sport = :443');
       const pids = new Set(stdout.match(/(?<=pid=)\d+/g));
@@ -130,7 +127,7 @@ function readmeTests(): void {
     }
   });
 
-  it('counts the requests in the metrics of the node', async () => {
+  it('requests are counted in the node’s metrics', async () => {
     const count = async () => {
       const { stdout } = await h2.exec('curl', '-sSf', '--noproxy', '*', 'http://127.0.0.1:9323/metrics');
       const samples = stdout.matchAll(/^shoal_route_requests_total\{.*"shop\.example\.com".*\} (\d+)$/gm);
@@ -152,7 +149,7 @@ function stackTests(): void {
       'shoal.route.certificate': 'wildcard',
       'shoal.rollout.share': '10%',
     };
-    // h3 is rebooted later.
+    // Keeps the tasks off h3, because a later test reboots that host.
     const placement = { constraints: ['node.hostname != h3'] };
     const deploy = { replicas: 2, labels, placement, update_config: updateConfig };
     const web = { ...webApp.compose, environment: { VERSION: version }, deploy };
@@ -160,7 +157,7 @@ function stackTests(): void {
     await h1.dockerWithInput(stack, 'stack', 'deploy', '--resolve-image', 'never', '-c', '-', 'app');
   };
 
-  it('is served by every node after a deploy with the docker CLI, without an order', async () => {
+  it('is served by every node after a deploy with the docker CLI, without an ACME order', async () => {
     await h1.docker('secret', 'create', 'wildcard', await newOwnCertificate('first'));
     await deploy('1');
     await waitForRunning(h1, 'app_web', 2);
@@ -168,7 +165,7 @@ function stackTests(): void {
     assert.equal(pebble.orders(), 1);
   });
 
-  it('gets the certificate of `secret update`, and keeps its tasks', async () => {
+  it('serves the new certificate after `secret update`, and keeps its tasks', async () => {
     const tasks = async () => (await runningTasks(h1, 'app_web')).map(({ ID }) => ID).sort();
     const before = await tasks();
     await h1.shoal('secret', 'update', 'wildcard', await newOwnCertificate('second'));
@@ -176,7 +173,7 @@ function stackTests(): void {
     assert.deepEqual(await tasks(), before);
   });
 
-  it("sees the client's address, whatever the client claims", async () => {
+  it("its tasks see the client's real address, even when the client sends forged headers", async () => {
     for (const host of lab.hosts) {
       const answer = await getOwn(host, '-H', 'X-Forwarded-For: 192.0.2.1', `${own}/a/headers`);
       const seen = JSON.parse(answer.split('\n')[1]!) as Record<string, string>;
@@ -187,14 +184,14 @@ function stackTests(): void {
     }
   });
 
-  it('gets a large upload, and its events arrive while their stream is open', async () => {
+  it('receives a large upload, and streams events without buffering', async () => {
     const file = labFile(lab, 'upload');
     writeFileSync(file, Buffer.alloc(30_000_000));
     assert.match(await getOwn(h3, '-m', '60', '-T', file, `${own}/upload`), /\n30000000\n/);
     await assert.rejects(getOwn(h3, '-m', '2', `${own}/events`), { code: 28, stdout: /^data: \w+\n\n$/ });
   });
 
-  it('gives an updated task its share of the requests of one connection', async () => {
+  it('an updated task gets its configured share of the requests, even on a single connection', async () => {
     await deploy('2', { order: 'start-first', delay: '1h' });
     const versions = async () => {
       const text = await getOwn(h3, '-w', 'connections %{num_connects}\n', `${own}/[1-400]`);
@@ -216,14 +213,14 @@ function nodeTests(): void {
       return true;
     });
 
-  it('only labelled nodes run HAProxy when there are some', async () => {
+  it('once any node has the label for serving routes, only labelled nodes run HAProxy', async () => {
     await label('--label-add', 'shoal.routes=true', 'h1');
     await waitForHaproxyOn('h1');
     await getShop(h1);
     await assert.rejects(getShop(h2), { code: 7 });
   });
 
-  it('a missing HAProxy and a taken port are reported, and the nodes serve when these are fixed', async () => {
+  it('nodes report a missing HAProxy and an occupied port, and serve routes once these faults are fixed', async () => {
     await h2.exec('mount', '--bind', '/dev/null', '/usr/sbin/haproxy');
     const otherServer = 'busybox httpd -f -p 80 -h /run/lock </dev/null >/dev/null 2>&1 & echo $!';
     const pid = (await h3.exec('sh', '-c', otherServer)).stdout.trim();
@@ -235,7 +232,7 @@ function nodeTests(): void {
     await onEachHost(lab, 'HTTPS', (host) => getShop(host));
   });
 
-  it('doctor reports a port that the firewall of a host closes', async () => {
+  it('doctor reports a port that a host’s firewall blocks', async () => {
     await h3.exec('iptables', '-D', 'lab-input', '-p', 'tcp', '--dport', '443', '-j', 'ACCEPT');
     await waitForFinding(/h3.*443/);
     await lab.script('firewall', 'h3');
@@ -244,7 +241,7 @@ function nodeTests(): void {
 }
 
 function faultTests(): void {
-  it('the next leader completes a renewal during which the leader is killed', async () => {
+  it('when the leader is killed during a certificate renewal, the next leader completes the renewal', async () => {
     const url = 'https://brief.example.com/';
     const brief = await startLabPebble(lab, { port: 14_001, lifetimeSeconds: 24 });
     await h1.shoal('service', 'rm', 'shop');
@@ -255,7 +252,7 @@ function faultTests(): void {
     const [first] = await onEachHost(lab, 'the first certificate', serial);
     const leader = await leaderHost(lab, h1);
 
-    // The authority's request for the challenge is held up, so that the order is open when the leader dies.
+    // Blocks the authority's challenge request, so that the order is still open when the leader dies.
     const rule = ['OUTPUT', '-p', 'tcp', '--dport', '80', '-j', 'DROP'];
     await lab.script('exec', 'sw', 'iptables', '-A', ...rule);
     const validations = brief.validations();
@@ -273,7 +270,7 @@ function faultTests(): void {
     await h1.shoal('service', 'rm', 'brief');
   });
 
-  it('a worker serves after a reboot while all managers are down, and its disk has no readable key', async () => {
+  it('a rebooted worker serves routes while all managers are down, although its disk has no readable private key', async () => {
     await h1.shoal('node', 'demote', 'h3');
     await waitFor('h3 to be a worker', boundMs, async () => !(await swarmOf(h3)).ControlAvailable);
     await Promise.all([h1.killShoald(), h2.killShoald()]);
@@ -297,7 +294,7 @@ function faultTests(): void {
 }
 
 function withoutRoutesTests(): void {
-  it('HAProxy ends with the last route', async () => {
+  it('HAProxy exits when the last route is removed', async () => {
     await waitFor('the removal', boundMs, () => h1.shoal('stack', 'rm', 'app'));
     await waitForHaproxyOn();
   });

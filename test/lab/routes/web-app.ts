@@ -15,7 +15,7 @@ import { fileURLToPath } from 'node:url';
 import { WebSocketServer } from 'ws';
 
 const port = 3000;
-/** Where the containers have Node.js and this program. */
+/** The paths of Node.js and of this program inside the containers. */
 const paths = { node: '/node', program: '/web-app.mjs' } as const;
 const mounts = [
   [process.execPath, paths.node],

@@ -1,4 +1,4 @@
-/** Autoscaling by real processor load, by memory and by a metric, through both clients. */
+/** Tests autoscaling by real CPU load, by memory and by a metric, with both shoal and the docker CLI. */
 import assert from 'node:assert/strict';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { clientOf, formCluster, leaderHost, runningTasks, tasksOf } from '../cluster.ts';
@@ -19,7 +19,7 @@ describe('lab: autoscaling', () => {
 
   const replicas = async (on: LabHost, name: string): Promise<number | undefined> =>
     (await clientOf(on).get<Service>(`/services/${name}`)).Spec.Mode.Replicated?.Replicas;
-  /** Repeats `meanwhile`, because on a busy machine a node may be marked down for a moment and its task replaced. */
+  /** Waits for `count` replicas. It calls `meanwhile` repeatedly, because a task may be replaced when a busy node is marked down. */
   const reaches = (on: LabHost, name: string, count: number, meanwhile = async () => {}, most = count) =>
     waitFor(`${count} replicas of ${name}`, 120_000, async () => {
       await meanwhile();
@@ -28,8 +28,8 @@ describe('lab: autoscaling', () => {
       throw new Error(`${now}; ${(await on.shoal('service', 'why', name)).stdout.split('\n')[0]}`);
     });
 
-  it('adds tasks while their processors are busy, removes them after that, and continues under another leader', async () => {
-    // A busy loop while a file exists. Its limit is so low that the task reaches it even on a busy machine.
+  it('adds tasks under CPU load, removes them afterwards, and continues under a new leader', async () => {
+    // The task runs a busy loop while a file exists. Its CPU limit is so low that the task reaches it even on a busy machine.
     const loop =
       'while true; do if [ -e /tmp/busy ]; then i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; else sleep 1; fi; done';
     const limits = ['--limit-cpu', '0.04'];
@@ -51,7 +51,7 @@ describe('lab: autoscaling', () => {
     );
     await waitFor('the task', 60_000, async () => (await runningTasks(host, 'web')).length === 1);
     await waitFor('a first measurement', 60_000, async () =>
-      /autoscale: cpu is .*% a task, target 60%/.test((await host.shoal('service', 'why', 'web')).stdout),
+      /autoscale: cpu is .*% per task, target 60%/.test((await host.shoal('service', 'why', 'web')).stdout),
     );
     assert.equal(await replicas(host, 'web'), 1);
     const busy = async (on: LabHost, is: boolean): Promise<void> => {
@@ -73,7 +73,7 @@ describe('lab: autoscaling', () => {
     await host.shoal('service', 'rm', 'web');
   });
 
-  it('follows another service’s metric, from and to no tasks, with labels of the stock CLI', async () => {
+  it('scales up from zero tasks and back by another service’s metric, with labels set by the stock CLI', async () => {
     const serve = 'mkdir /www; echo "jobs 0" > /www/metrics; exec httpd -f -p 80 -h /www';
     await host.docker('service', 'create', '--detach', '--name', 'queue', 'busybox:lab', 'sh', '-c', serve);
     const labels = {
@@ -93,7 +93,9 @@ describe('lab: autoscaling', () => {
     const worker = ['--name', 'work', '--replicas', '0', ...flags, 'busybox:lab', 'sleep', '1d'];
     await host.docker('service', 'create', '--detach', ...worker);
     await waitFor('a first measurement', 60_000, async () =>
-      /autoscale: jobs is 0 at queue, of 10 a task/.test((await host.shoal('service', 'why', 'work')).stdout),
+      /autoscale: jobs is 0 at queue, target 10 per task/.test(
+        (await host.shoal('service', 'why', 'work')).stdout,
+      ),
     );
     const say = (jobs: number) =>
       host.shoal('task', 'exec', 'queue.1', 'sh', '-c', `echo "jobs ${jobs}" > /www/metrics`);
@@ -105,7 +107,7 @@ describe('lab: autoscaling', () => {
     assert.equal(await replicas(host, 'work'), 2);
     await say(0);
     await reaches(host, 'work', 0);
-    // A job's tasks run to their end, so their number is not changed.
+    // A job's tasks run to completion, so autoscaling doesn't change their number.
     const job = ['--name', 'job', '--mode', 'replicated-job', '--replicas', '6', '--max-concurrent', '1'];
     await host.docker('service', 'create', '--detach', ...job, ...flags, 'busybox:lab', 'sleep', '3');
     const concurrent = async () =>
@@ -122,7 +124,7 @@ describe('lab: autoscaling', () => {
     await host.shoal('service', 'rm', 'job', 'work', 'queue');
   });
 
-  it('follows memory, and refuses options that can’t be combined by name', async () => {
+  it('scales by memory usage, and refuses conflicting options with an error that names them', async () => {
     const hold = 'dd if=/dev/zero of=/dev/shm/held bs=1M count=30; sleep 1d';
     const labels = ['max=2', 'metric=memory', 'target=20m'].flatMap((pair) => [
       '--label',

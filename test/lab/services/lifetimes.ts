@@ -1,4 +1,4 @@
-/** Records when the lab's engines started and ended the containers of services, so that a test misses no moment. */
+/** Records when the containers of services started and exited on the lab's engines, so that a test sees every change. */
 import type { ServiceWhy } from '../../../proto/api/services.ts';
 import { clientOf } from '../cluster.ts';
 import type { LabHost } from '../lab.ts';
@@ -7,9 +7,9 @@ interface Lifetime {
   readonly service: string;
   readonly taskId: string;
   readonly host: LabHost;
-  /** In ms since the epoch. */
+  /** Start time in ms since the epoch. */
   readonly startedMs: number;
-  /** Infinite while the container runs. */
+  /** Exit time; infinite while the container runs. */
   readonly endedMs: number;
 }
 
@@ -18,7 +18,7 @@ const taskLabel = 'com.docker.swarm.task.id';
 
 export class Lifetimes {
   readonly #hosts: readonly LabHost[];
-  /** Includes containers that were removed since the last reading. */
+  /** All containers seen so far, including containers that were removed since the last reading. */
   readonly #known = new Map<string, Lifetime>();
 
   constructor(hosts: readonly LabHost[]) {
@@ -37,8 +37,8 @@ export class Lifetimes {
   }
 
   /**
-   * The smallest and the greatest number of a service's containers that ran at the same time, from `sinceMs` (or the
-   * first start) until now.
+   * Returns the minimum and maximum number of a service's containers that ran at the same time, from `sinceMs` (or the first
+   * start) until now.
    */
   async concurrency(service: string, sinceMs?: number): Promise<{ fewest: number; most: number }> {
     await this.#look();
@@ -46,9 +46,8 @@ export class Lifetimes {
   }
 
   /**
-   * The greatest number of a service's containers that ran at the same time and that the managers wanted to run. A
-   * task that was told to stop, because its replacement runs, may take some time for that, and the next replacement
-   * does not wait for it.
+   * Returns the maximum number of a service's containers that ran at the same time, not counting tasks that were told to stop.
+   * Such a task may take a while to stop, and the next replacement does not wait for it.
    */
   async mostWanted(manager: LabHost, service: string, sinceMs: number): Promise<number> {
     await this.#look();
@@ -62,13 +61,13 @@ export class Lifetimes {
     }
     const until = (one: Lifetime) => {
       const told = toldMs.get(one.taskId);
-      // A task that the managers have already removed had ended before.
+      // When the managers have already removed the task, the container's exit time is used, because the exit came first.
       return Math.min(one.endedMs, told ?? one.endedMs);
     };
     return this.#countedAt(service, sinceMs, until).most;
   }
 
-  /** Counts the containers at each moment at which one started or ended. */
+  /** Counts the running containers at each moment when a container started or exited. */
   #countedAt(
     service: string,
     sinceMs: number | undefined,
@@ -100,7 +99,7 @@ export class Lifetimes {
     const { stdout: ids } = await host.engine('ps', '-aq', '--no-trunc', '--filter', `label=${serviceLabel}`);
     const there = ids.split('\n').filter(Boolean);
     for (const [id, one] of this.#known) {
-      // Removed while it ran, so it ended at some time before now.
+      // The container was removed while it ran, so it exited at some time before now.
       if (one.host === host && !there.includes(id) && !Number.isFinite(one.endedMs))
         this.#known.set(id, { ...one, endedMs: Date.now() });
     }

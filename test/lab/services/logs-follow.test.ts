@@ -1,10 +1,10 @@
-/** Following a service's logs continues under another leader, with new tasks and after agents restart. */
+/** Tests that following a service's logs continues under a new leader, with new tasks and after agents restart. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { formCluster, leaderHost } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 
-/** Runs `docker service logs --follow` with one host's manager, and has its output so far by task. */
+/** Runs `docker service logs --follow` against one host's manager, and collects the output by task. */
 class Follower {
   readonly #child: ChildProcess;
   #printed = '';
@@ -57,6 +57,8 @@ describe('lab: following logs', () => {
     if (labMissing()) return this.skip();
     lab = await Lab.up(3, 'shoal-follow');
     await formCluster(lab, 3);
+    // A killed daemon must have time to restart before its node is marked as down and its task is replaced.
+    await lab.host(1).shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     leader = await leaderHost(lab, lab.host(1));
     others = lab.hosts.filter((host) => host !== leader);
     const settings = ['--name', 'count', '--mode', 'global', '--stop-grace-period', '1s'];
@@ -115,7 +117,7 @@ describe('lab: following logs', () => {
     assertUnbroken();
   });
 
-  it('has the lines of replacement tasks from the first one on', async () => {
+  it('shows the logs of replacement tasks from their first line', async () => {
     const before = follower.counts().size;
     await others[0]!.shoal('service', 'update', '--force', '-q', 'count');
     await waitFor('lines of the new tasks', 30_000, () => follower.counts().size === before + 2);
@@ -126,7 +128,7 @@ describe('lab: following logs', () => {
     assertUnbroken();
   });
 
-  it('names a node that does not respond, after all lines of the others', async () => {
+  it('names a node that does not respond, after printing all lines from the other nodes', async () => {
     await leader.killShoald('SIGKILL');
     const gone = others[1]!;
     await gone.powerOff();

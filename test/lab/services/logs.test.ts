@@ -1,4 +1,4 @@
-/** `shoal service logs` with real containers, compared with the output of the stock docker command. */
+/** Tests `shoal service logs` with real containers, and compares its output with the stock docker command's. */
 import assert from 'node:assert/strict';
 import { formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -51,7 +51,7 @@ describe('lab: service logs', () => {
     ['--since', '1h'],
     ['--since', '2020-01-02T03:04:05Z', '--tail', '2', '--no-task-ids'],
   ]) {
-    it(`prints the same as docker: ${flags.join(' ') || 'without flags'}`, async () => {
+    it(`prints the same output as docker: ${flags.join(' ') || 'without flags'}`, async () => {
       const [ours, dockers] = await Promise.all([linesOf(...flags), dockersLines(...flags)]);
       // The order of two containers' lines varies, and docker's padding depends on which line came first.
       const normal = (lines: string[]): string[] => lines.map((line) => line.replace(/ +\| /, ' | ')).sort();
@@ -64,14 +64,14 @@ describe('lab: service logs', () => {
     assert.deepEqual(await linesOf('--since', '0s'), []);
   });
 
-  it('prints a task’s logs by its id, and none for an unknown id', async () => {
+  it('prints a task’s logs by its id, and nothing for an unknown id', async () => {
     const { stdout } = await host.shoal('service', 'ps', '-q', 'talk');
     const logs = await host.shoal('service', 'logs', '--raw', stdout.trim().split('\n')[0]!);
     assert.equal(logs.stdout, 'line 1\nline 2\nline 3\n');
     await assert.rejects(host.shoal('service', 'logs', 'nobody'), /no such task or service: nobody/);
   });
 
-  it('prints lines of more than 16 KiB in one piece, and with --raw the same bytes as docker', async () => {
+  it('prints a line of more than 16 KiB in one piece, and --raw gives the same bytes as docker', async () => {
     const script = 'head -c 40000 /dev/zero | tr "\\0" x; echo; printf last';
     const flags = ['--network', 'host', '--restart-condition', 'none'];
     await create(host, 'long', ...flags, 'busybox:lab', 'sh', '-c', script);

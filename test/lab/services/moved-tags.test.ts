@@ -1,4 +1,4 @@
-/** A tag is pushed again and again to a real private registry. Two hosts must run what Docker would run. */
+/** A tag is pushed repeatedly to a real private registry. Two hosts must run the same image that Docker would run. */
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -45,7 +45,7 @@ describe('lab: a tag that is pushed again', () => {
     return lab?.down();
   });
 
-  /** Moves the tag to a new image, which no engine keeps under that name. Returns its version. */
+  /** Moves the tag to a new image that no engine has under that name, and returns the image's version. */
   async function push(): Promise<number> {
     pushed += 1;
     const { stdout: former } = await host.engine('images', '-q', '--no-trunc', image);
@@ -56,7 +56,7 @@ describe('lab: a tag that is pushed again', () => {
     return pushed;
   }
 
-  /** The engines are asked, not the managers. */
+  /** Lists the containers as the engines report them, not the managers. */
   async function containers(): Promise<{ on: LabHost; id: string; version: number }[]> {
     const found = await Promise.all(
       lab.hosts.map(async (on) => {
@@ -102,7 +102,7 @@ describe('lab: a tag that is pushed again', () => {
     return id;
   }
 
-  /** Waits without the client, which would watch the converged service for some more seconds. */
+  /** Runs a command and polls for the result, because the CLI would watch the converged service for several more seconds. */
   async function run(...args: string[]) {
     const output = await host.shoal(...args);
     await waitFor('the update to end or pause', 60_000, async () => {
@@ -116,7 +116,7 @@ describe('lab: a tag that is pushed again', () => {
   const update = (...flags: string[]) => run('service', 'update', '-d', ...flags, service);
   const template = async () => (await serviceOf(host, service)).Spec.TaskTemplate;
 
-  it('pulls a tag without a digest again for each forced update', async () => {
+  it('each forced update pulls the tag again when the service has no digest', async () => {
     const first = await push();
     await deploy(auth, '--resolve-image', 'never');
     await allRun(first);
@@ -124,7 +124,7 @@ describe('lab: a tag that is pushed again', () => {
     await replacesWith(await push(), () => update('--force'));
   });
 
-  it('restarts nothing when it pins the digest that runs', async () => {
+  it('an update that pins the digest of the running image restarts nothing', async () => {
     const before = await ids();
     await host.shoal('stack', 'deploy', '-q', auth, '-c', file, 'shop');
     assert.match((await template()).ContainerSpec.Image, /^registry:5000\/app:latest@sha256:[0-9a-f]{64}$/);
@@ -132,7 +132,7 @@ describe('lab: a tag that is pushed again', () => {
     assert.equal((await tasksOf(host, service)).filter((task) => task.DesiredState !== 'shutdown').length, 2);
   });
 
-  it('stores the digest and the platforms that the docker CLI stores', async () => {
+  it('shoal stores the same digest and platforms as the docker CLI', async () => {
     const stored = [];
     for (const client of ['shoal', 'docker'] as const) {
       const untagged = image.replace(':latest', '');
@@ -146,7 +146,7 @@ describe('lab: a tag that is pushed again', () => {
     assert.equal(Placement?.Platforms?.length, 1);
   });
 
-  it('keeps all replicas on the deployed image through a crash, scaling and a forced update', async () => {
+  it('all replicas keep the deployed image through a crash, scaling and a forced update', async () => {
     const deployed = pushed;
     await push();
     await allRun(deployed, 2, [await crashOne()]);
@@ -157,7 +157,7 @@ describe('lab: a tag that is pushed again', () => {
     await replacesWith(deployed, () => update('--force'));
   });
 
-  it('deploys the moved tag unless --resolve-image says otherwise, and rolls back to the former image', async () => {
+  it('a deploy uses the tag’s new image unless --resolve-image prevents that, and a rollback restores the former image', async () => {
     for (const when of ['never', 'changed'])
       assert.match((await deploy(auth, '--resolve-image', when)).stdout, /Nothing to change/);
     await replacesWith(pushed, () => deploy(auth));
@@ -165,7 +165,7 @@ describe('lab: a tag that is pushed again', () => {
     await replacesWith(pushed - 1, () => run('service', 'rollback', '-d', service));
   });
 
-  it('updates a stack that the docker CLI has deployed, exactly as planned', async () => {
+  it('shoal updates a stack that the docker CLI deployed, but refuses a plan from before the tag moved', async () => {
     await replacesWith(pushed, () => host.docker('stack', 'deploy', '-d', auth, '-c', file, 'shop'));
     await waitForRunning(host, service, 2);
     const plan = async () => {
@@ -179,9 +179,9 @@ describe('lab: a tag that is pushed again', () => {
     await replacesWith(pushed, async () => deploy(auth, '--plan-version', await plan()));
   });
 
-  it('updates to the same tag, also when the registry answers late', async () => {
+  it('an update to the same tag runs the new image, even when the registry answers late', async () => {
     await replacesWith(await push(), async () => {
-      // Longer than nodes wait for a registry when they have the tag.
+      // The registry stays frozen for longer than a node waits before it falls back to its local image.
       const { updated } = await registry.whileFrozen(async () => {
         const started = { updated: update(auth, '--image', image) };
         await sleep(3_500);
@@ -191,7 +191,7 @@ describe('lab: a tag that is pushed again', () => {
     });
   });
 
-  it('runs a Compose project from the registry, and keeps the volume of its image when the tag moves', async function () {
+  it('a Compose project runs from the registry, and keeps the volume that its image declares when the tag moves', async function () {
     if (!existsSync(composeProgram)) return this.skip();
     const folder = join(registry.users[0]!.dockerConfig, 'notes');
     const stateful = `${registryAddress}/db:latest`;
@@ -210,7 +210,7 @@ describe('lab: a tag that is pushed again', () => {
     const versions = () =>
       compose('exec', '-T', 'db', 'sh', '-c', 'echo $VERSION >>/data/seen; cat /data/seen');
     await publish(1);
-    // The second attempt has to record the digest, although the project has not changed.
+    // The second `up` must record the image's digest, although the project has not changed.
     await assert.rejects(compose('up', '-d'), /--with-registry-auth.*declares are not known/s);
     assert.match(await compose('up', '-d', auth), /becomes volume notes_db\.data\.N/);
     assert.match((await serviceOf(host, 'notes_db')).Spec.TaskTemplate.ContainerSpec.Image, /@sha256:/);
@@ -222,7 +222,7 @@ describe('lab: a tag that is pushed again', () => {
     assert.equal(await versions(), '1\n2\n');
   });
 
-  it('warns and keeps the digest when the registry refuses the look-up', async () => {
+  it('when the registry refuses to resolve the tag, the client warns and the service keeps its digest', async () => {
     await push();
     const { stdout, stderr } = await deploy();
     assert.match(
@@ -232,7 +232,7 @@ describe('lab: a tag that is pushed again', () => {
     assert.match(stdout, /Nothing to change/);
   });
 
-  it('replaces a crashed task by the old version while an update is paused on a missing image', async () => {
+  it('while an update is paused on a missing image, a crashed task is replaced with the old version', async () => {
     const running = (await containers())[0]!.version;
     const { stderr } = await update(auth, '--image', `${registryAddress}/app:missing`);
     assert.match(stderr, /app:missing could not be accessed on a registry/);
@@ -244,7 +244,7 @@ describe('lab: a tag that is pushed again', () => {
     await allRun(running, 2, [await crashOne()]);
   });
 
-  it('shows in the status that a task runs a local image because the pull failed', async () => {
+  it('a task’s status says that the task runs a local image because the pull failed', async () => {
     await update(auth, '--no-resolve-image', '--image', image);
     await allRun(pushed);
     await registry.stop();

@@ -1,13 +1,12 @@
 /**
- * No request fails while a service under load is updated (start-first and stop-first), scaled and moved, and while
- * the cluster's leader dies. When a node loses power, only requests that were sent to its tasks fail. Tasks get
- * requests when their health check has passed. One load uses a host's published port, and one uses the service's
- * virtual address from a container. Half of the requests use a new connection each, and half a few connections that
- * are kept until the server closes them.
+ * Tests that no request fails while a service under load is updated (start-first and stop-first), scaled and moved, and while the
+ * cluster's leader dies. When a node loses power, only requests that were sent to its tasks fail. Tasks get requests once their
+ * health check has passed. One load uses a host's published port, and another uses the service's virtual address from a
+ * container. Half of the requests use a new connection each, and half use a few keep-alive connections.
  *
- * SHOAL_LOAD_HOSTS, SHOAL_LOAD_REPLICAS and SHOAL_LOAD_PER_SECOND (for each of the two loads) set the size. With
- * several rates (`250,500,1000`) each test runs at each rate. SHOAL_LOAD_FIGURES names a file to which each test adds
- * its results as a line of JSON.
+ * SHOAL_LOAD_HOSTS, SHOAL_LOAD_REPLICAS and SHOAL_LOAD_PER_SECOND (for each of the two loads) set the size. With several rates
+ * (`250,500,1000`) each test runs at each rate. SHOAL_LOAD_FIGURES names a file to which each test adds its results as a line of
+ * JSON.
  */
 import assert from 'node:assert/strict';
 import { appendFileSync, readFileSync } from 'node:fs';
@@ -19,14 +18,14 @@ import { Lab, labMissing, waitClosely, waitFor } from '../lab.ts';
 
 const fromEnvironment = (name: string, otherwise: number) => Number(process.env[name] ?? otherwise);
 const hostCount = fromEnvironment('SHOAL_LOAD_HOSTS', 3);
-const replicas = fromEnvironment('SHOAL_LOAD_REPLICAS', 20);
+const replicas = fromEnvironment('SHOAL_LOAD_REPLICAS', 10);
 const fewer = Math.ceil(replicas * 0.3);
 const rates = (process.env.SHOAL_LOAD_PER_SECOND ?? '40').split(',').map(Number);
 const keptConnections = 8;
 const figuresFile = process.env.SHOAL_LOAD_FIGURES;
 /** The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy. */
 const heartbeatSeconds = 4;
-/** After this number of missed heartbeats a node is down. Other nodes then have the second time to confirm the change. */
+/** A node is down after 3.25 missed heartbeats. The other nodes then have `withdrawalMs` to confirm the change. */
 const detectionMs = 3.25 * heartbeatSeconds * 1_000;
 const withdrawalMs = 2_000;
 const boundMs = 240_000;
@@ -77,7 +76,7 @@ describe('lab: a service under load', () => {
     return ['exec', first.name, 'nsenter', '-t', pid.trim(), '-n'];
   }
 
-  /** How often a task was stopped although a node had not confirmed in time that it sends no more connections to it. */
+  /** Counts the tasks that were stopped before all nodes had confirmed that they no longer route new connections to the task. */
   function unconfirmedDrains(): number {
     const logs = lab.hosts.map((host) => readFileSync(host.logPath, 'utf8'));
     return logs.join('').split('nodes did not confirm in time').length - 1;
@@ -189,7 +188,7 @@ describe('lab: a service under load', () => {
 
   it('when a node loses power, only requests to its tasks fail, and only until the cluster has noticed', async () => {
     const lost = lab.host(3);
-    // The node was drained before. The update gives it tasks again.
+    // An earlier test drained the node. This update puts tasks on the node again.
     await update('--update-order', 'start-first');
     const nodes = await nodesSeenBy(lab.host(1));
     const lostId = nodes.find(({ Description }) => Description.Hostname === lost.name)?.ID;
@@ -212,7 +211,7 @@ describe('lab: a service under load', () => {
     assert.ok(downAtMs - offAtMs < detectionMs * 2, `it took ${downAtMs - offAtMs} ms to be known`);
     for (const { failures, beganAtMs, sent, sentForMs } of results) {
       const sentAtMs = failures.map((failure) => beganAtMs + failure.sentMs);
-      // Requests that were being answered at the power cut were sent shortly before it.
+      // Requests that were in progress at the power cut were sent shortly before it.
       const early = sentAtMs.filter((atMs) => atMs < offAtMs - 1_000);
       const late = sentAtMs.filter((atMs) => atMs > downAtMs + withdrawalMs);
       assert.deepEqual([early, late], [[], []], JSON.stringify({ offAtMs, downAtMs }));

@@ -1,4 +1,4 @@
-/** Scheduled jobs that either client creates and the managers run, also after a change of leader. */
+/** Tests scheduled jobs that are created with either client and run by the managers, also after a change of leader. */
 import assert from 'node:assert/strict';
 import { formCluster, leaderHost, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -21,7 +21,7 @@ describe('lab: scheduled jobs', () => {
   const completed = async (on: LabHost, name: string): Promise<number> =>
     (await runs(on, name)).match(/Complete/g)?.length ?? 0;
 
-  it('run again and again with labels of the stock CLI, also under another leader', async () => {
+  it('run repeatedly when configured with labels from the stock CLI, and continue under a new leader', async () => {
     const labels = ['--label', 'shoal.cron=*/3 * * * * *', '--label', 'shoal.cron.timezone=Europe/Berlin'];
     const job = ['--mode', 'replicated-job', '--restart-condition', 'none'];
     await host.docker(
@@ -52,7 +52,7 @@ describe('lab: scheduled jobs', () => {
     host = observer;
   });
 
-  it('a run that is still active makes the next one skip, or is replaced by it', async () => {
+  it('a run is skipped while the previous run is active, or replaces the previous run with --cron-overlap replace', async () => {
     const job = ['--mode', 'replicated-job', '--cron', '*/2 * * * * *'];
     const { stderr } = await host.shoal(
       'service',
@@ -73,12 +73,12 @@ describe('lab: scheduled jobs', () => {
     await host.shoal('service', 'rm', 'slow');
   });
 
-  it('an invalid schedule, and one for a service that is not a job, is refused by name', async () => {
+  it('an invalid schedule, or a schedule on a service that is not a job, is refused with a specific error', async () => {
     const create = (...flags: string[]) =>
       host.docker('service', 'create', '--detach', ...flags, 'busybox:lab', 'true');
     await assert.rejects(
       create('--mode', 'replicated-job', '--label', 'shoal.cron=daily'),
-      /shoal\.cron must be the five fields of cron/,
+      /shoal\.cron must be five cron fields/,
     );
     await assert.rejects(create('--label', 'shoal.cron=0 3 * * *'), /shoal\.cron is for jobs/);
   });

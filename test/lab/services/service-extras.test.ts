@@ -1,6 +1,6 @@
 /**
- * Reasons, plans, start order and history of services in the output of our client, and of the stock docker CLI where
- * it has them. Two hosts with real engines; the last test cuts the power of both.
+ * Tests how shoal shows the waiting reasons, plans, start order and history of services, and how much of that the stock docker
+ * CLI shows. It uses two hosts with real engines, and the last test cuts the power of both.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -44,8 +44,8 @@ describe('lab: reasons, plans, order and history of services', () => {
       (error: { stderr?: string }) => error.stderr ?? String(error),
     );
 
-  describe('why', () => {
-    it('shows each reason in both clients, and the timeline in ours', async () => {
+  describe('service why', () => {
+    it('both docker and shoal show why each task is not running, and shoal also shows a timeline', async () => {
       await Promise.all([
         create(host, 'ssd', '--constraint', 'node.labels.disk==ssd', ...idle),
         create(host, 'fails', '--restart-delay', '5m', image, 'sh', '-c', 'exit 3'),
@@ -95,8 +95,8 @@ describe('lab: reasons, plans, order and history of services', () => {
     });
   });
 
-  describe('plan', () => {
-    it('shows what a deployment would do, and the deployment does that', async () => {
+  describe('deployment plans', () => {
+    it('a plan shows what a deployment would do, and the deployment then matches the plan', async () => {
       const web = { image, command: forEver, deploy: { replicas: 2 } };
       const file = compose({ web });
       const plan = (await host.shoal('stack', 'plan', '-c', file, 'app')).stdout;
@@ -131,8 +131,8 @@ describe('lab: reasons, plans, order and history of services', () => {
     });
   });
 
-  describe('history', () => {
-    it('shows who changed what with either client, and can restore earlier versions', async () => {
+  describe('service history', () => {
+    it('shows who made each change, whether with docker or shoal, and can restore earlier versions', async () => {
       await host.docker('service', 'create', '--detach', '--name', 'web', '--env', 'V=1', ...idle);
       await host.docker('service', 'update', '--detach', '--env-add', 'V=2', 'web');
       await host.shoal('service', 'update', '--detach', '--env-add', 'V=3', 'web');
@@ -160,7 +160,7 @@ describe('lab: reasons, plans, order and history of services', () => {
     });
   });
 
-  describe('order', () => {
+  describe('start order', () => {
     const healthcheck = { test: 'test -e /tmp/up', interval: '300ms', retries: 100 };
     const slowStart = ['sh', '-c', `sleep 1; touch /tmp/up; ${forEver[2]}`];
     const services = {
@@ -187,14 +187,14 @@ describe('lab: reasons, plans, order and history of services', () => {
       readonly endedMs: number;
     }
 
-    /** When the newest container of the service started, became healthy and ended, by its engine's clock in ms. */
+    /** Returns when the service's newest container started, became healthy and exited, in ms by its engine's clock. */
     async function runOf(service: string): Promise<Run> {
       const [newest] = await runsOf(service);
       if (!newest) throw new Error(`no engine has a container of ${service}`);
       return newest;
     }
 
-    /** The same for all existing containers of the service, the newest first. */
+    /** Like runOf, for all existing containers of the service, newest first. */
     async function runsOf(service: string): Promise<Run[]> {
       const tasks = await tasksOf(host, service);
       const newestFirst = tasks.sort((a, b) => b.CreatedAt.localeCompare(a.CreatedAt));
@@ -223,7 +223,7 @@ describe('lab: reasons, plans, order and history of services', () => {
       return undefined;
     }
 
-    it('starts services one after the other, and waits for all of them', async () => {
+    it('a deploy starts services in dependency order, and waits for all of them', async () => {
       const { stdout } = await host.shoal('stack', 'deploy', '-c', compose(services), 'shop');
       assert.match(stdout, /Creating service shop_web/);
       const [db, migrate, web] = await Promise.all(['shop_db', 'shop_migrate', 'shop_web'].map(runOf));
@@ -234,13 +234,13 @@ describe('lab: reasons, plans, order and history of services', () => {
       assert.ok(web!.startedMs > migrate!.endedMs, 'the web began when the migration had completed');
     });
 
-    it('refuses a dependency cycle by name', async () => {
+    it('a dependency cycle is refused with an error that names the cycle', async () => {
       const circle = { ...services, db: { ...services.db, depends_on: ['web'] } };
       const words = await refusal(host.shoal('stack', 'deploy', '-c', compose(circle), 'shop'));
       assert.match(words, /dependency cycle.*shop_web → shop_db → shop_web/);
     });
 
-    it('is kept with the stock client, by a label', async () => {
+    it('is respected when the stock docker CLI sets it with a label', async () => {
       const path = join(folder, 'stock.yml');
       const web = {
         image,
@@ -255,7 +255,7 @@ describe('lab: reasons, plans, order and history of services', () => {
       await host.docker('stack', 'rm', 'stock');
     });
 
-    it('is kept after all hosts lost power', async () => {
+    it('is respected after all hosts lost power', async () => {
       const before = await runOf('shop_web');
       await Promise.all(lab.hosts.map((one) => one.powerOff()));
       await Promise.all(lab.hosts.map((one) => one.powerOn()));
@@ -265,8 +265,7 @@ describe('lab: reasons, plans, order and history of services', () => {
         return (await runOf('shop_web')).startedMs > before.startedMs;
       });
       const [databases, web] = await Promise.all([runsOf('shop_db'), runOf('shop_web')]);
-      // A database may have been started again since, if its node was marked down. But one must have run before the
-      // web was started.
+      // The database may have restarted again if its node was marked down, so any of its containers may have preceded web.
       const anew = databases.filter((db) => db.startedMs > before.startedMs);
       assert.ok(
         anew.some((db) => web.startedMs > db.startedMs + 1000),

@@ -1,6 +1,6 @@
 /**
- * Devices, privileges, shared memory and the host's namespaces are refused until the cluster allows them. Then tasks
- * get them, with either client.
+ * Tests that devices, privileges, shared memory and the host's namespaces are refused until the cluster allows them. Tasks then
+ * get them, through shoal or the docker CLI.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -48,11 +48,11 @@ describe('lab: devices and privileges', () => {
     assert.match(await runInContainer(host, await containerId('roomy'), 'df', '-m', '/dev/shm'), / 80 /);
   });
 
-  it('are available when it does, and a stock client keeps the setting', async () => {
+  it('are available once the cluster allows them, and the stock docker CLI preserves that setting', async () => {
     await host.shoal('swarm', 'update', '--allow-privileges', 'privileged,devices');
     await host.docker('swarm', 'update', '--task-history-limit', '3');
     await withDocker('--name', 'root', '--label', 'shoal.privileged=true');
-    // A machine without all capabilities can't start the container, so the test checks the request to the engine.
+    // Checks only the request to the engine, because a machine that lacks some capabilities can't start the container.
     await waitFor('the engine to be asked for a privileged container', 40_000, async () => {
       const label = ['--filter', 'label=com.docker.swarm.service.name=root'];
       const { stdout: ids } = await host.engine('ps', '-aq', ...label);
@@ -78,7 +78,7 @@ describe('lab: devices and privileges', () => {
     return env.map((text) => (text.match(/^DOCKER_RESOURCE_\w+=.*$/gm) ?? []).sort().join(' ')).sort();
   };
 
-  it('named resources are assigned by name, others by number, and tasks without a free one wait', async () => {
+  it('named resources are assigned by name, others by count, and tasks wait when none is free', async () => {
     const pieces = ['--generic-resource', 'gpu=1', '--generic-resource', 'ssd=1'];
     await withDocker('--name', 'train', '--replicas', '2', ...pieces);
     await waitForRunning(host, 'train', 2);
@@ -93,14 +93,14 @@ describe('lab: devices and privileges', () => {
     await host.shoal('service', 'rm', 'train', 'late');
   });
 
-  it('the engine is asked for exactly the graphics processors that a task was assigned', async () => {
+  it('the engine is asked for exactly the GPUs that were assigned to the task', async () => {
     await assert.rejects(
       withDocker('--label', 'shoal.gpu=gpu'),
       /shoal\.gpu names the generic resource gpu, which the service does not reserve/,
     );
     const two = ['--generic-resource', 'gpu=2', '--label', 'shoal.gpu=gpu', '--restart-condition', 'none'];
     await withDocker('--name', 'render', ...two);
-    // This machine has no graphics processors, and the engine says so. The test checks what it was asked for.
+    // This machine has no GPUs, so the engine refuses. The test checks the request that the engine received.
     const task = await waitForReason(host, 'render', /could not select device driver .*gpu/);
     const id = task.Status.ContainerStatus?.ContainerID ?? '';
     const { stdout } = await host.engine('inspect', '--format', '{{json .HostConfig.DeviceRequests}}', id);
@@ -109,7 +109,7 @@ describe('lab: devices and privileges', () => {
     await host.shoal('service', 'rm', 'render');
   });
 
-  it('stacks can use them with the keys of compose', async () => {
+  it('can be requested in a stack with the usual compose keys', async () => {
     const file = join(folder, 'compose.yml');
     writeFileSync(
       file,

@@ -1,5 +1,5 @@
 /**
- * Configs and secrets that are replaced by a restart or by a signal, and back again; new registry credentials restart
+ * Tests replacing configs and secrets by a restart or by a signal, and rolling them back. New registry credentials must restart
  * nothing.
  */
 import assert from 'node:assert/strict';
@@ -44,7 +44,7 @@ describe('lab: rotation of configs and secrets', () => {
   const containerId = async (service: string): Promise<string> =>
     (await waitForRunning(host, service, 1))[0]?.Status.ContainerStatus?.ContainerID ?? '';
 
-  it('by restart: a rolling update with the new version, and back', async () => {
+  it('rotation by restart is a rolling update to the new version, and can be rolled back', async () => {
     await host.shoal('config', 'create', 'conf', file('one'));
     const given = ['--config', 'source=conf,target=/conf', '--update-monitor', '100ms'];
     await host.shoal('service', 'create', '--name', 'web', ...given, ...idle);
@@ -65,7 +65,7 @@ describe('lab: rotation of configs and secrets', () => {
     await host.shoal('config', 'rm', 'conf');
   });
 
-  it('by signal: the file changes in the running container, with a label of the stock CLI', async () => {
+  it('rotation by signal, enabled by a label from the stock CLI, changes the file in the running container', async () => {
     await host.docker('secret', 'create', 'key', file('one'));
     const given = ['--secret', 'source=key,target=/conf', '--label', 'shoal.rotate=signal:SIGHUP'];
     await host.docker('service', 'create', '--detach', '--name', 'listens', ...given, ...listening);
@@ -88,7 +88,7 @@ describe('lab: rotation of configs and secrets', () => {
     await host.shoal('service', 'rm', 'listens');
   });
 
-  it('by a stack whose file has other content, and back with the stack', async () => {
+  it('deploying a stack with a changed file rotates that file, and a stack rollback restores the old content', async () => {
     const compose = join(folder, 'compose.yml');
     const write = (content: string): void =>
       writeFileSync(

@@ -1,7 +1,4 @@
-/**
- * Slots that are bound to the node of their volumes, and that have their own host names, on two hosts with real
- * engines.
- */
+/** Tests slots that stay on the node with their volumes and have their own host names, on two hosts with real engines. */
 import assert from 'node:assert/strict';
 import { containersOn, formCluster } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -20,7 +17,7 @@ describe('lab: slots with volumes on their node', () => {
 
   after(() => lab?.down());
 
-  /** Whether another task reaches the slot's container by its host name. */
+  /** Checks that another task reaches the slot's container by its host name. */
   async function reaches(on: LabHost, from: string, to: string): Promise<void> {
     const name = (await runInContainer(on, to, 'hostname')).trim();
     const own = (await runInContainer(on, to, 'ip', '-o', '-4', 'addr')).split('\n');
@@ -31,7 +28,7 @@ describe('lab: slots with volumes on their node', () => {
     });
   }
 
-  it('return to that node even if another one has fewer tasks, and otherwise wait with a reason', async () => {
+  it('a slot’s new task returns to the node with its volume even if another node has fewer tasks, or waits with a reason', async () => {
     const mount = 'type=volume,source=db-{{.Task.Slot}},target=/data';
     const flags = [
       '--label',

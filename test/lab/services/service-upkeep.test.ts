@@ -1,8 +1,7 @@
 /**
- * Maintenance without interruptions, and partitions: nodes that are drained, get tasks by rebalancing, are lost or
- * isolated, with our client and with labels through the stock docker CLI. How many tasks ran at each moment, and that
- * there were never two in a slot, follows from the start and end times of the engines' containers. One manager, three
- * workers.
+ * Tests maintenance without interruptions, and partitions: nodes are drained, get tasks by rebalancing, or are lost or isolated.
+ * It uses our client, and labels through the stock docker CLI. The containers' start and exit times show how many tasks ran at
+ * each moment, and that no slot ever had two. The cluster has one manager and three workers.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -74,7 +73,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
   }
 
   describe('a node that is drained', () => {
-    it('its tasks are replaced start-first, as many at a time as in updates, and none is missing meanwhile', async () => {
+    it('its tasks are replaced start-first at the update parallelism, and the replica count never drops', async () => {
       const wide = ['--replicas', '8', '--update-parallelism', '2'];
       await Promise.all([
         dockerCreate('labelled', ...wide, ...label('drain', 'start-first')),
@@ -101,7 +100,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
       }
     });
 
-    it('its tasks are replaced stop-first or at once, where the service asks for that', async () => {
+    it('its tasks are replaced stop-first or all at once when the service requests that', async () => {
       await availability('active', last);
       await availability('drain', lab.host(3));
       await host.shoal('service', 'update', '--detach', '--drain', 'stop-first', 'plain');
@@ -122,7 +121,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
       await availability('active', lab.host(2), lab.host(3));
     });
 
-    it('tasks that can run nowhere else are stopped with a reason; those of a service that asks for start-first stay', async () => {
+    it('tasks that fit on no other node are stopped with a reason, unless their service sets --drain start-first', async () => {
       const bound = ['--replicas', '2', '--constraint', `node.hostname==${last.name}`];
       await dockerCreate('bound', ...bound);
       await shoalCreate('stays', ...bound, '--drain', 'start-first');
@@ -145,7 +144,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
       assert.equal(left.length, 2);
       assert.ok(left.every((id) => stays.includes(id)));
       assert.match((await host.shoal('service', 'why', 'stays')).stdout, /no suitable node/);
-      // In the end the service allows its tasks to be stopped, and the waiting command reports it.
+      // The update below allows the service's tasks to be stopped, so the waiting drain command can finish.
       const waiting = host.shoal('node', 'drain', '--wait', last.name);
       await host.shoal('service', 'update', '--detach', '--drain', '', 'stays');
       assert.match((await waiting).stdout, /h4/);
@@ -157,7 +156,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
   });
 
   describe('a node that joins', () => {
-    it('gets its share of the services that ask for it, start-first and within their limit, and of others by command', async () => {
+    it('gets tasks from services with the rebalance label, start-first and within the label’s limit, and from other services on command', async () => {
       await last.shoal('swarm', 'leave');
       await waitFor('the manager to see it', 30_000, async () => {
         await host.shoal('node', 'rm', '--force', last.name);
@@ -239,21 +238,25 @@ describe('lab: maintenance without interruptions, and partitions', () => {
       }
     }
 
-    it('its tasks are replaced at once, later or never; with stop-on-isolation they are stopped there first', async () => {
+    it('its tasks are replaced at once, later or never, as each service specifies; stop-on-isolation stops the old task first', async () => {
       await onLast();
       await lab.script('partition', last.name);
       try {
         await runsElsewhere('replaced');
         assert.equal(await elsewhere('waits'), false);
-        await waitForReason(host, 'waits', /node h4 is down: replaced 40s after its loss/);
+        await waitForReason(
+          host,
+          'waits',
+          /node h4 is down: the task will be replaced once the node has been down for 40s/,
+        );
         await waitForReason(
           host,
           'stays',
-          /not replaced, as configured for the service \(shoal\.partition=never\)/,
+          /not be replaced, as configured for the service \(shoal\.partition=never\)/,
         );
         await Promise.all(['guarded', 'guarded-too', 'waits'].map(runsElsewhere));
         assert.equal(await elsewhere('stays'), false);
-        // A node that is cut off keeps tasks running that nobody has asked it to stop.
+        // A node that is cut off keeps running the tasks that it was not told to stop.
         assert.deepEqual((await lifetimes.runningOn(last)).sort(), ['replaced', 'stays', 'waits']);
         await neverTwo('guarded', 'guarded-too');
         assert.equal((await lifetimes.concurrency('replaced')).most, 2);
@@ -269,7 +272,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
       await removeAll(...policies);
     });
 
-    it('is not replaced sooner when only its engine hangs, and no slot has two tasks', async () => {
+    it('each service’s partition policy also applies when only the engine hangs, and guarded slots never have two tasks', async () => {
       await onLast();
       const pid = readFileSync(`/run/${lab.name}/${last.name}/engine.pid`, 'utf8').trim();
       await last.exec('kill', '-STOP', pid);

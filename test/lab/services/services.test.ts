@@ -1,4 +1,4 @@
-/** Failures of services, and what services request for their containers, on two hosts with real engines. */
+/** Tests failing services and container settings, on two hosts with real engines. */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -35,7 +35,7 @@ describe('lab: services that fail, and their settings', () => {
     throw new Error(`no engine has container ${id}`);
   }
 
-  /** When a container started and ended, by its engine's clock. */
+  /** Returns when a container started and exited, by its engine's clock. */
   async function runOf(id: string): Promise<{ startedMs: number; endedMs: number }> {
     const format = '{{.State.StartedAt}} {{.State.FinishedAt}}';
     for (const on of lab.hosts) {
@@ -56,7 +56,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('noimage');
     });
 
-    it('shows the exit code, after as many restarts as the policy allows, with its delay', async () => {
+    it('shows the exit code, after the task was restarted as often and with the delay that the policy specifies', async () => {
       await create(
         host,
         'exits',
@@ -109,7 +109,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('sick');
     });
 
-    it('shows an invalid template with its place, before anything runs', async () => {
+    it('shows an invalid template and its location before any container runs', async () => {
       await assert.rejects(
         create(host, 'notemplate', '--hostname', '{{.Nothing.Here}}', ...idle),
         /ContainerSpec\.Hostname: expanding template \{\{\.Nothing\.Here\}\} failed/,
@@ -130,7 +130,7 @@ describe('lab: services that fail, and their settings', () => {
         return words.test(stdout);
       });
 
-    it('run to their end with either client, and again when forced', async () => {
+    it('run to completion when created with docker or shoal, and run again on a forced update', async () => {
       const job = ['--mode', 'replicated-job', '--replicas', '4', '--max-concurrent', '2'];
       // Without --detach, the stock client waits for each slot to complete.
       await host.docker('service', 'create', '--name', 'batch', ...job, 'busybox:lab', 'true');
@@ -156,7 +156,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('batch', 'each');
     });
 
-    it('give up a slot as the restart policy says, and continue with the others', async () => {
+    it('give up on a failing slot as the restart policy specifies, and continue with the other slots', async () => {
       const job = ['--mode', 'replicated-job', '--replicas', '3', '--max-concurrent', '1'];
       const policy = ['--restart-max-attempts', '1', '--restart-delay', '100ms'];
       const script = '[ "$SLOT" != 1 ]';
@@ -170,7 +170,7 @@ describe('lab: services that fail, and their settings', () => {
   });
 
   describe('why a task waits', () => {
-    it('shows the constraint, the port, the limit per node and the resource that is missing', async () => {
+    it('shows an unmet constraint, an occupied port, the replica limit per node, or a missing resource', async () => {
       await create(host, 'picky', '--constraint', 'node.labels.disk==ssd', ...idle);
       await create(host, 'big', '--reserve-memory', '900G', ...idle);
       await create(host, 'wide', '--reserve-cpu', '500', ...idle);
@@ -215,7 +215,7 @@ describe('lab: services that fail, and their settings', () => {
         .filter((task) => task.Status.State === 'running')
         .map((task) => task.Spec.ContainerSpec.Image);
 
-    it('pause, and the other tasks continue with the old image', async () => {
+    it('the update pauses, and the remaining tasks keep running the old image', async () => {
       await create(host, 'pauser', '--replicas', '3', ...idle);
       await waitForRunning(host, 'pauser', 3);
       await update('pauser', 'start-first', 'pause');
@@ -229,7 +229,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('pauser');
     });
 
-    it('roll back automatically', async () => {
+    it('the update rolls back automatically when the service requests that', async () => {
       await create(host, 'roller', '--replicas', '3', ...idle);
       await waitForRunning(host, 'roller', 3);
       await update('roller', 'stop-first', 'rollback');
@@ -241,7 +241,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('roller');
     });
 
-    it('exit with status 1 and the reason, and stop no task for a missing image', async () => {
+    it('the command exits with status 1 and the reason, and the running task is not stopped', async () => {
       await create(host, 'waiter', ...idle);
       const [before] = await waitForRunning(host, 'waiter', 1);
       const command = ['service', 'update', '--image', 'nobody/has-this:3', '--update-monitor', '1s'];
@@ -258,8 +258,8 @@ describe('lab: services that fail, and their settings', () => {
     });
   });
 
-  describe('what a container gets', () => {
-    it('secrets in memory only, configs, environment, user, folder, host name, mounts', async () => {
+  describe('container settings', () => {
+    it('a container gets its in-memory secrets, configs, environment, user, working directory, host name and mounts', async () => {
       const secretText = `only in memory ${Math.floor(performance.now())}`;
       const secretPath = join(folder, 'secret');
       const configPath = join(folder, 'config');
@@ -311,7 +311,7 @@ describe('lab: services that fail, and their settings', () => {
       assert.match((await on.engine('volume', 'ls', '-q')).stdout, /^keep$/m, 'a named volume stays');
     });
 
-    it('limits of processes, memory and swap, its log driver and its OOM score', async () => {
+    it('a container gets its log driver, its OOM score, and its limits on processes, memory and swap', async () => {
       const memory = ['--limit-memory', '64M', '--memory-swap', '32M', '--limit-pids', '50'];
       const log = ['--log-driver', 'json-file', '--log-opt', 'max-size=1m'];
       await create(host, 'tuned', ...memory, '--oom-score-adj', '100', ...log, ...idle);
@@ -327,7 +327,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('tuned');
     });
 
-    it('a config with the values of its task', async () => {
+    it('a templated config is filled with the task’s values', async () => {
       const path = join(folder, 'template');
       writeFileSync(path, 'I am {{.Service.Name}}.{{.Task.Slot}} with {{env "TIER"}} and {{secret "word"}}');
       const secret = join(folder, 'word');
@@ -342,7 +342,7 @@ describe('lab: services that fail, and their settings', () => {
       await remove('templated');
     });
 
-    it('a health check at its start interval, also on engines without that option', async () => {
+    it('a health check runs at its start interval, even on engines that lack that option', async () => {
       const check = ['--health-cmd', 'echo not yet; test -e /tmp/up', '--health-interval', '10m'];
       const early = ['--health-start-period', '10m', '--health-start-interval', '300ms'];
       await create(host, 'early', '--constraint', 'node.hostname==h1', ...check, ...early, ...idle);
@@ -350,7 +350,7 @@ describe('lab: services that fail, and their settings', () => {
       const label = 'label=com.docker.swarm.service.name=early';
       const { stdout: id } = await host.engine('ps', '-q', '--filter', label);
       await host.engine('exec', id.trim(), 'touch', '/tmp/up');
-      // Otherwise the engine would run the first health check after ten minutes.
+      // Without the start interval, the engine would run the first health check after ten minutes.
       await waitForRunning(host, 'early', 1);
       await remove('early');
     });
@@ -364,7 +364,7 @@ describe('lab: services that fail, and their settings', () => {
     });
   });
 
-  describe('when all is removed', () => {
+  describe('after everything is removed', () => {
     it('no container and no secret is left on any engine', async () => {
       await waitFor('the containers to be gone', 40_000, async () => {
         const left = await Promise.all(lab.hosts.map((one) => one.engine('ps', '-aq')));

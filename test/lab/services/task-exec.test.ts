@@ -1,7 +1,4 @@
-/**
- * Commands in tasks on other hosts, through any manager: with and without input and a terminal, and during a change
- * of leader.
- */
+/** Tests commands in tasks on other hosts: through any manager, with and without input or a terminal, and during a leader change. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
@@ -38,7 +35,7 @@ describe('lab: commands in tasks', () => {
       (error: { code: number }) => error.code,
     );
 
-  it('run on any host through any manager, by name or id, with their own exit status', async () => {
+  it('run on any host through any manager, select the task by name or id, and return their exit status', async () => {
     await everywhere();
     for (const from of lab.hosts) {
       for (const on of lab.hosts) {
@@ -62,7 +59,7 @@ describe('lab: commands in tasks', () => {
     await assert.rejects(lab.host(1).shoal('task', 'exec', 'web.h9', 'true'), /task web\.h9 not found/);
   });
 
-  it('work with the stock CLI, which names a task on another host by its container’s name', async () => {
+  it('the stock CLI reaches a task on another host by its container’s name', async () => {
     await everywhere();
     for (const { ID, NodeID } of await runningTasks(lab.host(1), 'web')) {
       for (const name of [ID, `web.${NodeID}.${ID}`]) {
@@ -75,7 +72,7 @@ describe('lab: commands in tasks', () => {
     }
   });
 
-  it('get all of their input, and the requested environment, user and folder', async () => {
+  it('get all of their input, and the requested environment, user and working directory', async () => {
     await everywhere();
     const bytes = 'x'.repeat(3_000_000);
     const counted = await lab.host(1).shoalWithInput(bytes, 'task', 'exec', '-i', 'web.h3', 'wc', '-c');
@@ -101,7 +98,7 @@ describe('lab: commands in tasks', () => {
     );
   });
 
-  it('get a terminal of our terminal’s size, which the usual keys detach from', async () => {
+  it('get a terminal of the client’s size, and the usual detach keys work', async () => {
     await everywhere();
     const terminal = new Terminal(lab.host(1), 'task', 'exec', '-it', 'web.h2', 'sh');
     await terminal.until(/# /);
@@ -127,7 +124,7 @@ describe('lab: commands in tasks', () => {
     assert.match(stdout, /sleep 4321/);
   });
 
-  it('continue while the leader dies, and can be started through the next one', async () => {
+  it('keep running when the leader dies, and can be started through the new leader', async () => {
     await everywhere();
     const leader = await leaderHost(lab, lab.host(1));
     const [from, on] = lab.hosts.filter((host) => host !== leader) as [LabHost, LabHost];
@@ -150,12 +147,12 @@ describe('lab: commands in tasks', () => {
     );
     await assert.rejects(
       from.shoal('task', 'exec', `web.${leader.name}`, 'true'),
-      /is down: commands can.t reach its tasks|not running|not found/,
+      /can.t run commands on node \S+ it is down|not running|not found/,
     );
   });
 });
 
-/** Runs our command in a terminal of 31 lines and 101 columns, which Python's pty module makes. */
+/** Runs `shoal` in a terminal of 31 lines and 101 columns, created with Python's pty module. */
 class Terminal {
   readonly ended: Promise<number | null>;
   readonly #child;

@@ -1,6 +1,6 @@
 /**
- * The feature version with real daemons of the previous release, on loopback with simulated engines: what is kept in
- * an upgrade and in backups, and what older daemons are told afterwards. Each test continues the one before.
+ * Tests the feature version with real daemons of the previous release, on loopback with simulated engines: what upgrades and
+ * backups preserve, and which errors older daemons get afterwards. Each test continues from the previous test's state.
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -85,7 +85,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
   const featureVersion = async (manager: TestDaemon) =>
     /Feature Version: (\d+)/.exec(await manager.out('info'))?.[1];
 
-  /** What an upgrade and a restore must keep. */
+  /** Returns the objects that an upgrade and a restore must preserve. */
   async function contentsOf(manager: TestDaemon): Promise<Record<string, unknown>> {
     const listed = execFileSync('curl', ['-s', '--unix-socket', manager.socket, 'http://shoal/users']);
     const users = JSON.parse(String(listed)) as { Name: string }[];
@@ -100,7 +100,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     };
   }
 
-  /** The certificates that the previous release issued have the same rights. */
+  /** Checks that certificates from the previous release keep their rights. */
   async function checkRights(manager: TestDaemon): Promise<void> {
     assert.equal(
       (await shoalAs('ci', manager, 'service', 'ls', '--format', '{{.Name}}')).stdout,
@@ -142,7 +142,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     if (folder) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('stays at 2 while a manager runs the previous release, and both releases change users', async () => {
+  it('stays at 2 while a manager runs the previous release, and both releases can change users', async () => {
     await upgrade(m1);
     await upgrade(m2);
     await createUser(m1, 'by-new', '--role', 'view');
@@ -154,7 +154,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.equal(await featureVersion(m1), '2');
   });
 
-  it('rises with the last manager, and everything is there', async () => {
+  it('rises when the last manager is upgraded, and no object is lost', async () => {
     await m3.end();
     cpSync(m3.dataDir, join(folder, 'older-data'), {
       recursive: true,
@@ -173,7 +173,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     await m2.out('backup', 'create', join(folder, 'after.backup'));
   });
 
-  it('refuses an older node as a manager, and accepts it as a worker', async () => {
+  it('after the version has risen, a node of the previous release can join as a worker but not as a manager', async () => {
     const refusal = /runs Shoal 0\.3\.0, but the managers of this cluster need Shoal 0\.4\.0 or newer/;
     assert.match((await m1.shoal('node', 'promote', 'worker')).stderr, refusal);
     assert.match((await m1.shoal('node', 'promote', 'worker', '--demote', 'm3')).stderr, refusal);
@@ -184,7 +184,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     await late.end();
   });
 
-  it('keeps the previous release from opening a manager’s directory, which stays usable', async () => {
+  it('the previous release refuses an upgraded manager’s directory, and leaves that directory usable', async () => {
     const said = await restart(m3, previous).then(
       async () => (await m3.shoalWith(unlockKey, 'swarm', 'unlock')).stderr + m3.log,
       (error: Error) => error.message,
@@ -194,7 +194,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.deepEqual(await contentsOf(m3), contentsBefore);
   });
 
-  it('shuts out a manager whose host was reset to the previous release, and both sides say why', async () => {
+  it('a manager that was reset to the previous release is rejected, and both it and the other managers say why', async () => {
     await m3.end();
     rmSync(m3.dataDir, { recursive: true });
     cpSync(join(folder, 'older-data'), m3.dataDir, { recursive: true });
@@ -210,7 +210,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     ['before', 'ci, viewer, leaver'],
     ['after', 'ci, viewer, by-new'],
   ] as const) {
-    it(`verifies and restores the backup from ${name} the upgrade with everything in it`, async () => {
+    it(`the backup from ${name} the upgrade passes verification and is restored completely`, async () => {
       const restored = await start(`restored-${name}`, programs);
       const verified = await backup(restored, 'verify', name);
       assert.equal(verified.status, 0, verified.stderr);
@@ -224,7 +224,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     });
   }
 
-  it('lets a manager go back with the backup, by the steps of docs/upgrade.md', async () => {
+  it('a manager can be downgraded with the backup, by the steps of docs/upgrade.md', async () => {
     await restart(m1, programs);
     await m1.out('swarm', 'leave', '--force');
     await restart(m1, previous);
@@ -233,7 +233,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.deepEqual(await contentsOf(m1), contentsBefore);
   });
 
-  it('tells the previous release that a newer backup needs a newer release', async () => {
+  it('the previous release refuses a newer backup, and says that a newer release is needed', async () => {
     const { stderr } = await backup(worker, 'verify', 'after');
     assert.match(stderr, /the snapshot has format 4, .* run the version that wrote it, or a newer one/);
   });

@@ -1,4 +1,4 @@
-/** The previous release, built from the repository's history. */
+/** Builds the previous release from the repository's history. */
 import { execFile } from 'node:child_process';
 import {
   existsSync,
@@ -20,8 +20,8 @@ const previousRelease = 'dd2471a953afa5a076721615c0b6d27c6e2d5f9b';
 export const previousVersion = '0.3.0';
 
 /**
- * Returns the path of the previous release, which is built once and then kept in node_modules/.cache. Rejects with what
- * to do when the history lacks it.
+ * Returns the path of the previous release, which is built once and then cached in node_modules/.cache. Rejects with instructions
+ * when the git history lacks the release.
  */
 export async function buildPreviousRelease(): Promise<string> {
   const kept = join(repositoryRoot, 'node_modules', '.cache', `shoal-${previousRelease}`);
@@ -42,11 +42,11 @@ async function buildIn(folder: string): Promise<void> {
   await haveCommit(previousRelease);
   const archive = join(folder, 'source.tar');
   await git('archive', '--output', archive, previousRelease);
-  await run('tar', ['-xf', archive, '-C', folder]);
+  await run('tar', ['-xf', archive, '-C', folder, '--anchored', '--exclude=test']);
   if (hasPackagesOf(folder)) {
     symlinkSync(realpathSync(join(repositoryRoot, 'node_modules')), join(folder, 'node_modules'));
   } else {
-    // The scripts would compile optional modules of the tests, and build the release a second time.
+    // Install scripts are skipped, because they would compile the tests' optional modules and build the release a second time.
     await run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'], {
       cwd: folder,
     });

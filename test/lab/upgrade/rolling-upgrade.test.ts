@@ -31,6 +31,7 @@ const replicas = 10;
 const requestsPerSecond = 40;
 const keptConnections = 8;
 const boundMs = 90_000;
+const snapshotInterval = 50;
 const password = 'stored by the previous release';
 /** A task on each node that looks up a service and an external name five times a second, and logs each result. */
 const lookingUp = [
@@ -55,6 +56,7 @@ describe('lab: an upgrade from the previous release', function () {
   let previous: string;
   let managers: LabHost[];
   let unlockKey: string;
+  let writers: SteadyWriter[];
 
   before(async function () {
     const missing = labMissing();
@@ -101,10 +103,10 @@ describe('lab: an upgrade from the previous release', function () {
     await lab?.down();
   });
 
-  /** Makes the managers keep so little of their log that a manager that was down for a moment gets a snapshot. */
+  /** Shortens the managers' logs so much that a manager that was down briefly needs a snapshot. */
   async function sendSnapshots(manager: LabHost): Promise<void> {
     const { Spec, Version } = await clientOf(manager).get<Cluster>('/swarm');
-    const Raft = { ...Spec.Raft, SnapshotInterval: 50, LogEntriesForSlowFollowers: 5 };
+    const Raft = { ...Spec.Raft, SnapshotInterval: snapshotInterval, LogEntriesForSlowFollowers: 5 };
     await clientOf(manager).post('/swarm/update', { ...Spec, Raft }, { version: String(Version.Index) });
   }
 
@@ -128,20 +130,34 @@ describe('lab: an upgrade from the previous release', function () {
   const leading = (): Promise<LabHost> => waitFor('a leader', boundMs, () => leaderHost(lab, managers[0]!));
 
   /**
-   * Installs another release on a host by the steps of docs/upgrade.md, and returns the release of the leader after
-   * that.
+   * Stops a manager, and waits until it has missed so many changes that it needs a snapshot. The writers are fast only during
+   * this wait. Otherwise a slow machine collects so many configs that a snapshot exceeds the time limit for a change.
    */
+  async function stopUntilSnapshot(manager: LabHost): Promise<void> {
+    const changes = () => writers.reduce((sum, { made }) => sum + made.length, 0);
+    const waitForChanges = (count: number) => {
+      const wanted = changes() + count;
+      return waitFor(`${count} more changes`, boundMs, () => changes() >= wanted);
+    };
+    for (const writer of writers) writer.isFast = true;
+    await waitForChanges(10);
+    await manager.killShoald('SIGTERM');
+    await waitForChanges(snapshotInterval + 10);
+    for (const writer of writers) writer.isFast = false;
+  }
+
+  /** Installs another release on a host by the steps of docs/upgrade.md. Returns the release that the leader runs afterwards. */
   async function install(release: string, host: LabHost): Promise<string> {
     const observer = managers.includes(host) ? host : managers[0]!;
     const dnsProcesses = await dnsProcessesOf(host);
     assert.match(dnsProcesses, /^\/proc\/\d+\/cmdline\n$/);
     host.release = release;
     if (host === observer) {
-      // The shoal command of one release with the shoald of the other.
+      // Runs one release's shoal command against the other release's shoald.
       assert.match((await host.shoal('node', 'ls')).stdout, /Leader/);
       assert.match((await host.shoal('service', 'ps', 'web')).stdout, /web\.1 .* Running/);
     }
-    await host.killShoald('SIGTERM');
+    await (host === observer ? stopUntilSnapshot(host) : host.killShoald('SIGTERM'));
     await host.startShoald();
     if (host === observer) await host.shoalWithInput(unlockKey, 'swarm', 'unlock');
     const version = release === previous ? previousVersion : packageVersion();
@@ -166,7 +182,7 @@ describe('lab: an upgrade from the previous release', function () {
     return Promise.all(lab.hosts.map(async (host) => host.engine('logs', await containerOf(host, service))));
   }
 
-  /** On every host, the service's task finds all tasks of web, and reaches web by its name. */
+  /** Checks that on every host the service's task resolves all tasks of web, and reaches web by its name. */
   async function reachesWeb(service: string): Promise<void> {
     for (const host of lab.hosts) {
       const container = await containerOf(host, service);
@@ -176,7 +192,7 @@ describe('lab: an upgrade from the previous release', function () {
     }
   }
 
-  it('no request and no change fails, names keep working, and no container is restarted', async () => {
+  it('every request and change succeeds, names keep resolving, and no container is restarted', async () => {
     const fingerprints = () => Promise.all(lab.hosts.map(containerFingerprint));
     const before = await fingerprints();
     await reachesWeb('early');
@@ -191,9 +207,9 @@ describe('lab: an upgrade from the previous release', function () {
         keptConnections,
       ),
     );
-    const writers = managers.map((host) => new SteadyWriter(host, managers));
+    writers = managers.map((host) => new SteadyWriter(host, managers));
     const leftOpen = () => writers.reduce((sum, writer) => sum + writer.leftOpen, 0);
-    /** Configs that were created and that `host` lacks. */
+    /** Returns the created configs that `host` lacks. */
     const lacking = async (host: LabHost): Promise<string[]> => {
       const made = writers.flatMap((writer) => writer.made);
       const configs = await clientOf(host).get<Config[]>('/configs');
@@ -204,7 +220,7 @@ describe('lab: an upgrade from the previous release', function () {
     const expected = failed(lookUpsBefore);
     let results: LoadResult[];
     try {
-      // An agent of this release with managers of the previous one. The other worker has the opposite combination.
+      // Upgrades one worker before the managers. The other worker is upgraded after the managers.
       await install(repositoryRoot, lab.host(4));
       await reachesWeb('early');
       const last = await leading();
@@ -214,12 +230,12 @@ describe('lab: an upgrade from the previous release', function () {
         assert.deepEqual(await lacking(host), []);
       }
       assert.equal(await install(previous, last), repositoryRoot, 'this release leads the previous one');
-      // These tasks start under both releases, and one of them then goes back to the previous release.
+      // These tasks start under both releases, and one of their hosts is then downgraded to the previous release.
       await create(last, 'late', ...lookingUp);
       await waitForRunning(last, 'late', lab.hosts.length);
       await reachesWeb('late');
       assert.deepEqual(failed(await lookUps('early')), expected);
-      // The way back is open while one manager is not upgraded: to a log that this release wrote.
+      // A manager can be downgraded as long as another manager runs the previous release, even after this release wrote its log.
       const leader = await leading();
       const returned = upgraded.find((host) => host !== leader)!;
       await createUser(returned, 'during');
@@ -231,7 +247,7 @@ describe('lab: an upgrade from the previous release', function () {
       assert.ok(snapshotsTaken(returned) > snapshots, 'the previous release took a snapshot of this one');
       assert.deepEqual(await usersAt(returned), ['before', 'during']);
       await reachesWeb('late');
-      // The previous release writes the cluster's object, and must keep what this release has stored in it.
+      // When the previous release writes the cluster object, it must keep the fields that this release has stored.
       await sendSnapshots(returned);
       await install(repositoryRoot, returned);
       assert.equal(await featureVersionAt(returned), 2);

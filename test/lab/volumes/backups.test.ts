@@ -50,7 +50,7 @@ describe('lab: backups of volumes', () => {
       return !Operation && Outcome;
     });
 
-  /** Starts a backup that waits for the function that is returned: rsync during the pause, restic after the upload. */
+  /** Starts a backup that blocks until the returned function is called, either in rsync during the pause or in restic after the upload. */
   async function heldBackup(name: string, program = 'rsync'): Promise<() => void> {
     fs.writeFileSync(join(folder, `hold-${program}`), '');
     fs.rmSync(join(folder, 'held'), { force: true });
@@ -65,7 +65,7 @@ describe('lab: backups of volumes', () => {
     [manager, worker] = [lab.host(1), lab.host(2)];
     folder = `/var/lib/${lab.name}/test`;
     fs.mkdirSync(join(folder, 'target'), { recursive: true });
-    // The paused pass of a backup, the passes of a move, and the retention.
+    // These wrappers can block the rsync pass of a paused backup, the rsync passes of a move, and restic's retention step.
     for (const [program, flags] of Object.entries({ rsync: '*--checksum*|*--rsh*', restic: '*--prune*' })) {
       const hold = `while [ -e ${folder}/hold-${program} ]; do touch ${folder}/held; sleep 0.05; done`;
       const script = `#!/bin/sh\ncase "$*" in ${flags}) ${hold};; esac\nexec /usr/bin/${program} "$@"\n`;
@@ -102,7 +102,7 @@ describe('lab: backups of volumes', () => {
 
   after(() => lab?.down());
 
-  it('pauses all writers once for volumes that are mounted together, and finds a change that left no trace', async () => {
+  it('a backup of volumes that are mounted together pauses their writers once, and includes a change that kept size and mtime', async () => {
     const write = (name: string, text: string) => {
       fs.writeFileSync(pathOf(name, 'state'), text);
       fs.utimesSync(pathOf(name, 'state'), 1e9, 1e9);
@@ -111,7 +111,7 @@ describe('lab: backups of volumes', () => {
     fs.chownSync(pathOf('data'), 999, 998);
     const release = await heldBackup('data');
     assert.equal((await paused()).length, 2);
-    // As a write through mmap just before the pause, which may change neither the size nor the time.
+    // Simulates a write through mmap just before the pause, which may change neither the size nor the mtime.
     for (const name of ['data', 'wal']) write(name, 'new');
     release();
     assert.equal((await ended('data')).Error, undefined);
@@ -123,7 +123,7 @@ describe('lab: backups of volumes', () => {
     );
   });
 
-  it('replaces data only with --force, and restores the volumes together', async () => {
+  it('a restore replaces data only with --force, and restores volumes that are mounted together as a group', async () => {
     for (const name of ['data', 'wal']) fs.writeFileSync(pathOf(name, 'state'), 'later');
     await assert.rejects(
       shoal('volume', 'restore', 'data'),
@@ -141,7 +141,7 @@ describe('lab: backups of volumes', () => {
     for (const name of ['db', 'archiver']) await waitForRunning(manager, name, 1);
   });
 
-  it('ends the pause at its deadline while shoald hangs, and reports the failure', async () => {
+  it('when shoald hangs, paused tasks resume at the deadline and the backup is reported as failed', async () => {
     for (const name of ['db', 'archiver'])
       await shoal('service', 'update', '-d', '--backup-max-pause', '2s', name);
     const release = await heldBackup('wal');
@@ -151,12 +151,12 @@ describe('lab: backups of volumes', () => {
     try {
       await waitFor('the tasks to be resumed', patienceMs, async () => (await paused()).length === 0);
     } finally {
-      // nsenter stops when its child does.
+      // Resumes nsenter too, because it suspends itself when its child is suspended.
       for (const stopped of [pid, nsenter]) process.kill(Number(stopped), 'SIGCONT');
     }
     assert.match(
       (await ended('wal')).Error ?? '',
-      /pause of at most 2s ended: raise the label shoal.backup.max-pause/,
+      /maximum pause of 2s: raise the label shoal.backup.max-pause/,
     );
     release();
     await assert.rejects(shoal('doctor'), ({ stdout }: { stdout: string }) =>
@@ -170,14 +170,14 @@ describe('lab: backups of volumes', () => {
       await shoal('service', 'update', '-d', '--backup-max-pause', '', name);
   });
 
-  it('ends the pause when shoald is killed, and makes one backup after its restart', async () => {
+  it('when shoald is killed, paused tasks resume, and exactly one backup is made after shoald restarts', async () => {
     const before = (await runningTasks(manager, 'db')).map(({ ID }) => ID);
     const release = await heldBackup('wal');
     await worker.killShoald();
     await waitFor('the tasks to be resumed', 20_000, async () => (await paused()).length === 0);
     release();
     await startShoald(worker);
-    // The node may have counted as down meanwhile.
+    // The backup may have failed because the node was marked down meanwhile. It is then requested again.
     if ((await ended('wal')).Error)
       await waitFor('a backup', patienceMs, () => shoal('volume', 'backup', 'wal'));
     assert.equal((await snapshots('wal')).length, 2);
@@ -188,7 +188,7 @@ describe('lab: backups of volumes', () => {
     );
   });
 
-  it('replaces a task whose health check fails from the pause on', async () => {
+  it('a task is replaced when its health check keeps failing after a backup’s pause', async () => {
     const [task] = await runningTasks(manager, 'db');
     const release = await heldBackup('data');
     fs.writeFileSync(pathOf('data', 'sick'), '');
@@ -202,7 +202,7 @@ describe('lab: backups of volumes', () => {
     fs.rmSync(pathOf('data', 'sick'));
   });
 
-  it('does not repeat a backup whose leader was killed after the upload', async () => {
+  it('a backup is not repeated when the leader is killed after the upload', async () => {
     const release = await heldBackup('files', 'restic');
     await manager.killShoald();
     await startShoald(manager);
@@ -211,7 +211,7 @@ describe('lab: backups of volumes', () => {
     assert.deepEqual(await snapshots('files'), [(await volume('files')).Backup?.LastSuccess?.Snapshot]);
   });
 
-  it('makes scheduled backups without a pause, and keeps as many as the label says', async () => {
+  it('scheduled backups can run without pausing tasks, and the label sets how many snapshots are kept', async () => {
     fs.writeFileSync(pathOf('files', 'photo'), 'sunset');
     await shoal('service', 'update', '-d', '--backup', '* * * * * *', '--backup-keep', '1', 'uploads');
     const seen = new Set([(await volume('files')).Backup?.LastSuccess?.Snapshot]);
@@ -225,7 +225,7 @@ describe('lab: backups of volumes', () => {
     assert.deepEqual(await snapshots('files'), [(await volume('files')).Backup?.LastSuccess?.Snapshot]);
   });
 
-  it('reports a damaged repository until the advised repair, which a dead lock of the node does not block', async () => {
+  it('a damaged repository is reported until the suggested repair has run, and a stale lock does not block that repair', async () => {
     const repository = join(folder, 'target/volumes/files');
     const problems = async () =>
       (await clientOf(manager).get<Problem[]>('/swarm/problems')).filter(
@@ -236,7 +236,7 @@ describe('lab: backups of volumes', () => {
     damagePacks(repository, 100_000);
     await assert.rejects(
       shoal('volume', 'restore', 'files', '--force'),
-      /video: .*Nothing was replaced. Restore another snapshot of "shoal volume snapshots files"/,
+      /video: .*Nothing was replaced. Restore another snapshot listed by "shoal volume snapshots files"/,
     );
     assert.match((await problems())[0]?.Cause ?? '', /is damaged.*video/);
     await shoal('swarm', 'update', '--backup-check', '* * * * * *');
@@ -257,7 +257,7 @@ describe('lab: backups of volumes', () => {
     assert.deepEqual([await problems(), (await snapshots('files')).length], [[], 1]);
   });
 
-  it('saves the output of a dump command only when it succeeds, and restores it only beside the data', async () => {
+  it('a dump is saved only when the dump command succeeds, and is restored only beside the existing data', async () => {
     const dumpWith = async (command: string) => {
       await shoal(
         'service',
@@ -287,7 +287,7 @@ describe('lab: backups of volumes', () => {
     assert.equal(read('dumped', 'dump'), 'SUNSET');
   });
 
-  it('tells why a restore to a new name failed', async () => {
+  it('a failed restore to a new volume name reports the reason', async () => {
     const repository = join(folder, 'target/volumes/files');
     await worker.exec(
       'env',
@@ -305,7 +305,7 @@ describe('lab: backups of volumes', () => {
     );
   });
 
-  it('backs up, restores, moves and removes a volume in the dashboard', async function () {
+  it('the dashboard backs up, restores, moves and removes a volume', async function () {
     if (browserMissing()) return this.skip();
     await create(
       manager,
@@ -391,12 +391,12 @@ describe('lab: backups of volumes', () => {
     }
   });
 
-  it('has left the password in no file of the worker and no log', async () => {
+  it('the backup password appears in none of the worker’s files and in no log', async () => {
     const search = `grep -rl ${password} ${worker.dataDir} ${worker.logPath} ${manager.logPath} ${folder} || true`;
     assert.equal((await worker.exec('sh', '-c', search)).stdout, '');
   });
 
-  it('restores and backs up on another node after the owner has died with a lock', async () => {
+  it('another node restores and backs up a volume after its owner died while holding a repository lock', async () => {
     const [files] = await snapshots('files');
     await killPrune(join(folder, 'target/volumes/files'), password, 'h2');
     await worker.powerOff();

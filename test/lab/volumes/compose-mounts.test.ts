@@ -1,4 +1,4 @@
-/** Bind mounts of Compose projects on real engines. The hosts share their files, except for one directory of each. */
+/** Tests bind mounts of Compose projects on real engines. The hosts share their files, except for one private directory each. */
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -19,9 +19,9 @@ describe('lab: mounts of Compose projects', () => {
   let lab: Lab;
   let h1: LabHost;
   let h2: LabHost;
-  /** The client and both hosts see the same files here. */
+  /** A directory in which the client and both hosts see the same files. */
   let shared: string;
-  /** The client and each host have files of their own here. */
+  /** A directory in which the client and each host have separate files. */
   let own: string;
 
   const service = (volumes: string[], more = {}) => ({
@@ -32,7 +32,7 @@ describe('lab: mounts of Compose projects', () => {
     ...more,
   });
 
-  /** Returns the directory, whose last part is the project's name. */
+  /** Writes a project and returns its directory. The directory's base name is the project's name. */
   function project(directory: string, services: object, files: Files = {}, volumes = {}): string {
     for (const [name, file] of Object.entries({
       ...files,
@@ -58,14 +58,14 @@ describe('lab: mounts of Compose projects', () => {
     return stderr;
   }
 
-  /** Runs the first command that a refusal names. */
+  /** Runs the first command that a refusal suggests. */
   async function follow(message: string): Promise<void> {
-    // The hosts of the lab have no ssh server.
+    // Replaces ssh with a shell function, because the lab's hosts have no ssh server.
     const script = `ssh() { ${lab.scriptPath} exec "$1" env DOCKER_HOST=unix://${h2.dockerSocket} sh -c "$2"; }; shoal() { ${process.execPath} ${repositoryRoot}/dist/cli/shoal.js "$@"; }; ${/`(.+?)`/.exec(message)![1]}`;
     await run('sh', ['-c', script], { env: { ...lab.environment, SHOAL_HOST: `unix://${h1.shoalSocket}` } });
   }
 
-  /** The name of the node and the output of the script in each task. */
+  /** Runs the script in each task, and returns each node's name with the output. */
   async function inTasks(name: string, script: string, replicas = 1): Promise<string[]> {
     const nodes = await nodesSeenBy(h1);
     const outputs = (await waitForRunning(h1, name, replicas)).map(async ({ NodeID, Status }) => {
@@ -89,7 +89,7 @@ describe('lab: mounts of Compose projects', () => {
 
   after(() => lab?.down());
 
-  it('sends files and small read-only directories along, with their modes and without the image’s files', async () => {
+  it('files and small read-only directories are sent to the nodes, keep their modes, and hide the image’s files', async () => {
     const volumes = [
       './run $$1.sh:/run.sh',
       './conf:/etc/conf:ro',
@@ -122,12 +122,12 @@ describe('lab: mounts of Compose projects', () => {
     ]);
     for (const name of ['other.conf', 'conf']) fs.rmSync(join(directory, name), { recursive: true });
     assert.equal(
-      (await refusal(directory)).match(/was sent along by the last deploy, but is missing/g)?.length,
+      (await refusal(directory)).match(/was sent with the last deploy, but is missing/g)?.length,
       2,
     );
   });
 
-  it('makes one volume of a missing directory for all its services, and finds it from another directory', async () => {
+  it('a missing directory becomes one shared volume, and a deploy from another directory reuses that volume', async () => {
     const services = {
       app: service(['./data:/data'], { deploy: { replicas: 2 } }),
       logs: service(['./data/logs:/logs']),
@@ -141,7 +141,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.match(await up(project(`${own}/elsewhere/fresh`, services)), /Nothing to change/);
   });
 
-  it('stops for data on the client, and starts with it after the import that it names', async () => {
+  it('a deploy is refused while the data is on the client, and succeeds with that data after the suggested import', async () => {
     const services = { app: service(['./app.db:/app.db', './up:/up', './up/new:/new']) };
     const directory = project(`${own}/imported`, services, {
       'app.db': 'SQLite format 3\0',
@@ -157,7 +157,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.match(await up(project(`${own}/elsewhere/imported`, services)), /Nothing to change/);
   });
 
-  it('gets the data of a renamed directory, and gives an imported one back, by the commands that it names', async () => {
+  it('the suggested commands recover the data of a renamed project directory, and undo the import of a directory', async () => {
     const write = (name: string, mode: string, style: string) =>
       project(
         `${own}/${name}`,
@@ -178,7 +178,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.equal(await inTask('after_app', 'cat /db/rows /theme/style'), 'rows\nv2');
   });
 
-  it('uses what docker compose has left on a node, also after down and from another directory', async () => {
+  it('data that docker compose left on a node is reused, even after `down` and from another directory', async () => {
     const services = {
       db: service(['./data:/data', './app.db:/app.db', '/cache']),
       queue: service(['jobs:/jobs'], { deploy: { replicas: 2 } }),
@@ -228,7 +228,7 @@ describe('lab: mounts of Compose projects', () => {
     await check();
   });
 
-  it('backs up, restores and moves directories that are used in place, which a drain leaves', async () => {
+  it('a directory that is used in place on a node can be backed up, restored and moved, but a drain does not move it', async () => {
     const shoal = async (...words: string[]) => Object.values(await h1.shoal(...words)).join('');
     fs.mkdirSync(`${shared}/backups`, { recursive: true });
     await h1.shoalWithInput('RESTIC_PASSWORD=secret', 'secret', 'create', 'backup', '-');
@@ -272,7 +272,7 @@ describe('lab: mounts of Compose projects', () => {
       );
     await untilMissing();
     await waitFor('no old copies', 30_000, async () => (await removals()).length === 0);
-    // The task still has the deleted directory.
+    // The running task still mounts the deleted directory.
     await shoal('volume', 'assign', relative, 'h2', '--empty');
     await waitFor('a task on the new directory', 30_000, () => inTasks('kept_app', 'touch /data/new'));
     await h2.exec('rm', '-r', data);
@@ -304,7 +304,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.equal((await h1.exec('cat', `${data}/file`, `${state}/file`)).stdout, 'three\nthree\n');
   });
 
-  it('runs a service where its absolute path is, or creates the path, and waits for that node', async () => {
+  it('a service runs on the node that has or creates its absolute path, and stays bound to that node while it is down', async () => {
     await h2.exec('sh', '-c', `mkdir ${own}/media && echo film > ${own}/media/film`);
     const directory = project(`${own}/paths`, {
       player: service([`${own}/media:/media`, '/etc/hostname:/host:ro']),

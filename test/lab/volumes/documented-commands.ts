@@ -1,17 +1,18 @@
-/** Runs the commands of the pages about volumes on a host of the lab, so that the tests fail when a page is wrong. */
+/** Runs the commands from the documentation on volumes on a lab host, so that the tests fail when a page is wrong. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type LabHost, repositoryRoot } from '../lab.ts';
 
-const pages = ['docs/volumes.md', 'docs/backups.md', 'docs/restoring.md'];
+const pages = ['docs/getting-started.md', 'docs/guides/restoring.md', 'docs/restoring.md'];
 
 export const documentedTarget = 's3:https://s3.example.com/shoal';
 
 /** The block of commands that contains `text`, with the example's values replaced. */
 export function documented(text: string, values: Readonly<Record<string, string>>): string {
   const page = pages.map((name) => readFileSync(join(repositoryRoot, name), 'utf8')).join('\n');
-  const blocks = (page.match(/(^ {4}.*\n)+/gm) ?? []).filter((block) => block.includes(text));
+  const allBlocks = page.match(/(^ {4}.*\n)+|(?<=^```sh\n)[^`]+/gm) ?? [];
+  const blocks = allBlocks.filter((block) => block.includes(text));
   assert.equal(blocks.length, 1, `${pages.join(', ')} must have one block with "${text}"`);
   let script = blocks[0]!.replace(/^ {4}/gm, '');
   for (const [example, value] of Object.entries(values)) {
@@ -28,7 +29,7 @@ export function homeOf(host: LabHost): string {
   return home;
 }
 
-/** Runs a script that may use `shoal`, and stops at the first error. `programs` come first in its PATH. */
+/** Runs a script that may use `shoal`, and stops at the first error. The directory `programs` comes first in its PATH. */
 export async function runAsRoot(host: LabHost, script: string, programs?: string): Promise<string> {
   const home = homeOf(host);
   const shoal = `#!/bin/sh\nexec ${process.execPath} ${repositoryRoot}/dist/cli/shoal.js -H unix://${host.shoalSocket} "$@"\n`;

@@ -1,4 +1,7 @@
-/** A service that writes numbered lines with its host name to a volume, on lab hosts whose rsync 3.2.7 can be held up at each step of a move. */
+/**
+ * A service that writes numbered lines with its host name to a volume. The lab hosts have an rsync 3.2.7 that can be blocked at
+ * each step of a move.
+ */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -10,7 +13,7 @@ import { type Lab, type LabHost, type ShoaldOptions, waitClosely, waitFor } from
 import { create } from '../requests.ts';
 import { oldestRsyncFolder } from './rsync-versions.ts';
 
-/** It stops only while there is no file `hold`, and its last line is written after the signal. */
+/** The writer's script. On SIGTERM it waits until the file `hold` is gone, and writes one last line before it exits. */
 const writer = `
   next() { echo $(( $(cat /data/log | wc -l) + 1 )) $(hostname) >> /data/log; }
   trap 'while [ -e /data/hold ]; do sleep 0.1; done; next; exit 0' TERM
@@ -78,7 +81,7 @@ export class MovedVolume {
     return (await host.engine('volume', 'ls', '-q')).stdout.split('\n').filter(Boolean).sort();
   }
 
-  /** Makes rsync wait at a step until `release`. */
+  /** Makes rsync block at `step` until release() is called. */
   hold(step: 'prepare' | 'copy' | 'verify'): void {
     rmSync(join(this.#gates, 'reached'), { force: true });
     writeFileSync(join(this.#gates, step), '');
@@ -113,8 +116,8 @@ export class MovedVolume {
   }
 
   /**
-   * Waits until exactly one host has both volumes, no staging volume is left, and the service's only container writes
-   * there. Returns that host and the number of lines, which must have no gap.
+   * Waits until exactly one host has both volumes, no staging volume is left, and the service's only container writes on that
+   * host. Returns the host and the number of lines written, after checking that no line is missing.
    */
   settled(): Promise<{ owner: LabHost; lines: number }> {
     let before: number | undefined;

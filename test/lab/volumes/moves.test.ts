@@ -80,7 +80,7 @@ describe('lab: moving volumes', () => {
     });
   }
 
-  /** Also checks the files that never change. */
+  /** Returns the volumes' owner, and also checks the files that never change. */
   async function owner(): Promise<LabHost> {
     const { owner: host } = await db.settled();
     assert.equal(await db.within(host, listing), expected);
@@ -93,7 +93,7 @@ describe('lab: moving volumes', () => {
     assert.equal(await owner(), host);
   }
 
-  it('moves the volumes of a running task with their owners, links, holes, attributes and labels', async () => {
+  it('a move preserves file owners, links, sparse files, attributes and labels of a running task’s volumes', async () => {
     const [source, target] = [lab.host(2), lab.host(4)];
     const { stdout, stderr } = await shoal('volume', 'move', 'data', target.name);
     assert.equal(stdout, 'Volumes data, extra are now on node h4.\n');
@@ -107,7 +107,7 @@ describe('lab: moving volumes', () => {
     assert.equal(await db.within(source, listing, old), expected);
   });
 
-  it('names a container that writes to the volume, and leaves the task running', async () => {
+  it('a move is refused while another container writes to the volume, and the error names that container', async () => {
     await lab
       .host(4)
       .engine('run', '-d', '--name', 'intruder', '--network', 'none', '-v', 'data:/data', ...idle);
@@ -119,7 +119,7 @@ describe('lab: moving volumes', () => {
     assert.equal(await owner(), lab.host(4));
   });
 
-  it('starts the task on the source again when the move is cancelled', async () => {
+  it('a cancelled move restarts the task on the source node', async () => {
     db.hold('verify');
     await shoal('volume', 'move', '--detach', 'data', 'h5');
     await db.held();
@@ -128,7 +128,7 @@ describe('lab: moving volumes', () => {
     assert.equal(await owner(), lab.host(4));
   });
 
-  /** Starts a move and returns when it waits at `step`. The result lets it continue. */
+  /** Starts a move, and resolves when it is blocked at `step`. The returned function lets the move continue. */
   async function holdAt(
     step: ReplaceStep,
     source: LabHost,
@@ -139,7 +139,7 @@ describe('lab: moving volumes', () => {
     await clientOf(db.observer).post('/swarm/volumes/data/move', { Node: target.name });
     if (step !== 'stop') await db.held();
     if (step === 'activate') {
-      // A mount point can't be renamed.
+      // Blocks the activation by making the staging directory a mount point, which can't be renamed.
       const staged = `${db.volumesOn(target)}/shoal-staging-*-${(await db.inspect('extra')).ID}/_data`;
       await target.exec('sh', '-ec', `mount --bind ${staged} ${staged}`);
       db.release();
@@ -186,7 +186,7 @@ describe('lab: moving volumes', () => {
   }
 
   for (const [fault, step] of interruptions) {
-    it(`has one complete owner and a running service after ${fault} at the step ${step}`, async () => {
+    it(`after ${fault} at the step ${step}, exactly one node has the complete data and the service runs`, async () => {
       // The workers' disks are in memory, and would be empty after a power cut.
       const pair = fault.includes('power') ? [lab.host(2), lab.host(3)] : [lab.host(4), lab.host(5)];
       db.observer = lab.host(1);
@@ -209,7 +209,7 @@ describe('lab: moving volumes', () => {
     });
   }
 
-  it('exports only a consistent copy, unless asked for a live one', async () => {
+  it('an export is allowed only when the copy is consistent, unless a live copy is requested', async () => {
     await assert.rejects(
       shoal('volume', 'export', 'data', join(folder, 'no.tar')),
       /Add --stop .* or --live/,
@@ -220,14 +220,14 @@ describe('lab: moving volumes', () => {
     await owner();
   });
 
-  it('imports a directory under a new name, which a service then finds', async () => {
+  it('a service can use a directory that was imported as a new volume', async () => {
     await shell('shoal volume import --node h3 seeded copy');
     assert.equal(await db.within(lab.host(3), listing, 'seeded'), expected);
     const { Node, State } = await db.inspect('seeded');
     assert.deepEqual([Node, State], ['h3', 'ready']);
   });
 
-  it('replaces data only with --force and a complete archive, and can go back to the old copy', async () => {
+  it('an import replaces data only with --force and a complete archive, and the old copy can be brought back', async () => {
     await moveTo(lab.host(3));
     const { Generation } = await db.inspect();
     await assert.rejects(shell('shoal volume import data data.tar.gz'), /Add --force/);
@@ -258,7 +258,7 @@ describe('lab: moving volumes', () => {
     assert.equal(await db.within(await owner(), 'cat later'), 'mine\n');
   });
 
-  it('drains a node after moving its volumes to nodes that can run their services', async () => {
+  it('drain --move-volumes moves each volume to a node that can run the volume’s service', async () => {
     await shoal('service', 'update', '--detach', '--constraint-add', 'node.role==manager', 'db');
     await shoal('node', 'update', '--availability', 'pause', 'h1');
     await shoal('node', 'drain', '--move-volumes', '--wait', 'h3');

@@ -1,4 +1,4 @@
-/** A real PostgreSQL without labels keeps every acknowledged row, and nodes protect volumes from other writers. */
+/** Tests that a real PostgreSQL without labels keeps every acknowledged row, and that nodes protect volumes from other writers. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
@@ -20,12 +20,12 @@ volumes: {data: }
 networks: {back: {external: true}}
 `;
 
-/** Prints the number of each row that the server has acknowledged. It also fills an empty database without complaint. */
+/** A script that prints the number of each row that the server has acknowledged. It would also fill an empty database without an error. */
 const writer = `i=0; while :; do i=$((i + 1))
   timeout 2 psql -qh db -c "create table if not exists acked (id int); insert into acked values ($i)" 2>/dev/null && echo $i
   sleep 0.1; done`;
 
-/** Logs its start and end in its volume, and stops only when the test lets it. */
+/** A script that logs its start and exit in its volume, and stops only when the test allows it. */
 const slowToStop = `
 services:
   db:
@@ -53,7 +53,7 @@ async function markerPath(host: LabHost, volume: string): Promise<string> {
 
 describe('lab: volumes stay with their tasks', () => {
   let lab: Lab;
-  /** The database's first host, and another one, which runs the client and is never disturbed. */
+  /** The database's first host, and a second host that runs the client and never has a fault. */
   let owner: LabHost;
   let client: LabHost;
 
@@ -65,7 +65,7 @@ describe('lab: volumes stay with their tasks', () => {
     return lab.hosts.find(({ name }) => name === node?.Description.Hostname)!;
   }
 
-  /** The service's one running task, once that is not `before`. */
+  /** Waits until the service's only running task is not `before`, and returns that task. */
   function running(service: string, before?: ListedTask): Promise<ListedTask> {
     return waitFor(`a new task of ${service}`, 60_000, async () => {
       const [task] = await waitForRunning(client, service, 1);
@@ -97,7 +97,7 @@ describe('lab: volumes stay with their tasks', () => {
 
   after(() => lab?.down());
 
-  describe('PostgreSQL without labels keeps every acknowledged row', () => {
+  describe('PostgreSQL without labels', () => {
     let writerId: string;
     let db: ListedTask;
 
@@ -145,21 +145,21 @@ describe('lab: volumes stay with their tasks', () => {
 
     after(() => client?.shoal('service', 'rm', 'writer', 'load', 'shop_db'));
 
-    it('through three forced updates', async () => {
+    it('keeps every acknowledged row through three forced updates', async () => {
       for (let round = 0; round < 3; round++) {
         await update();
         await hasAllRows('new task');
       }
     });
 
-    // The longer ones outlast the agent's session and the time that a silent daemon gets.
+    // The longer faults outlast the agent's session and the grace period for a silent daemon.
     for (const [fault, cure, seconds] of [
       ['partition', 'heal', 5],
       ['freeze', 'thaw', 5],
       ['partition', 'heal', 25],
       ['freeze', 'thaw', 10],
     ] as const) {
-      it(`through a ${fault} of ${seconds} s, without a restart`, async () => {
+      it(`keeps every acknowledged row through a ${fault} of ${seconds} s, without a restart`, async () => {
         await lab.script(fault, owner.name);
         try {
           await sleep(seconds * 1000);
@@ -175,7 +175,7 @@ describe('lab: volumes stay with their tasks', () => {
       });
     }
 
-    it('through a forced update and a new image while other nodes are emptier', async () => {
+    it('keeps every acknowledged row through a forced update and a new image while other nodes have fewer tasks', async () => {
       await create(
         client,
         'load',
@@ -192,7 +192,7 @@ describe('lab: volumes stay with their tasks', () => {
       await hasAllRows('new task');
     });
 
-    it('through docker kill, after which the old container can’t be started', async () => {
+    it('keeps every acknowledged row through docker kill, and the old container can’t be started afterwards', async () => {
       const old = containerOf(db);
       await owner.engine('kill', old);
       await hasAllRows('new task');
@@ -201,7 +201,7 @@ describe('lab: volumes stay with their tasks', () => {
       await owner.engine('cp', `${old}:/etc/passwd`, '-');
     });
 
-    it('through a drain, during which it waits and says why', async () => {
+    it('keeps every acknowledged row through a drain, while its task waits and shows the reason', async () => {
       await client.shoal('node', 'update', '--availability', 'drain', owner.name);
       await waitForReason(client, 'shop_db', /volume shop_data is on node h\d, which is drained/);
       await waitFor(
@@ -213,7 +213,7 @@ describe('lab: volumes stay with their tasks', () => {
       await hasAllRows('new task');
     });
 
-    it('through scaling to 0 and back', async () => {
+    it('keeps every acknowledged row through scaling to 0 and back', async () => {
       await client.shoal('service', 'scale', '--detach', 'shop_db=0');
       await waitFor(
         'all tasks to be removed',
@@ -224,7 +224,7 @@ describe('lab: volumes stay with their tasks', () => {
       await hasAllRows('new task');
     });
 
-    it('through a reboot, after which the old container can’t be started', async () => {
+    it('keeps every acknowledged row through a reboot, and the old container can’t be started afterwards', async () => {
       const old = containerOf(db);
       await owner.killShoald('SIGTERM');
       await lab.script('stop', owner.name);
@@ -235,13 +235,13 @@ describe('lab: volumes stay with their tasks', () => {
       await assert.rejects(owner.engine('start', old), /task-has-ended/);
     });
 
-    it('through stack rm and a new deploy', async () => {
+    it('keeps every acknowledged row through stack rm and a new deploy', async () => {
       await client.shoal('stack', 'rm', 'shop');
       await deploy('shop', shop('postgres:next', 'start-first'));
       await hasAllRows('new task');
     });
 
-    it('through a start-first update, whose servers don’t overlap', async () => {
+    it('keeps every acknowledged row through a start-first update, and two servers never run at once', async () => {
       const old = containerOf(db);
       await update();
       await hasAllRows('new task');
@@ -251,15 +251,15 @@ describe('lab: volumes stay with their tasks', () => {
     });
   });
 
-  it('runs services that share a volume on one node', async () => {
+  it('services that share a volume run on the same node', async () => {
     await deploy('files', sharing);
     assert.equal((await running('files_web')).NodeID, (await running('files_worker')).NodeID);
     await client.shoal('stack', 'rm', 'files');
-    // The node is still removing the tasks' containers.
+    // `volume rm` must succeed even though the node is still removing the tasks' containers.
     await client.shoal('volume', 'rm', 'files_uploads');
   });
 
-  it('starts a stack that is deployed again only after the removed one has stopped', async () => {
+  it('a redeployed stack starts only after the removed stack’s tasks have stopped', async () => {
     await deploy('slow', slowToStop);
     const old = await running('slow_db');
     await client.shoal('stack', 'rm', 'slow');
@@ -274,7 +274,7 @@ describe('lab: volumes stay with their tasks', () => {
     );
   });
 
-  it('stops the container of an ended task without volumes when somebody starts it', async () => {
+  it('the container of a finished task without volumes is stopped when somebody starts it again', async () => {
     await create(client, 'plain', ...quickRestart, '--constraint', `node.hostname==${client.name}`, ...idle);
     const old = await running('plain');
     await client.engine('stop', containerOf(old));
@@ -288,7 +288,7 @@ describe('lab: volumes stay with their tasks', () => {
     assert.equal((await running('plain')).ID, next.ID);
   });
 
-  it('starts no task on a volume that was removed or created again, until the user accepts it', async () => {
+  it('no task starts on a volume that was removed or recreated until the user runs `volume assign`', async () => {
     await create(client, 'notes', '--mount', 'type=volume,source=notes,target=/data', ...idle);
     const host = await hostOf(await running('notes'));
     await client.shoal('service', 'scale', '--detach', 'notes=0');
@@ -302,12 +302,12 @@ describe('lab: volumes stay with their tasks', () => {
     assert.equal(await hostOf(await running('notes')), host);
   });
 
-  it('rejects a task on the node when the volume was exchanged without an event', async () => {
+  it('the node rejects a task when the volume was swapped without an engine event', async () => {
     const task = await running('notes');
     const host = await hostOf(task);
     const marker = await markerPath(host, 'notes');
     assert.equal(JSON.parse((await host.exec('cat', marker)).stdout).Generation, 2);
-    // The node sends its inventory before it responds with the size.
+    // Requesting the size also refreshes the volume's state, because the node sends its inventory before it responds.
     assert.match(
       (await client.shoal('volume', 'inspect', '--pretty', 'notes')).stdout,
       /last changed.*current/,
@@ -322,7 +322,7 @@ describe('lab: volumes stay with their tasks', () => {
     assert.equal(rejected.Status.State, 'rejected');
   });
 
-  it('adopts and marks the volume of a running task without a restart', async () => {
+  it('a running task’s volume gets an owner and a marker file without a restart when sticky=false is removed', async () => {
     const mount = ['--mount', 'type=volume,source=cache,target=/data'];
     await create(client, 'cache', '--label', 'shoal.volume.sticky=false', ...mount, ...idle);
     const task = await running('cache');
@@ -334,7 +334,7 @@ describe('lab: volumes stay with their tasks', () => {
     assert.equal((await running('cache')).ID, task.ID);
   });
 
-  it('finds the only node that has the image, and leaves no volume on the others', async () => {
+  it('a task ends up on the only node that has its image, and leaves no volume on the other nodes', async () => {
     const only = lab.hosts.find((host) => host !== owner && host !== client)!;
     const image = 'localhost:1/rare:1';
     await only.engine('tag', 'busybox:lab', image);
@@ -347,7 +347,7 @@ describe('lab: volumes stay with their tasks', () => {
     assert.deepEqual(await hostsWith('rare'), [only.name]);
   });
 
-  it('does not tie a service to the node on which its program could not be started', async () => {
+  it('a service is not bound to a node on which its program failed to start', async () => {
     const flags = ['--restart-condition', 'none', '--mount', 'type=volume,source=fresh,target=/data'];
     await create(
       client,

@@ -1,9 +1,9 @@
-/** The oldest rsync that Shoal supports, which deploy/setup.sh unpacks. The installed rsync is the newest that tests run. */
+/** Locates the oldest rsync that Shoal supports, which deploy/setup.sh unpacks. Tests use the installed rsync as the newest. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';
 
-/** A folder for the beginning of a PATH, with rsync 3.2.7. */
+/** A folder with rsync 3.2.7, to be put first in a PATH. */
 export const oldestRsyncFolder = join(repositoryRoot, 'deploy/engine/rsync/usr/bin');
 
 export const isOldestRsyncMissing = () => !existsSync(join(oldestRsyncFolder, 'rsync'));

@@ -1,4 +1,4 @@
-/** SeaweedFS as an S3 server on the lab's switch, where only the lab's hosts reach it. It ends with the lab. */
+/** Runs SeaweedFS as an S3 server on the lab's switch, where only the lab's hosts reach it. It exits with the lab. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { condaPrograms } from '../../conda-programs.ts';
@@ -25,7 +25,8 @@ export async function startS3Server(lab: Lab): Promise<S3Server> {
     `-dir=. -ip=${address} -ip.bind=${address} -master.telemetry=false -master.volumeSizeLimitMB=256 -volume.max=32`,
     '-s3 -s3.config=s3.json -s3.localSocket=s3.sock -filer.localSocket=filer.sock',
   ];
-  // It leaves sockets in /tmp, so it gets its own. The program is opened first, because the checkout may be in /tmp.
+  // SeaweedFS leaves sockets in /tmp, so it gets a private /tmp. The program is opened first, because the checkout may be in
+  // /tmp.
   const start = `cd ${folder}; exec 5<${join(condaPrograms, 'weed')}; mount -t tmpfs tmpfs /tmp
     /proc/self/fd/5 server ${flags.join(' ')} </dev/null >log 2>&1 &`;
   await lab.script('exec', 'sw', 'unshare', '--mount', 'sh', '-ec', start);

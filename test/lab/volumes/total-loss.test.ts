@@ -1,8 +1,8 @@
 /**
- * PostgreSQL is backed up under load, and each backup must restore with correct balances. Then all machines are lost, and
- * new ones get the cluster and its data back by the commands of docs/restoring.md. The old machines have restic from Debian.
- * There a dump is loaded, also after the database's node is lost.
- * With `--all`, the target is an S3 server and the new machines have a newer restic; otherwise it is a shared directory.
+ * PostgreSQL is backed up under load, and each backup must restore with correct balances. Then all machines are lost, and new
+ * machines get the cluster and its data back with the commands of docs/guides/restoring.md. The old machines use Debian's restic,
+ * and also load a dump, even after the database's node is lost. With `--all`, the target is an S3 server and the new machines
+ * have a newer restic; otherwise the target is a shared directory.
  */
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, rmSync, statSync } from 'node:fs';
@@ -42,7 +42,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
   const query = async (host: LabHost, container: string, sql: string) =>
     (await host.engine('exec', container, 'psql', '-h', '127.0.0.1', '-Atc', sql)).stdout.trim();
 
-  /** Returns the number of transactions. */
+  /** Checks that the balances agree, and returns the number of transactions. */
   async function checkBalances(host: LabHost, container: string): Promise<number> {
     const row = await waitFor('the database to recover', 90_000, () => query(host, container, totals));
     const [accounts, tellers, branches, history, count] = row.split('|');
@@ -90,7 +90,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
 
   after(() => lab?.down());
 
-  it(`restores ${rounds} of ${rounds} backups with correct balances, taken under pgbench with forced checkpoints`, async () => {
+  it(`${rounds} of ${rounds} backups taken under pgbench with forced checkpoints restore with correct balances`, async () => {
     const [manager, owner] = [lab.host(1), lab.host(2)];
     const container = await databaseContainer(manager);
     const checkpoints = 'while :; do echo "checkpoint; select pg_sleep(0.1);"; done | psql -q';
@@ -129,12 +129,12 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
       console.log(`      ${stdout.trim()} ${transactionsSaved} transactions`);
       assert.ok(transactionsSaved >= before, `${transactionsSaved} of ${before} transactions`);
     }
-    // The load has lasted, on the same connections and in the same container.
+    // The load must have run throughout, on the same connections and in the same container.
     await owner.engine('exec', container, 'test', '!', '-e', '/tmp/ended');
     assert.equal(await databaseContainer(manager), container);
   });
 
-  it('gets the cluster and the data back on new machines', async () => {
+  it('the cluster and its data are restored on new machines', async () => {
     const [first, second] = [lab.host(3), lab.host(4)];
     await lab.host(1).shoal('backup', 'upload');
     copyFileSync(join(homeOf(lab.host(1)), 'backup.env'), join(homeOf(first), 'backup.env'));
@@ -156,7 +156,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
     assert.equal(await checkBalances(second, await databaseContainer(first)), transactionsSaved);
   });
 
-  it('reports wrong keys as an error, and not as a target without backups', async () => {
+  it('wrong keys are reported as an error, not as a target without backups', async () => {
     const variable = usesS3 ? 'AWS_SECRET_ACCESS_KEY' : 'RESTIC_PASSWORD';
     const list = `sed 's/^${variable}=/&wrong/' backup.env >wrong.env; shoal backup snapshots --target ${target} --env-file wrong.env`;
     for (const programs of new Set([undefined, newerPrograms])) {
@@ -170,7 +170,7 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
     }
   });
 
-  it('restores the volume with restic alone, with the owner and the mode of its directory', async () => {
+  it('restic alone restores the volume, including the owner and the mode of its directory', async () => {
     const host = lab.host(3);
     await runAsRoot(host, documented('restic --repo', { [documentedTarget]: target }));
     const { uid, gid, mode } = statSync(join(homeOf(host), 'restored/_data'));
@@ -212,16 +212,16 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
       await shoal('volume', 'backup', '--quiet', 'shop_db');
     });
 
-    it('serves the former data again after a load has failed', async () => {
+    it('the database serves its former data again when loading the dump fails', async () => {
       await loadWith('psql -h db -v ON_ERROR_STOP=1 missing');
       await assert.rejects(
-        runAsRoot(lab.host(3), documented('restore shop_db --force', {})),
+        runAsRoot(lab.host(3), documented('volume snapshots shop_db', {})),
         /load command exited with status 2: .*database "missing" does not exist\. Nothing was replaced/,
       );
       assert.equal(await checkBalances(lab.host(4), await databaseContainer(lab.host(3))), transactionsSaved);
     });
 
-    it('lets no client in before the dump is loaded, when the node is lost and the leader is killed during the load', async () => {
+    it('the database accepts no client until the dump is loaded, even when its node and the leader fail during the load', async () => {
       const host = lab.host(3);
       await host.shoalWithInput('create table unfinished ()', 'secret', 'create', 'first.sql', '-');
       await lab.host(4).powerOff();

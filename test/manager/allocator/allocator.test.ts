@@ -24,10 +24,10 @@ const waitingStatus = {
   Message: 'created',
 } as const;
 
-/** Names resolve to the tasks themselves: the only addresses are theirs. */
+/** With dnsrr the service has no virtual address, so only its tasks get addresses. */
 const withoutVip = { EndpointSpec: { Mode: 'dnsrr' } } as const;
 
-/** A network `net` with the given subnets, or one of the pool, and a service `web` on it. */
+/** Creates the network `net` with the given subnets (or one from the default address pool), and the service `web` on it. */
 function onNetwork(configs: IPAMConfig[] = [{ Subnet: '10.9.0.0/29' }], at = now): World {
   const world = new World();
   world.apply([{ op: 'create', kind: 'cluster', object: makeCluster() }]);
@@ -77,7 +77,7 @@ function networkOf(world: World, id: string): Network {
 }
 
 describe('allocator: networks', () => {
-  it('take the next subnet of the pool, with its gateway', () => {
+  it('get the next subnet of the default address pool, and a gateway', () => {
     const world = onNetwork([]);
     assert.deepEqual(networkOf(world, 'net').IPAMOptions, {
       Driver: { Name: 'default' },
@@ -98,7 +98,7 @@ describe('allocator: networks', () => {
     );
   });
 
-  it('get a gateway when the client gave none, and it is not assigned to a task', () => {
+  it('get a gateway when the client gave none, and no task gets the gateway’s address', () => {
     const world = new World();
     const Configs = [{ Subnet: '10.9.0.0/29' }];
     const network = makeNetwork('net', { IPAMOptions: { Configs } });
@@ -127,7 +127,7 @@ describe('allocator: networks', () => {
     assert.equal(networkOf(world, 'b').IPAMOptions.Configs[0]?.Subnet, '10.57.3.0/24');
   });
 
-  it('keep the subnet that was requested', () => {
+  it('keep the subnet that the client requested', () => {
     const configs = [{ Subnet: '192.168.5.0/24', Gateway: '192.168.5.254', IPRange: '192.168.5.128/25' }];
     const world = onNetwork(configs);
     assert.deepEqual(networkOf(world, 'net').IPAMOptions.Configs, configs);
@@ -135,7 +135,7 @@ describe('allocator: networks', () => {
     assert.equal(addressOf(world.task('t1')), '192.168.5.128/24');
   });
 
-  it('wait when the pool is exhausted, and their tasks show the reason', () => {
+  it('wait for a subnet when the default address pool is exhausted, and their tasks show the reason', () => {
     const world = new World();
     world.apply([
       { op: 'create', kind: 'cluster', object: makeCluster({ DefaultAddrPool: ['10.7.0.0/24'] }) },
@@ -157,7 +157,7 @@ describe('allocator: networks', () => {
     assert.equal(world.task('t1').Status.Err, undefined);
   });
 
-  it('conflicts are described for users', () => {
+  it('a conflict between subnets is reported with a readable message', () => {
     const world = onNetwork();
     const spec = makeNetwork('b', { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/16' }] } }).Spec;
     assert.equal(
@@ -169,7 +169,7 @@ describe('allocator: networks', () => {
 });
 
 describe('allocator: addresses', () => {
-  it('are part of the entry that creates the task, ascending, with aliases', () => {
+  it('are assigned in ascending order, together with aliases, in the log entry that creates the task', () => {
     const world = onNetwork();
     propose(world, creations(['t1', 't2']));
     assert.deepEqual(world.task('t1').NetworksAttachments, [
@@ -179,7 +179,7 @@ describe('allocator: addresses', () => {
     assert.deepEqual(world.task('t1').Status, waitingStatus);
   });
 
-  it('are also assigned when network, service and task are created in one entry', () => {
+  it('are also assigned when one log entry creates the network, the service and the task', () => {
     const world = new World();
     const spec = makeSpec({ ...withoutVip, TaskTemplate: { Networks: [{ Target: 'net' }] } });
     propose(world, [
@@ -191,7 +191,7 @@ describe('allocator: addresses', () => {
     assert.equal(addressOf(world.task('t1')), '10.57.0.2/24');
   });
 
-  it('are not reused soon after their release while others are free', () => {
+  it('are not reused soon after their release while other addresses are free', () => {
     const world = onNetwork();
     propose(world, creations(['t1', 't2']));
     end(world, 't1');
@@ -204,7 +204,7 @@ describe('allocator: addresses', () => {
     assert.equal(addressOf(world.task('t7')), '10.9.0.3/29');
   });
 
-  it('keep ascending after released ones may be reused', () => {
+  it('are still assigned in ascending order after the cooldown of a released address has passed', () => {
     const world = onNetwork();
     propose(world, creations(['t1', 't2']));
     end(world, 't2');
@@ -212,7 +212,7 @@ describe('allocator: addresses', () => {
     assert.equal(addressOf(world.task('t3')), '10.9.0.4/29');
   });
 
-  it('when all were used, those that were released longest ago come first', () => {
+  it('are reused in the order of their release once every address has been used', () => {
     const world = onNetwork();
     propose(world, creations(['t1', 't2', 't3', 't4', 't5']));
     end(world, 't2');
@@ -224,7 +224,7 @@ describe('allocator: addresses', () => {
     );
   });
 
-  it('are exhausted: the task waits with the reason, and gets the next released one', () => {
+  it('a task waits with a reason while no address is free, and gets the next address that is released', () => {
     const world = onNetwork();
     propose(world, creations(['t1', 't2', 't3', 't4', 't5', 't6', 't7']));
     assert.deepEqual(world.task('t6').NetworksAttachments?.[0]?.Addresses, []);
@@ -240,7 +240,7 @@ describe('allocator: addresses', () => {
     assert.equal(addressOf(world.task('t7')), undefined);
   });
 
-  it('are not assigned on the engines’ own networks', () => {
+  it('are not assigned on an engine’s predefined networks', () => {
     const world = new World().network('host', 'host').service('web', {
       TaskTemplate: { Networks: [{ Target: 'host' }, { Target: 'bridge' }] },
     });
@@ -260,7 +260,7 @@ describe('allocator: addresses', () => {
     );
   });
 
-  it('the reconciler gets the events that concern it', () => {
+  it('the network reconciler wakes only for events that may let a waiting task get an address', () => {
     const world = onNetwork();
     const reconciler = networkReconciler();
     const keys: string[] = [];
@@ -284,7 +284,7 @@ describe('allocator: addresses', () => {
 });
 
 describe('allocator: services', () => {
-  it('get their endpoint with explicit defaults', () => {
+  it('a new service gets an endpoint in which the default mode and protocol are filled in', () => {
     const world = new World();
     const Ports: PortConfig[] = [{ TargetPort: 80, PublishedPort: 8080, PublishMode: 'host' }];
     const service = makeService('web', makeSpec({ EndpointSpec: { Ports } }));
@@ -309,7 +309,7 @@ describe('allocator: properties', () => {
     },
   );
 
-  it('no address is assigned twice, nor the gateway, the network’s or the broadcast address', () => {
+  it('no address is assigned twice, and the gateway, network and broadcast addresses are never assigned', () => {
     fc.assert(
       fc.property(prefix, steps, (bits, actions) => {
         const world = onNetwork([{ Subnet: `10.9.1.64/${bits}` }]);

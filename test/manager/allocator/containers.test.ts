@@ -1,4 +1,4 @@
-/** Addresses of containers that are no tasks, and of their nodes for them. */
+/** Tests address allocation for standalone containers and for the nodes on which they run. */
 import assert from 'node:assert/strict';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import type { Change } from '../../../manager/model/change.ts';
@@ -53,8 +53,8 @@ function ask(world: World, ...ids: string[]): void {
   }
 }
 
-describe('containers that are no tasks', () => {
-  it('get addresses, as does their node; each is claimed and kept', () => {
+describe('allocator: standalone containers', () => {
+  it('a container and its node each get an address, and both addresses are claimed and stay the same', () => {
     const world = begin([{ Subnet: '10.9.0.0/28' }]);
     ask(world, 'a', 'b');
     const before = addresses(world);
@@ -70,7 +70,7 @@ describe('containers that are no tasks', () => {
     }
   });
 
-  it('show why they have no address', () => {
+  it('a container that gets no address shows the reason', () => {
     const world = begin([{ Subnet: '10.9.0.0/29' }]);
     ask(world, 'a', 'b', 'c', 'd', 'e', 'f', 'g');
     const without = addresses(world).filter(({ Addresses }) => Addresses.length === 0);
@@ -78,7 +78,7 @@ describe('containers that are no tasks', () => {
     for (const { Err } of without) assert.match(Err ?? '', /address/);
   });
 
-  it('release theirs, and the last one its node’s', () => {
+  it('a removed container releases its address, and the last container on a node also releases the node’s address', () => {
     const world = begin([{ Subnet: '10.9.0.0/28' }]);
     ask(world, 'a', 'b');
     ask(world, 'b');

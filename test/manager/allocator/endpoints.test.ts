@@ -17,7 +17,7 @@ import { contains, hostOf, parseAddress, parseSubnet } from '../../../proto/synt
 import { makeCluster, makeNetwork, makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 import { noIds, now, type SpecOver, servedService, World } from '../scheduler/world.ts';
 
-/** A cluster whose changes all pass through the allocator, as those of the API and the reconcilers do. */
+/** A cluster that passes every change through the allocator, as the API and the reconcilers do. */
 class Cluster extends World {
   constructor(networks: Record<string, Partial<NetworkSpec>> = {}) {
     super();
@@ -112,7 +112,7 @@ const vips = (service: Service) => (service.Endpoint.VirtualIPs ?? []).map(({ Ad
 const addresses = (task: Task) => (task.NetworksAttachments ?? []).flatMap((one) => one.Addresses);
 
 describe('allocator: vxlan ids', () => {
-  it('there is one for each IPv4 subnet, ascending; far from those of a Docker Swarm', () => {
+  it('are assigned in ascending order, one per IPv4 subnet, far from the ids that Docker Swarm uses', () => {
     const cluster = new Cluster({ ingress: { Ingress: true }, a: {} });
     const Configs = [{ Subnet: '10.7.0.0/24' }, { Subnet: '10.8.0.0/24' }, { Subnet: 'fd07::/64' }];
     const Options = { 'com.docker.network.driver.mtu': '1400' };
@@ -141,7 +141,7 @@ describe('allocator: vxlan ids', () => {
     assert.deepEqual(vxlanIdsOf(cluster.make('d')), [5700004]);
   });
 
-  it('are added to a network of an earlier version', () => {
+  it('are added to a network that an earlier version created', () => {
     const cluster = new Cluster();
     const Configs = [{ Subnet: '10.3.0.0/24', Gateway: '10.3.0.1' }];
     const old = { ...makeNetwork('old'), IPAMOptions: { Driver: { Name: 'default' }, Configs } };
@@ -155,7 +155,7 @@ describe('allocator: vxlan ids', () => {
 });
 
 describe('allocator: virtual addresses', () => {
-  it('there is one on each network, in the entry that creates the service', () => {
+  it('are assigned on each of a service’s networks, in the log entry that creates the service', () => {
     const cluster = new Cluster({ a: {}, b: {} });
     const service = cluster.serve('web', ['a', 'b']);
     assert.deepEqual(service.Endpoint.VirtualIPs, [
@@ -165,7 +165,7 @@ describe('allocator: virtual addresses', () => {
     assert.deepEqual(vips(cluster.serve('rr', ['a'], { EndpointSpec: { Mode: 'dnsrr' } })), []);
   });
 
-  it('are kept by an update, follow networks and mode, and are not reused soon', () => {
+  it('stay the same in an update, follow changes of the networks and the endpoint mode, and are not reused soon after release', () => {
     const cluster = new Cluster({ a: {}, b: {} });
     cluster.serve('web', ['a']);
     const on = (networks: string[], mode?: 'dnsrr'): SpecOver => ({
@@ -180,7 +180,7 @@ describe('allocator: virtual addresses', () => {
     assert.deepEqual(vips(cluster.serve('last', ['a'])), ['10.57.0.4/24']);
   });
 
-  it('without one, tasks wait with the reason; both get one when an address is released', () => {
+  it('tasks wait with a reason while no virtual address is free, until there are addresses for both the service and its tasks', () => {
     const cluster = new Cluster({ small: { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/30' }] } } });
     cluster.serve('one', ['small']);
     assert.deepEqual(vips(cluster.serve('two', ['small'])), []);
@@ -196,7 +196,7 @@ describe('allocator: virtual addresses', () => {
     assert.match(cluster.task('t1').Status.Err ?? '', /^no free address in network small/);
   });
 
-  it('differ when several services wait for the same network', () => {
+  it('services that wait for the same network get different virtual addresses', () => {
     const cluster = new Cluster();
     cluster.apply([{ op: 'create', kind: 'network', object: makeNetwork('late') }]);
     cluster.serve('a', ['late']);
@@ -214,7 +214,7 @@ describe('allocator: published ports', () => {
   const publish = (...Ports: PortConfig[]): SpecOver => ({ EndpointSpec: { Ports } });
   const published = (service: Service) => service.Endpoint.Ports?.map((port) => port.PublishedPort);
 
-  it('without a number are assigned from 30000, and kept by the service', () => {
+  it('are assigned from 30000 upwards when the spec has no port number, and the service keeps its assigned ports', () => {
     const cluster = new Cluster({ ingress: { Ingress: true } });
     cluster.serve('db', [], publish({ TargetPort: 5432, PublishedPort: 30_001, PublishMode: 'host' }));
     assert.deepEqual(
@@ -229,7 +229,7 @@ describe('allocator: published ports', () => {
     assert.deepEqual(cluster.get('a').Endpoint.Spec.Ports?.[0]?.PublishedPort, undefined);
   });
 
-  it('without a number are assigned by the thousand, and each candidate is examined once', () => {
+  it('thousands of ports can be assigned, and each candidate number is examined only once', () => {
     const cluster = new Cluster({ ingress: { Ingress: true } });
     const many = Array.from({ length: 3_000 }, (_, at): PortConfig => ({ TargetPort: at + 1 }));
     const before = process.cpuUsage();
@@ -239,7 +239,7 @@ describe('allocator: published ports', () => {
     assert.ok(user < 2e6, `${user} µs`);
   });
 
-  it('add the ingress network: an address for the service and for each task, before its others', () => {
+  it('a service that publishes a port is attached to the ingress network before its other networks, and so are its tasks', () => {
     const cluster = new Cluster({ ingress: { Ingress: true }, a: {} });
     const service = cluster.serve('web', ['a'], publish({ TargetPort: 80, PublishedPort: 8080 }));
     assert.deepEqual(service.Endpoint.VirtualIPs, [
@@ -253,13 +253,13 @@ describe('allocator: published ports', () => {
     ]);
   });
 
-  it('do not add it in host mode', () => {
+  it('a port in host mode does not attach its service to the ingress network', () => {
     const cluster = new Cluster({ ingress: { Ingress: true } });
     const service = cluster.serve('web', [], publish({ TargetPort: 80, PublishMode: 'host' }));
     assert.deepEqual(vips(service), []);
   });
 
-  it('can’t be assigned twice by two concurrent entries', () => {
+  it('two concurrent log entries can’t assign the same port', () => {
     const cluster = new Cluster({ ingress: { Ingress: true } });
     const spec = (Name: string) => makeSpec({ Name, ...publish({ TargetPort: 80, PublishedPort: 8080 }) });
     const entries = ['a', 'b'].map((id) =>
@@ -274,8 +274,8 @@ describe('allocator: published ports', () => {
   });
 });
 
-describe('allocator: the nodes’ own addresses', () => {
-  it('are assigned once, in the entry that assigns the first task', () => {
+describe('allocator: addresses of nodes on overlay networks', () => {
+  it('a node gets its address once, in the log entry that assigns the first task to the node', () => {
     const cluster = new Cluster({ a: {}, b: {} });
     cluster
       .node('h1')
@@ -295,7 +295,7 @@ describe('allocator: the nodes’ own addresses', () => {
     );
   });
 
-  it('when none is free, the task keeps waiting, and the reason is stored once', () => {
+  it('a task waits when no address is free for its node, and the reason is stored only once', () => {
     const cluster = new Cluster({ small: { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/29' }] } } });
     cluster.node('h1').serve('web', ['small'], { EndpointSpec: { Mode: 'dnsrr' } });
     cluster.tasks('web', ['t1', 't2', 't3', 't4']);
@@ -313,7 +313,7 @@ describe('allocator: the nodes’ own addresses', () => {
     assert.deepEqual([cluster.task('t1').NodeID, cluster.nodeAddresses('h1')], ['h1', ['10.9.0.3/29']]);
   });
 
-  it('are kept while the node fails to program the network, so that its agent goes on trying', () => {
+  it('a node keeps its address while it fails to set up the network, so that its agent keeps retrying', () => {
     const cluster = new Cluster({ a: {} });
     cluster.node('h1').serve('web', ['a'], { EndpointSpec: { Mode: 'dnsrr' } });
     cluster.tasks('web', ['t1']);
@@ -330,7 +330,7 @@ describe('allocator: the nodes’ own addresses', () => {
     assert.deepEqual(addressesWith([]), []);
   });
 
-  it('are released when they have been unused for a while, or the network was removed', () => {
+  it('are released after a period without use, or when the network is removed', () => {
     const cluster = new Cluster({ a: {} });
     cluster.node('h1').serve('web', ['a'], { EndpointSpec: { Mode: 'dnsrr' } });
     cluster.tasks('web', ['t1', 't2']);
@@ -354,7 +354,7 @@ describe('allocator: the nodes’ own addresses', () => {
     assert.deepEqual(cluster.nodeAddresses('h1'), []);
   });
 
-  it('are the same when they are needed again and still free', () => {
+  it('a node that needs an address again gets its previous address if that is still free', () => {
     const cluster = new Cluster({ a: {}, b: {}, six: { IPv6Enabled: true } });
     cluster.node('h1').serve('web', ['a', 'six'], { EndpointSpec: { Mode: 'dnsrr' } });
     const remove = (id: string): Change => ({ op: 'remove', kind: 'task', id: cluster.task(id).ID });
@@ -372,7 +372,7 @@ describe('allocator: the nodes’ own addresses', () => {
     assert.deepEqual([rounds[1], rounds[2]], [rounds[0], rounds[0]]);
   });
 
-  it('on the ingress network every node with a mesh has one as soon as a port is published', () => {
+  it('every node with a routing mesh gets an address on the ingress network as soon as a port is published', () => {
     const cluster = new Cluster({ ingress: { Ingress: true } });
     const stock = { Description: { Engine: { Plugins: [{ Type: 'Network', Name: 'overlay' }] } } };
     cluster.node('d1', stock).node('h1');
@@ -391,7 +391,7 @@ describe('allocator: the nodes’ own addresses', () => {
     assert.deepEqual(cluster.nodeAddresses('d1'), ['10.57.0.3/24']);
   });
 
-  it('are added for tasks that were assigned by an earlier version', () => {
+  it('a node gets an address for tasks that an earlier release assigned to it', () => {
     const cluster = new Cluster({ a: {} });
     cluster.node('h1').serve('web', ['a']);
     cluster.running('web', 'h1', { NetworksAttachments: [{ NetworkID: 'a' as NetworkId, Addresses: [] }] });
@@ -401,7 +401,7 @@ describe('allocator: the nodes’ own addresses', () => {
 });
 
 describe('allocator: IPv6', () => {
-  it('a subnet of the cluster’s own prefix, and an address of each family for task, service and node', () => {
+  it('assigns a subnet from the cluster’s IPv6 prefix, and gives the task, the service and the node both IPv4 and IPv6 addresses', () => {
     const cluster = new Cluster({ six: { IPv6Enabled: true }, other: { IPv6Enabled: true } });
     const [four, six] = cluster.net('six').IPAMOptions.Configs;
     assert.equal(four?.Subnet, '10.57.0.0/24');
@@ -418,7 +418,7 @@ describe('allocator: IPv6', () => {
     assert.deepEqual(cluster.nodeAddresses('h1'), ['10.57.0.4/24', `${local}4/64`]);
   });
 
-  it('subnets in the spec are used unchanged', () => {
+  it('uses the subnets in the spec unchanged', () => {
     const Configs = [{ Subnet: 'fd12:1::/80', Gateway: 'fd12:1::ff', IPRange: 'fd12:1::100/120' }];
     const cluster = new Cluster({ six: { IPv6Enabled: true, IPAMOptions: { Configs } } });
     assert.deepEqual(cluster.net('six').IPAMOptions.Configs, [
@@ -430,14 +430,14 @@ describe('allocator: IPv6', () => {
   });
 });
 
-describe('allocator: nothing is assigned twice', () => {
+describe('allocator: uniqueness', () => {
   const step = fc.record({
     what: fc.constantFrom('service', 'unserve', 'tasks', 'assign', 'end', 'reap', 'network', 'reconcile'),
     which: fc.nat(99),
     minutes: fc.nat(8),
   });
 
-  it('addresses and vxlan ids, after any sequence of events and after a restart', () => {
+  it('never assigns an address or a vxlan id twice, after any sequence of events or a restart', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.boolean(), (steps, isSix) => {
         const small = { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/28' }] }, IPv6Enabled: isSix };

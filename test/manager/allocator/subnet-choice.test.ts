@@ -35,7 +35,7 @@ describe('allocator: the choice of a subnet', () => {
   }
 });
 
-describe('allocator: the networks of hosts', () => {
+describe('allocator: overlaps with the hosts’ own networks', () => {
   const address = (Address: string): HostNetwork => ({ Kind: 'address', Address });
   const route = (Address: string): HostNetwork => ({ Kind: 'route', Address });
   const cases: [string, string, HostNetwork[], string | undefined][] = [

@@ -1,11 +1,11 @@
-/** A fake container engine behind the API: a socket whose responses the test defines. */
+/** A fake container engine for API tests, which listens on a socket and sends the responses that a test defines. */
 import fs from 'node:fs';
 import http from 'node:http';
 import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
 
-/** A server on a unix socket in a directory of its own. */
+/** A server that listens on a unix socket in its own directory. */
 export class FakeEngine {
   readonly socketPath: string;
   readonly #folder: string;
@@ -22,12 +22,12 @@ export class FakeEngine {
     });
   }
 
-  /** An engine that speaks HTTP. */
+  /** Starts an engine that answers HTTP requests with `respond`. */
   static async http(respond: http.RequestListener): Promise<FakeEngine> {
     return FakeEngine.#start(http.createServer(respond));
   }
 
-  /** An engine whose connections the test handles itself. */
+  /** Starts an engine that passes each raw connection to the test. */
   static async raw(admit: (socket: net.Socket) => void): Promise<FakeEngine> {
     return FakeEngine.#start(net.createServer({ allowHalfOpen: true }, admit));
   }
@@ -38,7 +38,7 @@ export class FakeEngine {
     return engine;
   }
 
-  /** Open connections. */
+  /** The number of open connections. */
   get connections(): number {
     return this.#open.size;
   }

@@ -1,4 +1,4 @@
-/** The API responds to every request with a message, changes nothing on errors, and keeps working. */
+/** Tests that the API answers every random request with a message, changes nothing on errors, and keeps working. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { jsonFault } from '../../../manager/api/http/json.ts';
@@ -18,7 +18,7 @@ const writes = [
   ['PUT', '/stacks/shop'],
 ] as const;
 
-/** Keys of the schemas, so that random values reach nested fields. */
+/** Generates keys from the API's schemas, so that random values reach nested fields. */
 const key = fc.oneof(
   fc.string({ maxLength: 6 }),
   fc.constantFrom(
@@ -37,7 +37,7 @@ const { anything } = fc.letrec((tie) => ({
   ),
 }));
 
-describe('api: any body', function () {
+describe('api: fuzzed requests', function () {
   this.timeout(120_000);
   let api: TestApi;
   before(async () => {
@@ -47,7 +47,7 @@ describe('api: any body', function () {
   });
   after(() => api.close());
 
-  it('of random JSON is refused with a message and changes nothing', async () => {
+  it('refuses a body of random JSON with a message, and changes nothing', async () => {
     await fc.assert(
       fc.asyncProperty(fc.constantFrom(...writes), anything, async ([method, url], body) => {
         let changes = 0;
@@ -64,7 +64,7 @@ describe('api: any body', function () {
     );
   });
 
-  it('of random bytes is refused with 400', async () => {
+  it('refuses a body of random bytes with 400', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.constantFrom(...writes),
@@ -78,7 +78,7 @@ describe('api: any body', function () {
     );
   });
 
-  it('with any filter never breaks a list', async () => {
+  it('a list request never crashes, whatever its filter', async () => {
     const lists = ['/services', '/tasks', '/nodes', '/secrets', '/configs', '/networks'];
     const filter = fc.oneof(fc.string(), fc.json({ maxDepth: 3 }));
     await fc.assert(
@@ -91,9 +91,9 @@ describe('api: any body', function () {
   });
 });
 
-describe('api: jsonFault', function () {
+describe('api: jsonFault, which locates syntax errors', function () {
   this.timeout(120_000);
-  it('finds an error exactly when there is one', () => {
+  it('reports an error if and only if the JSON is invalid', () => {
     fc.assert(
       fc.property(
         fc.oneof(

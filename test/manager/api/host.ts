@@ -1,7 +1,4 @@
-/**
- * A host for the API in memory: a store to which proposals are applied in their encoded form, and a client that uses
- * HTTP over a unix socket.
- */
+/** An in-memory host for the API. Its store applies encoded proposals, and its client uses HTTP over a unix socket. */
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
@@ -59,7 +56,7 @@ import { type Clock, type Random, silentLog } from '../../../proto/runtime/runti
 
 const startMs = Date.parse('2026-01-01T00:00:00.000Z');
 
-/** A generator that always gives the same bytes. */
+/** Returns a random generator that always produces the same bytes. */
 function seededRandom(): Random {
   let state = 1n;
   const byte = (): number => {
@@ -110,22 +107,22 @@ export class TestHost implements ApiHost {
   readonly clock = new TestClock();
   readonly random = seededRandom();
   readonly log = silentLog;
-  readonly version = '0.1.0-test';
+  readonly version = '1.0.0-test';
   readonly store = new Store();
   readonly problems = new ProblemList(this.store, this.clock, volumeAdviser);
   readonly usage = new UsageHistory();
   readonly nodeId: NodeId = newId(this.random);
   readonly advertiseAddress = (): string => '10.0.0.1';
-  /** Calls of the host, in order. */
+  /** The calls that the host received, in order. */
   readonly calls: string[] = [];
-  /** The number of read barriers. */
+  /** The number of read barriers that were requested. */
   barriers = 0;
   logLines: LogEntry[] = [];
-  /** The error at the end of the log stream, as from the broker when nodes are missing. */
+  /** If set, the log stream ends with this error, as it does when the broker can't reach some nodes. */
   logFailure: Error | undefined;
   lastLogRequest: LogQuery | undefined;
   engineFacts: EngineFacts | undefined;
-  /** Created with the first blob; TestApi removes it. */
+  /** This folder is created when the first blob is stored, and TestApi removes the folder. */
   readonly blobFolder = path.join(os.tmpdir(), `shoal-blobs-${randomUUID()}`);
   disk: DiskSpace = { totalBytes: 100 * 2 ** 30, freeBytes: 50 * 2 ** 30, freeInodes: Infinity };
   #state: Membership;
@@ -152,9 +149,9 @@ export class TestHost implements ApiHost {
     this.#state = { kind: 'manager', cluster: this.#cluster() };
   }
 
-  /** Nodes whose agents were notified, with the exec session. */
+  /** The nodes whose agents were notified of an exec session, each with the session's id. */
   readonly dispatched: { readonly nodeId: NodeId; readonly execId: string }[] = [];
-  /** The error with which the notification fails. */
+  /** If set, notifying an agent of an exec session fails with this error. */
   unreachable: Error | undefined;
   readonly commands = new ExecSessions({
     clock: this.clock,
@@ -178,7 +175,7 @@ export class TestHost implements ApiHost {
     return Promise.resolve('restored-node');
   }
 
-  /** The result of leaving the cluster. */
+  /** The warnings that the host returns when it leaves the cluster. */
   leftovers: readonly string[] = [];
 
   init(request: SwarmInitRequest): Promise<string> {
@@ -206,17 +203,17 @@ export class TestHost implements ApiHost {
     return Promise.resolve();
   }
 
-  /** The leader's response about any network. */
+  /** The leader's response to the question of which nodes have programmed a network. */
   programmed: ProgrammedResponse = {};
-  /** The response of a node's data plane. */
+  /** Returns the response of a node's data plane to a question. */
   nodeAnswers: (nodeId: NodeId, question: EndpointsQuestion) => EndpointsAnswer = () => ({});
-  /** An error in place of the leader's responses. */
+  /** If set, requests to the leader fail with this error. */
   refusal: ShoalError | undefined;
 
   /** Path of the fake engine's socket. */
   engineSocket: string | undefined;
 
-  /** The result for networks of the cluster that this node's containers join. */
+  /** Answers requests to attach this node's containers to cluster networks. */
   attachContainer: ApiHost['attachContainer'] = (network) =>
     Promise.reject(new ShoalError('failed-precondition', `network ${network}: none between hosts here`));
 
@@ -239,7 +236,7 @@ export class TestHost implements ApiHost {
     this.#beforeCommit.push(action);
   }
 
-  /** Applies changes as the log would, and returns their index. Throws the store's error. */
+  /** Applies changes as one log entry, and returns the entry's index. Throws if the store refuses the entry. */
   apply(changes: readonly Change[], audit: Entry['audit'] = []): number {
     const index = this.store.index + 1;
     const result = this.store.apply(index, encodeEntry({ now: this.clock.now(), changes, audit }));
@@ -340,7 +337,7 @@ export class TestHost implements ApiHost {
   }
 }
 
-/** A ready node. */
+/** Returns a node in the state `ready`. */
 export function testNode(id: NodeId, hostname: string, role: NodeRole): ClusterNode {
   return {
     ...newMeta(id),
@@ -360,7 +357,7 @@ export function testNode(id: NodeId, hostname: string, role: NodeRole): ClusterN
   };
 }
 
-/** A task of a stored service's current revision. */
+/** Returns a task for the current revision of a stored service. */
 export function testTask(host: TestHost, serviceId: string, fields: Partial<Task> = {}): Task {
   const service = host.store.get('service', asId<ServiceId>(serviceId))!;
   return {
@@ -429,7 +426,7 @@ export class TestApi {
     return this.send('PUT', url, JSON.stringify(body));
   }
 
-  /** Sends a body unchanged. */
+  /** Sends a request with the body exactly as given. */
   send(
     method: string,
     url: string,

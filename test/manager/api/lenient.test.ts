@@ -1,4 +1,4 @@
-/** Unusual specs of existing clients, accepted as Docker accepts them, with warnings. */
+/** Tests that unusual specs from existing clients are accepted as in Docker, with warnings. */
 import assert from 'node:assert/strict';
 import { asId, type ServiceId } from '../../../proto/objects/ids.ts';
 import { TestApi } from './host.ts';
@@ -13,7 +13,7 @@ function withTemplate(fields: object): object {
   return { ...web, TaskTemplate: { ...web.TaskTemplate, ...fields } };
 }
 
-describe('api: services as clients send them', () => {
+describe('api: unusual service specs from existing clients', () => {
   let api: TestApi;
   beforeEach(async () => {
     api = await TestApi.start();
@@ -26,7 +26,7 @@ describe('api: services as clients send them', () => {
   };
   const inspect = async (id: string) => (await api.get(`/services/${id}`)).json;
 
-  it('accept fields in any case, as in Docker, and leave the keys of maps unchanged', async () => {
+  it('field names are accepted in any letter case, as in Docker, and map keys stay unchanged', async () => {
     await createOf({ name: 'web', LABELS: { Name: 'x' }, mode: { replicated: { REPLICAS: 3 } }, ...web });
     const { Spec } = await inspect('web');
     assert.deepEqual([Spec.Labels, Spec.Mode], [{ Name: 'x' }, { Replicated: { Replicas: 2 } }]);
@@ -34,7 +34,7 @@ describe('api: services as clients send them', () => {
     assert.match(typo.json.message, /unknown field ServiceSpec\.Mode\.repliccated/);
   });
 
-  it('warn about an obsolete field, and accept the version in an update’s body', async () => {
+  it('an obsolete field causes a warning, and an update may have the version in its body', async () => {
     const EndpointSpec = { ExposedPorts: [{ Protocol: 'tcp', Port: 6379 }] };
     const created = await api.post('/services/create', { ...web, EndpointSpec });
     assert.match(created.json.Warnings[0], /ExposedPorts has no effect/);
@@ -46,7 +46,7 @@ describe('api: services as clients send them', () => {
     assert.match(updated.json.Warnings[0], /ExposedPorts has no effect/);
   });
 
-  it('accept mounts that the engine will refuse, as in Docker, with a warning', async () => {
+  it('mounts that the engine will refuse are accepted, as in Docker, but cause a warning', async () => {
     const Mounts = [
       { Type: 'volume', Target: 'data' },
       { Type: 'bind', Source: 'here', Target: '/x' },
@@ -60,7 +60,7 @@ describe('api: services as clients send them', () => {
     assert.match(created.json.Warnings[1], /rejected.*source must be an absolute path: "here"/);
   });
 
-  it('treat a named resource as one of its kind, as in Docker', async () => {
+  it('a named generic resource means any one resource of its kind, as in Docker', async () => {
     const GenericResources = [{ NamedResourceSpec: { Kind: 'gpu', Value: 'left' } }];
     const created = await api.post(
       '/services/create',
@@ -68,14 +68,14 @@ describe('api: services as clients send them', () => {
     );
     assert.match(
       created.json.Warnings[0],
-      /reserve a number of gpu: the task gets any one of them, not necessarily left/,
+      /reserve an amount of gpu: the task gets any free unit, not necessarily left/,
     );
     assert.deepEqual((await inspect('web')).Spec.TaskTemplate.Resources, {
       Reservations: { GenericResources },
     });
   });
 
-  it('keep networks in the field where the client gave them, and the tasks join them', async () => {
+  it('networks in the deprecated top-level field are returned in that field, and are also used for the tasks', async () => {
     const create = (Name: string) => api.post('/networks/create', { Name, Driver: 'overlay' });
     const [one, two] = [(await create('one')).json.Id, (await create('two')).json.Id];
     const id = await createOf({ ...web, Networks: [{ Target: 'one' }] });

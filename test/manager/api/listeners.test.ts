@@ -1,4 +1,3 @@
-/** The API's listeners. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import fs from 'node:fs';
@@ -29,18 +28,18 @@ describe('api: listen', () => {
   });
   afterEach(() => fs.rmSync(folder, { recursive: true, force: true }));
 
-  it('creates a socket for its group only, and removes it again', async () => {
+  it('creates a socket that only its group can use, and removes it on close', async () => {
     const listener = await open([`unix://${socketPath}`]);
     assert.equal(fs.statSync(socketPath).mode & 0o777, 0o660);
     await listener.close();
     assert.equal(fs.existsSync(socketPath), false);
   });
 
-  it('replaces a stale socket, but no other file', async () => {
+  it('replaces a stale socket file, but no other kind of file', async () => {
     const first = await open([`unix://${socketPath}`]);
     await assert.rejects(open([`unix://${socketPath}`]), /another process listens there/);
     await first.close();
-    // A killed process leaves its socket file behind: simulated here by a hard link.
+    // A hard link simulates the socket file that a killed process leaves behind.
     const dying = net.createServer();
     await new Promise<void>((resolve) => dying.listen(socketPath, resolve));
     fs.linkSync(socketPath, `${socketPath}.kept`);
@@ -53,7 +52,7 @@ describe('api: listen', () => {
     assert.equal(fs.readFileSync(socketPath, 'utf8'), 'precious');
   });
 
-  it('responds to changes in progress before it closes, and refuses later ones', async () => {
+  it('finishes write requests in progress before it closes, and refuses later ones', async () => {
     let answer = (): void => {};
     const api: Api = {
       ...app,
@@ -97,7 +96,7 @@ describe('api: listen', () => {
     await assert.rejects(open(['fd://']), /an address is/);
   });
 
-  it('accepts over TCP only clients with a certificate of its authority', async () => {
+  it('accepts TCP clients only with a certificate from the cluster’s authority', async () => {
     const [root, stranger] = [await makeRoot(), await makeRoot('other')];
     const subject = { nodeId: 'n1', role: 'manager', clusterId: 'c1' } as const;
     const [server, theirs] = [await root.issue(subject), await stranger.issue(subject)];
@@ -120,7 +119,7 @@ describe('api: listen', () => {
     await listener.close();
   });
 
-  it('hijacks a connection over TLS, and ends each direction separately', async () => {
+  it('hijacks a TLS connection, and supports closing one direction at a time', async () => {
     const root = await makeRoot();
     const issued = await root.issue({ nodeId: 'n1', role: 'manager', clusterId: 'c1' });
     const tlsMaterial = { ca: root.pem, cert: issued.certificatePem, key: issued.keyPem };

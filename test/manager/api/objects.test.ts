@@ -1,4 +1,4 @@
-/** Nodes, secrets, configs and networks through the HTTP API. */
+/** Tests nodes, secrets, configs and networks through the HTTP API. */
 import assert from 'node:assert/strict';
 import {
   asId,
@@ -52,7 +52,7 @@ describe('api: nodes', () => {
     assert.deepEqual(shown.Status, { ...worker.Status, Message: 'port 80/tcp is held' });
   });
 
-  it('lists by every filter', async () => {
+  it('supports every list filter', async () => {
     const list = async (value: Record<string, string[]>) => {
       const answer = await api.get(`/nodes?${filters(value)}`);
       assert.equal(answer.status, 200, answer.text);
@@ -72,7 +72,7 @@ describe('api: nodes', () => {
     );
   });
 
-  it('inspects by id, name and self, without internal fields', async () => {
+  it('inspects a node by id, by name or as "self", and omits internal fields', async () => {
     assert.equal((await inspect('w1')).ID, worker.ID);
     assert.equal((await inspect('self')).ID, api.host.nodeId);
     assert.deepEqual(Object.keys(await inspect('w1')).sort(), [
@@ -119,7 +119,7 @@ describe('api: nodes', () => {
     assert.equal((await update('m2', demoted)).status, 200);
   });
 
-  it('removes a node that is down, orphans its tasks, and removes no other node', async () => {
+  it('removes a node that is down and orphans its tasks, but refuses to remove a node that is not down', async () => {
     const created = { Name: 'a', TaskTemplate: { ContainerSpec: { Image: 'a' } } };
     const serviceId = (await api.post('/services/create', created)).json.ID as string;
     const task = testTask(api.host, serviceId, { NodeID: worker.ID });
@@ -159,7 +159,7 @@ for (const kind of ['secret', 'config'] as const) {
     const create = (spec: unknown) => api.post(`/${kind}s/create`, spec);
     const plain = { Name: 'one', Data: base64('hush'), Labels: { a: 'b' } };
 
-    it('creates, lists, inspects and removes', async () => {
+    it('can be created, listed, inspected and removed', async () => {
       const created = await create(plain);
       assert.equal(created.status, 201);
       const shown = (await api.get(`/${kind}s/one`)).json;
@@ -207,7 +207,7 @@ for (const kind of ['secret', 'config'] as const) {
       assert.equal(api.host.store.count(kind), 1);
     });
 
-    it('is checked again as a template when a service uses it', async () => {
+    it('validates templated data again when a service uses the object', async () => {
       const Data = base64('{{.Service.Labels.tier}} {{secret "key"}} {{env "HOME"}}');
       const made = await create({ ...plain, Data, Templating: { Name: 'golang' } });
       assert.equal(made.status, 201, made.text);
@@ -232,7 +232,7 @@ for (const kind of ['secret', 'config'] as const) {
       else assert.match(used.json.message, /config one: the service has no secret with the target "key"/);
     });
 
-    it('accepts new labels and no other change', async () => {
+    it('allows an update to change only the labels', async () => {
       await create(plain);
       const update = async (spec: unknown) => {
         const { Version } = (await api.get(`/${kind}s/one`)).json;
@@ -254,7 +254,7 @@ for (const kind of ['secret', 'config'] as const) {
       assert.equal((await api.post(`/${kind}s/one/update`, plain)).json.message, `invalid ${kind} version`);
     });
 
-    it('can’t be removed while services use it', async () => {
+    it('refuses a removal while services use the object', async () => {
       const ID = (await create(plain)).json.ID as string;
       const reference = { File: { Name: 'f' }, [`${Kind}ID`]: ID, [`${Kind}Name`]: 'one' };
       for (const Name of ['web', 'db']) {
@@ -309,7 +309,7 @@ describe('api: networks', () => {
     assert.equal((await create(withSubnet('three', '10.10.0.0/16'))).status, 201);
   });
 
-  it('creates one from the docker CLI’s request, and shows it in the engine’s format', async () => {
+  it('creates a network from the docker CLI’s request, and shows it in the engine’s format', async () => {
     const created = await create(back);
     assert.equal(created.status, 201, created.text);
     const shown = (await api.get('/networks/back')).json;
@@ -322,13 +322,13 @@ describe('api: networks', () => {
     assert.deepEqual((await api.get('/networks/back')).json, { message: 'network back not found' });
   });
 
-  it('keeps the requested addresses', async () => {
+  it('keeps the address settings that the client requested', async () => {
     const Config = [{ Subnet: '10.9.0.0/24', Gateway: '10.9.0.1', IPRange: '10.9.0.128/25' }];
     await create({ ...back, IPAM: { Config } });
     assert.deepEqual((await api.get('/networks/back')).json.IPAM.Config, Config);
   });
 
-  it('lists the engine’s own beside the cluster’s, with every filter', async () => {
+  it('lists the engine’s networks together with the cluster’s, and supports every filter', async () => {
     await create(back);
     const list = async (value: Record<string, string[]>) =>
       (await api.get(`/networks?${filters(value)}`)).json.map((one: { Name: string }) => one.Name);
@@ -341,7 +341,7 @@ describe('api: networks', () => {
     assert.equal((await api.get(`/networks?${filters({ odd: ['x'] })}`)).status, 400);
   });
 
-  it('creates and removes the ingress network, of which there is only one', async () => {
+  it('creates and removes the ingress network, and allows only one', async () => {
     const ingress = { ...back, Name: 'mesh', Attachable: false, Ingress: true };
     const publish = {
       Name: 'web',
@@ -369,7 +369,7 @@ describe('api: networks', () => {
     assert.equal((await api.delete('/networks/mesh')).status, 204);
   });
 
-  it('shows its services and tasks with ?verbose', async () => {
+  it('shows a network’s services and tasks with ?verbose', async () => {
     await create(back);
     const TaskTemplate = { ContainerSpec: { Image: 'a' }, Networks: [{ Target: 'back' }] };
     await api.post('/services/create', { Name: 'web', TaskTemplate });
@@ -379,7 +379,7 @@ describe('api: networks', () => {
     assert.deepEqual(Services, { web: { VIP: '', Ports: [], LocalLBIndex: 0, Tasks: [] } });
   });
 
-  it('refuses unsupported fields by name', async () => {
+  it('refuses unsupported fields and names them', async () => {
     const bad: [object, RegExp][] = [
       [{ Ingress: true, Attachable: true }, /ingress network cannot be attachable/],
       [{ Options: { 'overlay.knob': '' } }, /driver option "overlay.knob" is not supported/],
@@ -408,7 +408,7 @@ describe('api: networks', () => {
     assert.equal(api.host.store.count('network'), 0);
   });
 
-  it('prunes unused ones', async () => {
+  it('prunes unused networks', async () => {
     await create(back);
     const Id = (await create({ ...back, Name: 'used' })).json.Id as string;
     const TaskTemplate = { ContainerSpec: { Image: 'a' }, Networks: [{ Target: Id }] };

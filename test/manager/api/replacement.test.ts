@@ -1,6 +1,6 @@
-/** Which nodes can replace a manager (`shoal node promote A --demote B`), and the errors for others. */
+/** Tests which nodes can replace a manager (`shoal node promote A --demote B`), and the errors for unsuitable nodes. */
 import assert from 'node:assert/strict';
-import { replacement } from '../../../manager/api/routes/nodes.ts';
+import { replacement } from '../../../manager/api/docker/nodes.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -43,7 +43,7 @@ describe('the replacement of a manager by a worker', () => {
     for (const id of ['w1', 'w2']) add(id);
   });
 
-  it('starts, and the old manager stays one for now', () => {
+  it('leaves the old manager’s role unchanged at the start of the replacement', () => {
     const changes = replace('w1', 'm2');
     assert.equal(store.applyEntry(99, { now: 0, changes }).ok, true);
     assert.equal(node('w1').Spec.Role, 'manager');
@@ -51,7 +51,7 @@ describe('the replacement of a manager by a worker', () => {
     assert.equal(node('m2').Spec.Role, 'manager');
   });
 
-  it('may add a second manager, or replace one that is down', () => {
+  it('is allowed when the old manager is the only manager, or is down', () => {
     store = new Store();
     add('m1', 'reachable');
     add('w1');
@@ -69,19 +69,19 @@ describe('the replacement of a manager by a worker', () => {
     }));
     add('learner', 'unknown');
     refused('m1', 'm1', /the same node/);
-    refused('m1', 'm2', /m1 is a manager already; demote m2 alone/);
-    refused('w1', 'w2', /w2 is not a manager; promote w1 alone/);
+    refused('m1', 'm2', /m1 is a manager already; just demote m2/);
+    refused('w1', 'w2', /w2 is not a manager; just promote w1/);
     refused('gone', 'm1', /gone is down and would not catch up/);
     refused('stock', 'm1', /stock is a Docker Engine, which can only be a worker/);
     refused('w1', 'learner', /learner has no vote yet/);
   });
 
-  it('is refused while another one is in progress', () => {
+  it('is refused while another replacement is in progress', () => {
     store.applyEntry(99, { now: 0, changes: replace('w1', 'm2') });
     refused(
       'w2',
       'm2',
-      /w1 is already replacing it; wait until it has its vote, or cancel that with `shoal node demote w1`/,
+      /w1 is already replacing it; wait until that node can vote, or cancel the replacement with `shoal node demote w1`/,
     );
     assert.equal(replace('w2', 'm1').length, 1);
   });

@@ -1,4 +1,4 @@
-/** The cluster's limit of replicas, for whatever creates or changes a service. */
+/** Tests that the cluster's replica limit applies to every request that creates or changes a service. */
 import assert from 'node:assert/strict';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { newId } from '../../../proto/objects/ids.ts';
@@ -18,7 +18,7 @@ const job = (MaxConcurrent: number, TotalCompletions: number): ServiceMode => ({
   ReplicatedJob: { MaxConcurrent, TotalCompletions },
 });
 
-describe('api: the limit of replicas', () => {
+describe('api: the replica limit', () => {
   let api: TestApi;
   beforeEach(async () => {
     api = await TestApi.start();
@@ -33,7 +33,7 @@ describe('api: the limit of replicas', () => {
     api.host.apply([{ op: 'update', kind: 'cluster', object }]);
   }
 
-  /** As an earlier version did, which had no limit. */
+  /** Stores the spec directly, as an earlier release without the limit would have done. */
   const store = (spec: ReturnType<typeof specOf>): number =>
     api.host.apply(createServiceChanges(spec, 0, () => newId(api.host.random)).changes);
 
@@ -56,14 +56,14 @@ describe('api: the limit of replicas', () => {
     ['replicas by load', replicated(1), { 'shoal.autoscale.max': '101' }, /shoal\.autoscale\.max of 101/],
   ];
   for (const [what, mode, labels, named] of above) {
-    it(`applies to ${what}, of new and existing services`, async () => {
+    it(`applies to ${what} in new and existing services`, async () => {
       assertRefused(await api.post('/services/create', specOf(mode, labels)), named);
       store(specOf(mode.ReplicatedJob ? job(1, 1) : replicated(1)));
       assertRefused(await update(specOf(mode, labels)), named);
     });
   }
 
-  it('applies to stacks, plans and imports, with the position in the file', async () => {
+  it('applies to stacks, plans and imports, and the error includes the position in the file', async () => {
     const spec = specOf(replicated(101), { [stackLabel]: 'shop' });
     const Compiled = { Services: [spec], Networks: [], Secrets: [], Configs: [] };
     const body = {
@@ -79,19 +79,19 @@ describe('api: the limit of replicas', () => {
     assert.equal(api.host.store.count('service'), 0);
   });
 
-  it('accepts a service above it that does not grow', async () => {
+  it('a service that is above the limit can be updated as long as it does not grow', async () => {
     store(specOf(replicated(500)));
     const changed = specOf(replicated(500), { changed: 'yes' });
     assert.equal((await update(changed)).status, 200);
     assertRefused(await update(specOf(replicated(501))), /501 replicas/);
     assert.equal((await update(specOf(replicated(400)))).status, 200);
     assertRefused(await update(specOf(replicated(500))), /500 replicas/);
-    // Back to its earlier 500.
+    // The rollback would return to 500 replicas.
     assertRefused(await update(specOf(replicated(400)), '&rollback=previous'), /500 replicas/);
     assert.equal((await update(specOf(replicated(100)))).status, 200);
   });
 
-  it('applies to the rollback of a stack, as do privileges', async () => {
+  it('a stack rollback is refused when it would exceed the limit or restore privileges that are no longer allowed', async () => {
     const labels = { [stackLabel]: 'shop' };
     const deploy = async (mode: ServiceMode, more = {}) => {
       const Services = [specOf(mode, { ...labels, ...more })];
@@ -113,7 +113,7 @@ describe('api: the limit of replicas', () => {
     }
   });
 
-  it('is that of the cluster’s settings', async () => {
+  it('comes from the cluster’s settings', async () => {
     setLimit(102);
     assert.equal((await api.post('/services/create', specOf(replicated(102)))).status, 201);
   });

@@ -1,4 +1,4 @@
-/** Logs and events: streamed responses. */
+/** Tests the streamed responses for logs and events. */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -7,7 +7,7 @@ import { ApiClient } from '../../../cli/client/api-client.ts';
 import type { LogEntry } from '../../../manager/logs/log-cursor.ts';
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { runProgram } from '../../cli/clusters/daemon.ts';
+import { runShoal } from '../../cli/clusters/daemon.ts';
 import { TestApi, testNode, testTask } from './host.ts';
 
 const service = (tty: boolean) => ({
@@ -30,7 +30,7 @@ function line(stream: 'stdout' | 'stderr', text: string): LogEntry {
   };
 }
 
-/** The frames of a multiplexed stream. */
+/** Splits a multiplexed stream into its frames. */
 function frames(bytes: Buffer): [stream: number, text: string][] {
   const found: [number, string][] = [];
   for (let at = 0; at < bytes.length; ) {
@@ -49,7 +49,7 @@ describe('api: logs', () => {
   });
   afterEach(() => api.close());
 
-  it('distinguishes the streams', async () => {
+  it('distinguishes stdout from stderr', async () => {
     await api.post('/services/create', service(false));
     const answer = await api.get('/services/web/logs?stdout=1&stderr=1');
     assert.equal(answer.headers['content-type'], 'application/vnd.docker.multiplexed-stream');
@@ -61,12 +61,12 @@ describe('api: logs', () => {
     assert.equal(old.headers['content-type'], 'application/vnd.docker.raw-stream');
   });
 
-  it('sends the lines of a terminal unchanged', async () => {
+  it('sends the output of a task with a terminal unchanged', async () => {
     await api.post('/services/create', service(true));
     assert.equal((await api.get('/services/web/logs?stdout=1')).text, 'hello\noh\n');
   });
 
-  it('adds time and origin when requested', async () => {
+  it('adds each line’s timestamp and origin when requested', async () => {
     await api.post('/services/create', service(false));
     const answer = await api.get('/services/web/logs?stdout=1&timestamps=1&details=1');
     assert.equal(
@@ -75,7 +75,7 @@ describe('api: logs', () => {
     );
   });
 
-  it('forwards the query, for a service and for a task', async () => {
+  it('passes the query parameters on, for both service logs and task logs', async () => {
     const id = (await api.post('/services/create', service(false))).json.ID as string;
     await api.get('/services/web/logs?stderr=1&tail=7&since=12.5');
     assert.deepEqual(api.host.lastLogRequest, {
@@ -102,20 +102,14 @@ describe('api: logs', () => {
     assert.match(last[1], /^Error grabbing logs: warning: incomplete log stream.*node n9 is not available/);
   });
 
-  it('sends the code of a failure in a trailer, and the client prints the reason to standard error', async () => {
+  it('sends an error code in an HTTP trailer when the stream fails, and the client prints the reason to standard error', async () => {
     await api.post('/services/create', service(false));
     api.host.logFailure = new ShoalError('no-quorum', 'any text');
     const client = new ApiClient({ kind: 'unix', path: api.socketPath });
     const response = await client.open('GET', '/services/web/logs', { stdout: '1' });
     await once(response.resume(), 'end');
     assert.equal(response.trailers['shoal-error-code'], 'no-quorum');
-    const { status, stderr } = await runProgram('shoal', [
-      '-H',
-      `unix://${api.socketPath}`,
-      'service',
-      'logs',
-      'web',
-    ]);
+    const { status, stderr } = await runShoal(['-H', `unix://${api.socketPath}`, 'service', 'logs', 'web']);
     assert.equal(status, 0);
     assert.match(stderr, /Error grabbing logs: any text/);
   });
@@ -182,7 +176,7 @@ describe('api: events', () => {
     );
   });
 
-  it('sends only requested events', async () => {
+  it('sends only the events that the client requested', async () => {
     const query = `filters=${encodeURIComponent('{"type":["node"],"event":["create"]}')}`;
     const told = await eventsOf(query, 1, async () => {
       await api.post('/services/create', service(false));
@@ -207,7 +201,7 @@ describe('api: events', () => {
     assert.deepEqual([told[0].time, told[0].timeNano], [Math.floor(sinceMs / 1000), sinceMs * 1e6]);
   });
 
-  it('ends at once when only past events are requested, and otherwise at --until', async () => {
+  it('ends the stream at once when only past events are requested, and otherwise at the time of --until', async () => {
     await api.post('/services/create', service(false));
     const now = api.host.clock.now() / 1000;
     const past = await eventsOf(`since=${now - 60}&until=${now}`, 99, () => Promise.resolve());
@@ -240,7 +234,7 @@ describe('api: events', () => {
     assert.deepEqual(await asked({ event: ['update', 'remove'] }), []);
   });
 
-  it('sends a node’s new labels, and no internal fields', async () => {
+  it('a node’s event includes its new labels, but no internal fields', async () => {
     const node = api.host.store.list('node')[0]!;
     const told = await eventsOf('', 1, async () => {
       const merge = (fields: Partial<typeof node>) =>

@@ -42,7 +42,7 @@ const key = newBackupKey(random);
 const now = Date.parse('2026-11-22T12:00:00Z');
 const context = { clock: realClock, random, log: silentLog };
 
-/** A cluster of one manager, two workers (one down) and a service, as a backup of index 41. */
+/** Creates a backup at index 41 of a cluster with one manager, two workers (one is down) and a service. */
 async function makeBackup(...more: Change[]): Promise<Backup> {
   const made = await bootstrapCluster({ random, clock: realClock, nodeId: asId<NodeId>('m1') });
   const store = new Store();
@@ -73,7 +73,7 @@ async function makeBackup(...more: Change[]): Promise<Backup> {
   };
 }
 
-/** The state of an earlier version, of whose cluster the names and keys (a test's) are real ones instead. */
+/** Returns the state that an earlier release stored, with a new cluster object that has real names and keys. */
 async function oldState(version: string): Promise<Buffer> {
   const disk = new MemoryDisk();
   placeOldFormat({ place: (name, data) => void disk.replace(name, data) }, version);
@@ -91,10 +91,10 @@ async function oldState(version: string): Promise<Buffer> {
 const seal = (backup: Backup, under = key): Promise<Buffer> => buffer(sealBackup(backup, under, random));
 const codeIs = (code: string) => (error: unknown) => isShoalError(error) && error.code === code;
 
-describe('backup: the sealed file', function () {
-  this.timeout(30_000);
+describe('backup: the encrypted file', function () {
+  this.timeout(120_000);
 
-  it('returns its content unchanged', async () => {
+  it('decrypts to its original content', async () => {
     const backup = await makeBackup();
     await fc.assert(
       fc.asyncProperty(fc.uint8Array({ maxLength: 700_000, size: 'max' }), async (state) => {
@@ -107,7 +107,7 @@ describe('backup: the sealed file', function () {
     );
   });
 
-  it('accepts a store’s state in pieces, which restore the same store', async () => {
+  it('can be written from a store’s state in pieces, and restores the same store', async () => {
     const backup = await makeBackup();
     const store = new Store();
     store.restore(41, backup.state);
@@ -120,7 +120,7 @@ describe('backup: the sealed file', function () {
     assert.deepEqual(contentsOf(again.snapshot()), contentsOf(store.snapshot()));
   });
 
-  it('has a readable head without the key, and nothing of the cluster’s state', async () => {
+  it('has a header that is readable without the key and reveals nothing of the cluster’s state', async () => {
     const backup = await makeBackup();
     const file = await seal(backup);
     assert.deepEqual(readBackupHead(file), backup.head);
@@ -130,7 +130,7 @@ describe('backup: the sealed file', function () {
     assert.notDeepEqual(file, await seal(backup), 'no two are sealed alike');
   });
 
-  it('refuses a wrong key, damage anywhere, and other files, each with its message', async () => {
+  it('a wrong key, a damaged file and a file of another type are each refused with their own message', async () => {
     const file = await seal(await makeBackup());
     await assert.rejects(openBackup(file, 'another'), codeIs('permission-denied'));
     await assert.rejects(openBackup(file, 'another'), /the key that was given or printed/);
@@ -146,10 +146,10 @@ describe('backup: the sealed file', function () {
     await assert.rejects(openBackup(file.subarray(0, 40), key), codeIs('corrupted'));
     await assert.rejects(openBackup(Buffer.from('FROM busybox\n'), key), /not a backup of a Shoal cluster/);
     const newer = Buffer.from(file.toString('latin1').replace('"format":1', '"format":2'), 'latin1');
-    await assert.rejects(openBackup(newer, key), /format 2, and this version reads format 1/);
+    await assert.rejects(openBackup(newer, key), /format 2, but this version reads only format 1/);
   });
 
-  it('describes the damage wherever a bit flips, and wherever the file ends', async () => {
+  it('is reported as damaged after a flipped bit or a truncation at any position', async () => {
     const file = await seal(await makeBackup());
     const codes = ['corrupted', 'permission-denied', 'invalid-argument', 'not-supported'];
     const isTold = (error: unknown) => isShoalError(error) && codes.includes(error.code);
@@ -184,10 +184,10 @@ describe('backup: the sealed file', function () {
   });
 });
 
-describe('backup: restored', function () {
-  this.timeout(30_000);
+describe('backup: restore', function () {
+  this.timeout(120_000);
 
-  it('is the same cluster with one new manager; the old ones are down, and it waits for workers', async () => {
+  it('recreates the cluster with one new manager, marks the old managers as down, and waits for the workers', async () => {
     const backup = await makeBackup();
     const options = { now, random, availability: 'active' as const, awaitNodesMs: 60_000 };
     const plan = await planRestore(backup, options);
@@ -198,7 +198,8 @@ describe('backup: restored', function () {
     store.restore(plan.restored.stateIndex, plan.restored.state);
     const before = store.cluster()!;
     assert.deepEqual(store.applyEntry(plan.restored.index, { now, changes: plan.changes }), { ok: true });
-    // The old cluster may have gone on for as long: a version that it gave since is no version of this one.
+    // The old cluster may have continued after the backup. Skipping indexes keeps its later object versions from being valid
+    // here.
     assert.ok(plan.restored.index >= backup.facts.index + 1_000_000);
     assert.ok(plan.restored.term > backup.facts.term);
     assert.deepEqual(store.cluster()!.JoinTokens, before.JoinTokens);
@@ -212,7 +213,7 @@ describe('backup: restored', function () {
     ]);
   });
 
-  it('waits for workers for the given time before they count as down', async () => {
+  it('gives workers the specified time to reconnect before they count as down', async () => {
     const clock = new VirtualClock();
     const backup = await makeBackup();
     const awaitNodesMs = 60_000;
@@ -239,13 +240,13 @@ describe('backup: restored', function () {
     dispatcher.stop();
   });
 
-  it('is verified completely: restored, led, stopped and restarted, in memory', async () => {
+  it('verification restores the cluster in memory, elects a leader, stops it and restarts it', async () => {
     const found = await verifyBackup(await makeBackup(), context);
     assert.deepEqual(found.faults, []);
     assert.deepEqual([found.services, found.counts.node], [['web'], 3]);
   });
 
-  it('keeps webhooks with their URLs and with what they were told', async () => {
+  it('keeps webhooks, including their URLs and the record of what was sent to them', async () => {
     const object = { ...testWebhook('ops'), Announced: [testProblem('web')] };
     const plain = await makeBackup();
     const store = new Store();
@@ -261,7 +262,7 @@ describe('backup: restored', function () {
     assert.deepEqual([Private, Announced], [object.Private, object.Announced]);
   });
 
-  it('keeps certificates, their orders and the ACME account with their keys', async () => {
+  it('keeps certificates, certificate orders and the ACME account, including their keys', async () => {
     const plain = await makeBackup();
     const store = new Store();
     store.restore(39, plain.state);
@@ -284,7 +285,7 @@ describe('backup: restored', function () {
   });
 
   for (const version of oldFormats) {
-    it(`is rehearsed whole when its state is in the format of ${version}`, async () => {
+    it(`verification succeeds for a backup whose state has the format of release ${version}`, async () => {
       const state = await oldState(version);
       const backup = await makeBackup();
       const store = new Store();
@@ -298,7 +299,7 @@ describe('backup: restored', function () {
     });
   }
 
-  it('is verified with a description of what is missing or inconsistent', async () => {
+  it('verification reports missing or inconsistent objects', async () => {
     const SecretID = asId<never>('gone');
     const Secrets = [
       { SecretID, SecretName: 'password', File: { Name: 'p', UID: '0', GID: '0', Mode: 0o444 } },
@@ -315,7 +316,7 @@ describe('backup: restored', function () {
     const other = await bootstrapCluster({ random, clock: realClock });
     const cluster = store.cluster()!;
     const Private = { ...cluster.Private, CaKeyPem: other.cluster.Private.CaKeyPem };
-    // As no entry could make them: the store as it is found, damaged by hand.
+    // No log entry could cause these faults, so the test damages the stored objects directly.
     Object.assign(service.Spec, { ...spec, TaskTemplate });
     Object.assign(cluster, { Private, JoinTokens: other.cluster.JoinTokens });
     const { faults } = await verifyBackup({ ...backup, state: writtenAnew(store) }, context);

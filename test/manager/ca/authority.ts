@@ -1,4 +1,4 @@
-/** A manager's certificate service on a real port of the loopback, over a store without Raft. */
+/** Runs a manager's certificate service on a real loopback port, with a store that is not backed by Raft. */
 import { type Bootstrapped, bootstrapCluster } from '../../../manager/ca/bootstrap.ts';
 import { CertificateIssuer } from '../../../manager/ca/certificate-issuer.ts';
 import { certificateHandlers } from '../../../manager/ca/certificate-service.ts';
@@ -19,7 +19,7 @@ export class TestAuthority {
   readonly random = seededRandom(7);
   readonly service: CertificateIssuer;
   readonly first: Bootstrapped;
-  /** The certificate of the port. */
+  /** The certificate that the port presents. */
   served: NodeIdentity;
   address = '';
   #server: RpcServer | undefined;
@@ -39,7 +39,7 @@ export class TestAuthority {
     });
   }
 
-  /** A cluster with one manager; its clock starts at the present time, as TLS uses the real one. */
+  /** Starts a cluster with one manager. Its clock starts at the current time, because TLS uses the real clock. */
   static async start(options: { spec?: Partial<SwarmSpec>; seed?: number } = {}): Promise<TestAuthority> {
     const clock = new VirtualClock(Date.now());
     const random = seededRandom(options.seed ?? 1);

@@ -13,7 +13,7 @@ import { seededRandom } from '../../simulation/effects/random.ts';
 const clock = new VirtualClock();
 
 describe('a new cluster', () => {
-  it('is complete in its first log entry', async () => {
+  it('is fully set up by its first log entry', async () => {
     const made = await bootstrapCluster({ random: seededRandom(1), clock });
     const store = new Store();
     const data = encodeEntry({ now: clock.now(), changes: made.changes });
@@ -38,14 +38,14 @@ describe('a new cluster', () => {
     assert.deepEqual([facts.nodeId, facts.clusterId, facts.role], [node.ID, cluster.ID, 'manager']);
   });
 
-  it('has its first manager as the leader from the first entry on', async () => {
+  it('records its first manager as the leader in the first log entry', async () => {
     const advertiseAddress = '10.0.0.1:2377';
     const { node } = await bootstrapCluster({ random: seededRandom(1), clock, advertiseAddress });
     const wanted = { Leader: true, Reachability: 'reachable', Addr: advertiseAddress };
     assert.deepEqual(node.ManagerStatus, wanted);
   });
 
-  it('has three keys of 16 bytes for each of the two subsystems of stock overlays', async () => {
+  it('has three 16-byte keys for each of the two subsystems that Docker’s overlay driver encrypts', async () => {
     const { cluster } = await bootstrapCluster({ random: seededRandom(2), clock });
     for (const subsystem of ['networking:gossip', 'networking:ipsec']) {
       const keys = cluster.Private.NetworkKeys.filter((key) => key.Subsystem === subsystem);
@@ -61,7 +61,7 @@ describe('a new cluster', () => {
     assert.equal(new Set(cluster.Private.NetworkKeys.map((key) => key.Key)).size, 6);
   });
 
-  it('uses the spec given to init, with defaults for zeros', async () => {
+  it('uses the spec that was passed to init, and replaces zero values with defaults', async () => {
     const { cluster, node } = await bootstrapCluster({
       random: seededRandom(3),
       clock,
@@ -96,7 +96,7 @@ describe('a new cluster', () => {
 });
 
 describe('join tokens of a cluster', () => {
-  it('determine the role', () => {
+  it('determine the role of the joining node', () => {
     const tokens = newJoinTokens('root', seededRandom(1));
     assert.equal(roleOfToken(tokens, tokens.Worker), 'worker');
     assert.equal(roleOfToken(tokens, tokens.Manager), 'manager');
@@ -105,7 +105,7 @@ describe('join tokens of a cluster', () => {
     }
   });
 
-  it('are replaced one by one, and the unlock key only while managers lock', async () => {
+  it('each token can be rotated separately, and the unlock key can be rotated only while autolock is on', async () => {
     const random = seededRandom(6);
     const { cluster } = await bootstrapCluster({ random, clock });
     const worker = withRotated(cluster, { worker: true, manager: false, unlockKey: true }, random);

@@ -24,7 +24,7 @@ describe('certificate service', () => {
   });
   afterEach(() => authority.stop());
 
-  /** Runs `use` with a channel as a joiner (no identity) or a node has it. */
+  /** Calls `use` with a channel that presents a node's certificate, or no certificate for a joining node. */
   async function withChannel<T>(
     identity: NodeIdentity | undefined,
     use: (channel: ReturnType<typeof createChannel>) => Promise<T>,
@@ -38,7 +38,7 @@ describe('certificate service', () => {
     }
   }
 
-  /** Issues and fetches, as an agent does, and answers the identity. */
+  /** Requests and fetches a certificate as an agent does, and returns the identity. */
   async function enrol(
     token: string,
     options: {
@@ -77,7 +77,7 @@ describe('certificate service', () => {
     });
   }
 
-  it('returns its root to anyone, in the bytes whose digest is in the tokens', async () => {
+  it('returns the root certificate to any caller, in exactly the bytes that the digest in the join tokens covers', async () => {
     const root = await fetchUnverifiedRoot(authority.address);
     const { Worker, Manager } = authority.cluster.JoinTokens;
     assert.equal(rootDigestOf(root), parseJoinToken(Worker).rootDigest);
@@ -114,7 +114,7 @@ describe('certificate service', () => {
     assert.equal(authority.node(issued.node_id!).Spec.Availability, 'drain');
   });
 
-  it('returns the same node for a repeated request', async () => {
+  it('returns the same node when a join request is repeated', async () => {
     const request = await makeRequest();
     const token = authority.cluster.JoinTokens.Worker;
     const first = readNodeCertificate((await enrol(token, { request })).certificatePem);
@@ -123,13 +123,12 @@ describe('certificate service', () => {
     assert.equal(authority.store.count('node'), 2);
   });
 
-  it('refuses tokens that are not, or no longer, the cluster’s', async () => {
+  it('refuses outdated join tokens and tokens of another cluster', async () => {
     const { Worker, Manager } = authority.cluster.JoinTokens;
     await authority.edit((cluster) =>
       withRotated(cluster, { worker: true, manager: false, unlockKey: false }, authority.random),
     );
-    const words =
-      /not \(or no longer\) valid for the cluster: it may have been rotated.*shoal swarm join-token/;
+    const words = /not valid for the cluster: it may have been rotated.*shoal swarm join-token/;
     await refusal(enrol(Worker), 'permission-denied', words);
     await refusal(enrol(`${Manager}x`), 'permission-denied', words);
     await refusal(enrol('nonsense'), 'permission-denied', words);
@@ -137,7 +136,7 @@ describe('certificate service', () => {
     await enrol(authority.cluster.JoinTokens.Worker);
   });
 
-  it('refuses requests without token and certificate', async () => {
+  it('refuses a request that has neither a token nor a certificate', async () => {
     await refusal(enrol(''), 'unauthenticated', /neither a join token nor a valid certificate/);
   });
 
@@ -177,7 +176,7 @@ describe('certificate service', () => {
       authority.editNode(nodeId, (node) => ({ ...node, Spec: { ...node.Spec, Role: role } }));
     const roleOf = (renewed: NodeIdentity) => readNodeCertificate(renewed.certificatePem).role;
 
-    it('renews it under the same id, for a new key', async () => {
+    it('renews the certificate with the same node id and a new key', async () => {
       const renewed = await enrol('', { identity });
       assert.equal(readNodeCertificate(renewed.certificatePem).nodeId, nodeId);
       assert.notEqual(renewed.certificatePem, identity.certificatePem);
@@ -185,7 +184,7 @@ describe('certificate service', () => {
       assert.equal(authority.store.count('node'), 2);
     });
 
-    it('still accepts the one that the node has, however many responses were lost', async () => {
+    it('still accepts the node’s current certificate after any number of lost renewal responses', async () => {
       const issued = [identity];
       for (const _ of [1, 2, 3]) issued.push(await enrol('', { identity }));
       const digests = () => authority.node(nodeId).Private.Certificate?.FormerDigests;
@@ -211,7 +210,7 @@ describe('certificate service', () => {
       assert.ok(digests()?.includes(x509Reader.digest(self.identity.certificatePem)));
     });
 
-    it('accepts both certificates that two managers issued at the same time, for the present role', async () => {
+    it('when two managers issue certificates at the same time, accepts both and uses the node’s current role', async () => {
       const { store, clock, random } = authority;
       const request = async () => ({
         applicant: {
@@ -252,7 +251,7 @@ describe('certificate service', () => {
       assert.equal(Certificate?.FormerDigests?.length, 2, 'the one that the other manager gave is forgotten');
     });
 
-    it('asks to try again when the node is changed again and again', async () => {
+    it('asks the node to retry when the node’s record keeps changing during the renewal', async () => {
       const { store, clock, random, cluster } = authority;
       const slow = new CertificateIssuer({
         store,
@@ -271,7 +270,7 @@ describe('certificate service', () => {
       await assert.rejects(asked, { code: 'unavailable', message: /was changed 10 times.*try again/ });
     });
 
-    it('follows a promotion, and a demotion once it has left the managers’ group', async () => {
+    it('issues a manager certificate after a promotion, and a worker certificate once a demoted node has left the Raft group', async () => {
       await wish('manager');
       const manager = await enrol('', { identity });
       assert.equal(roleOf(manager), 'manager');
@@ -285,12 +284,12 @@ describe('certificate service', () => {
       assert.equal(authority.node(nodeId).Private.Role, 'worker');
     });
 
-    it('keeps a Docker Engine as a worker', async () => {
+    it('always issues a worker certificate to a stock Docker Engine', async () => {
       await wish('manager');
       assert.equal(roleOf(await enrol('', { identity, isStock: true })), 'worker');
     });
 
-    it('refuses it when the node was removed', async () => {
+    it('refuses the renewal when the node was removed', async () => {
       await authority.propose([{ op: 'remove', kind: 'node', id: authority.node(nodeId).ID }]);
       await refusal(enrol('', { identity }), 'permission-denied', /was removed from the cluster/);
       await refusal(
@@ -298,7 +297,7 @@ describe('certificate service', () => {
           channel.call('NodeCA', 'NodeCertificateStatus', { node_id: nodeId }),
         ),
         'not-found',
-        /is not, or no longer, part of the cluster/,
+        /is not part of the cluster/,
       );
     });
 
@@ -322,7 +321,7 @@ describe('certificate service', () => {
       await refusal(ask(promoted), 'permission-denied', /is no longer a manager/);
     });
 
-    it('waits with the status until the certificate is issued', async () => {
+    it('delays the status response until the certificate is issued', async () => {
       const issued = authority.node(nodeId).Private.Certificate!;
       await authority.editNode(nodeId, (node) => ({
         ...node,
@@ -369,7 +368,7 @@ describe('certificate service', () => {
   });
 
   it('refuses an expired certificate', async () => {
-    // The lifetime is over before it begins: an hour before now, of which the backdating takes all.
+    // With a negative lifetime, the certificate is already expired when issued: it covers only part of the hour of backdating.
     const NodeCertExpiry = -1_800_000_000_000;
     await authority.edit((cluster) => ({
       ...cluster,
@@ -377,6 +376,6 @@ describe('certificate service', () => {
     }));
     const identity = await enrol(authority.cluster.JoinTokens.Worker);
     assert.ok(readNodeCertificate(identity.certificatePem).notAfterMs < Date.now());
-    await refusal(enrol('', { identity }), 'unauthenticated', /expired certificate.*join again/);
+    await refusal(enrol('', { identity }), 'unauthenticated', /certificate may have expired.*join again/);
   });
 });

@@ -19,8 +19,8 @@ function keys(): NetworkKey[] {
 const random = seededRandom(4);
 const makeId: NewId = <I extends Id<string>>() => newId<I>(random);
 
-describe('ca: the keys of stock workers’ networks', () => {
-  it('three a subsystem, the oldest replaced, Lamport times rising, sixteen bytes that differ', () => {
+describe('ca: network encryption keys for stock Docker workers', () => {
+  it('a rotation replaces the oldest key, keeps three distinct 16-byte keys per subsystem, and raises the Lamport time', () => {
     let now = keys();
     for (let round = 0; round < 4; round += 1) {
       const next = rotated(now, makeId);
@@ -37,7 +37,7 @@ describe('ca: the keys of stock workers’ networks', () => {
     assert.equal(new Set(now.map((key) => key.Key)).size, 6);
   });
 
-  it('are rotated every twelve hours, by whoever leads then', () => {
+  it('are rotated every twelve hours by the current leader', () => {
     const store = new Store();
     const Private = { CaKeyPem: 'k', NetworkKeys: keys() };
     store.applyEntry(1, {
@@ -62,7 +62,7 @@ describe('ca: the keys of stock workers’ networks', () => {
     assert.deepEqual(look(start + rotationPeriodMs + 5).changes, []);
   });
 
-  it('do not undo a change of the cluster’s other keys at the same time', () => {
+  it('a rotation does not overwrite a concurrent change to the cluster’s other keys', () => {
     const store = new Store();
     const apply = (changes: readonly Change[]) => store.applyEntry(store.index + 1, { now: start, changes });
     const Private = { CaKeyPem: 'old', NetworkKeys: keys() };

@@ -1,4 +1,4 @@
-/** When re-enrolment is allowed. */
+/** Tests when a node may re-enrol. */
 import assert from 'node:assert/strict';
 import { sign, X509Certificate } from 'node:crypto';
 import { bootstrapCluster } from '../../../manager/ca/bootstrap.ts';
@@ -54,7 +54,7 @@ describe('re-enrolment of a node', () => {
     assert.throws(run, (error) => isShoalError(error) && error.code === code && message.test(error.message));
   };
 
-  it('is allowed with its last certificate or the previous one, in time, and with nothing else', async () => {
+  it('is allowed only within the time limit, and only with the node’s last or previous certificate', async () => {
     const [older, former, last] = [await issue(), await issue(startMs + 1_000), await issue(startMs + 2_000)];
     const { requestPem } = await issue();
     const known = knowing(last.identity.certificatePem, former.identity.certificatePem);
@@ -89,7 +89,7 @@ describe('re-enrolment of a node', () => {
     );
   });
 
-  it('is allowed when its certificate’s issuer had a clock a year behind', async () => {
+  it('is allowed when the clock of the certificate’s issuer was a year behind', async () => {
     const yearMs = 365 * dayMs;
     const [behind, now] = [startMs - yearMs, startMs + dayMs];
     const last = await issue(behind);
@@ -113,7 +113,7 @@ describe('re-enrolment of a node', () => {
     );
   });
 
-  it('has to be repeated when the manager’s clock is behind the cluster’s record', async () => {
+  it('is refused with a retryable error while the manager’s clock is behind the time recorded for the node’s certificate', async () => {
     const last = await issue(startMs - 800 * dayMs);
     const { requestPem } = await issue();
     const known = knowing(last.identity.certificatePem);
@@ -122,12 +122,12 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(cluster, recorded, bring(last, requestPem), startMs - dayMs / 2),
       'unavailable',
-      /this manager's clock says 2025-12-31T12:00.*the cluster's record already has 2026-01-01T00:00.*correct/,
+      /this manager's clock says 2025-12-31T12:00.*the cluster has already recorded the later time 2026-01-01T00:00.*correct/,
     );
     authorizeReEnrolment(cluster, recorded, bring(last, requestPem), startMs + 1);
   });
 
-  it('works when the record is ahead and the certificate is dated before the cluster was created', async () => {
+  it('is allowed when the recorded issue time is in the future and the certificate predates the cluster', async () => {
     const created = { ...cluster, CreatedAt: new Date(startMs).toISOString() };
     const last = await issue(startMs - 300 * dayMs);
     const { requestPem } = await issue();
@@ -138,11 +138,11 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(created, recorded, bring(last, requestPem), startMs + 121 * dayMs),
       'unavailable',
-      /can't judge when/,
+      /can't tell when/,
     );
   });
 
-  it('works with a root that TLS accepts, whatever its creator’s clock was', async () => {
+  it('the root certificate is valid today, even when it was created with a wrong clock', async () => {
     for (const now of [0, startMs, startMs + 365 * dayMs]) {
       const { certificatePem } = await createRoot({ now, random });
       const { validFrom, validTo } = new X509Certificate(certificatePem);
@@ -152,7 +152,7 @@ describe('re-enrolment of a node', () => {
     }
   });
 
-  it('is allowed with a newer certificate of the present root, but not of a replaced one', async () => {
+  it('is allowed with a newer certificate that the current root signed, but not with one that a replaced root signed', async () => {
     const last = await issue(startMs);
     const own = await issue(startMs + 100 * dayMs);
     const { requestPem } = await issue();
@@ -164,7 +164,7 @@ describe('re-enrolment of a node', () => {
       TLSInfo: { ...cluster.TLSInfo, TrustRoot: next.certificatePem },
       Private: { ...cluster.Private, CaKeyPem: next.keyPem },
     };
-    // Who has the key of a root that was replaced may make such a one; that is why it was replaced.
+    // Anyone with the key of a replaced root can create such a certificate, which is why the root was replaced.
     refuses(
       () => authorizeReEnrolment(replaced, known, bring(own, requestPem), startMs),
       'permission-denied',
@@ -173,7 +173,7 @@ describe('re-enrolment of a node', () => {
     authorizeReEnrolment(replaced, known, bring(last, requestPem), startMs);
   });
 
-  it('is refused for another node or another cluster', async () => {
+  it('is refused with the certificate of another node or another cluster', async () => {
     const last = await issue();
     const { requestPem } = await issue();
     const known = knowing(last.identity.certificatePem);
@@ -191,7 +191,7 @@ describe('re-enrolment of a node', () => {
     );
   });
 
-  it('is limited to the time in the cluster’s settings, and refused with 0s', async () => {
+  it('is limited to the period in the cluster’s settings, and refused when that period is 0s', async () => {
     assert.equal(readReturnWithinMs({}), 30 * dayMs);
     assert.equal(readReturnWithinMs({ [returnWithinLabel]: '1h30m' }), 5_400_000);
     for (const text of ['', 'long', '-1h', '5']) {

@@ -54,7 +54,7 @@ describe('roles of nodes', () => {
     ],
   ];
   for (const [what, wanted, certified, isMember, step, certify] of rows) {
-    it(`${what}: ${step.kind}, next certificate ${certify}`, () => {
+    it(`${what}: the next step is ${step.kind}, and the next certificate’s role is ${certify}`, () => {
       const subject = node(wanted, certified, isMember);
       assert.deepEqual(roleStep(subject, isMember ? ['x', id] : ['x']), step);
       assert.equal(roleToCertify(subject), certify);

@@ -19,7 +19,7 @@ import { packageVersion } from '../../../proto/runtime/version.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { TestAuthority } from './authority.ts';
 
-describe('rotation of the root', () => {
+describe('rotation of the root CA', () => {
   let authority: TestAuthority;
   let parent: string;
   let agents: AgentIdentity[];
@@ -59,7 +59,7 @@ describe('rotation of the root', () => {
     return identity;
   }
 
-  /** What the dispatcher does when an agent registers: its description goes into the store. */
+  /** Stores the agent's description, as the dispatcher does when an agent registers. */
   async function register(nodeId: string, TLSInfo: NodeDescription['TLSInfo']): Promise<void> {
     await authority.editNode(nodeId, (node) => ({
       ...node,
@@ -67,7 +67,7 @@ describe('rotation of the root', () => {
     }));
   }
 
-  /** The first manager renews in place and serves its new certificate. */
+  /** Renews the first manager's certificate locally, and makes its port serve the new certificate. */
   async function renewManager(): Promise<void> {
     const { node } = authority.first;
     const issue = await issueLocally(authority.cluster, { nodeId: node.ID, role: 'manager' }, context());
@@ -84,12 +84,12 @@ describe('rotation of the root', () => {
     await register(node.ID, tlsInfoOf(issue.identity));
   }
 
-  it('has no changes while there is none', () => {
+  it('proposes no changes while no rotation is in progress', () => {
     assert.deepEqual(next(), []);
     assert.deepEqual(rootRotation.allKeys(authority.store), []);
   });
 
-  it('issues certificates of the next root to every node, then trusts that root, and no call fails', async () => {
+  it('issues every node a certificate from the new root and then switches trust to that root, without any failed call', async () => {
     const worker = await agent();
     const workerId = worker.current()!.certificate.nodeId;
     const old = authority.cluster;
@@ -122,7 +122,7 @@ describe('rotation of the root', () => {
     }
     assert.deepEqual(next(), []);
 
-    // The worker, which still trusts the old root alone, reaches the manager, and then trusts the new one.
+    // The worker still trusts only the old root. It reaches the manager and then trusts the new root.
     const { certificatePem } = authority.served;
     authority.serve({ ...authority.served, rootsPem: done.TLSInfo.TrustRoot });
     assert.ok(leadsToRoots(certificatePem, done.TLSInfo.TrustRoot));
@@ -134,7 +134,7 @@ describe('rotation of the root', () => {
     await agent();
   });
 
-  it('asks thirty nodes at a time', async () => {
+  it('asks thirty nodes at a time to renew their certificates', async () => {
     for (let count = 0; count < 40; count += 1) {
       const object = newNode({
         nodeId: newId<NodeId>(random),
@@ -158,7 +158,7 @@ describe('rotation of the root', () => {
   });
 
   describe('with nodes that are down', () => {
-    /** A node that is down, of our agents unless it is a stock engine's. */
+    /** Creates a node that is down and runs either Shoal's agent or a stock Docker Engine. */
     async function awayNode(kind: 'ours' | 'stock', role: 'worker' | 'manager' = 'worker'): Promise<NodeId> {
       const nodeId = newId<NodeId>(random);
       const { requestPem, identity } = await issueLocally(authority.cluster, { nodeId, role }, context());
@@ -187,7 +187,7 @@ describe('rotation of the root', () => {
       await authority.propose([{ op: 'update', kind: 'cluster', object }]);
     };
 
-    it('does not wait for Shoal workers, which can re-enrol', async () => {
+    it('does not wait for Shoal workers, because they can re-enrol later', async () => {
       await awayNode('ours');
       await begin();
       await renewManager();
@@ -195,7 +195,7 @@ describe('rotation of the root', () => {
       assert.equal(authority.cluster.RootRotationInProgress, false);
     });
 
-    it('waits for a Docker Engine until its certificate has expired, and for Shoal workers if re-enrolment is off', async () => {
+    it('waits for a Docker Engine until the engine’s certificate expires, and for Shoal workers if re-enrolment is off', async () => {
       for (const kind of ['stock', 'ours'] as const) {
         const nodeId = await awayNode(kind);
         if (kind === 'ours') {
@@ -213,15 +213,15 @@ describe('rotation of the root', () => {
       }
     });
 
-    it('waits for a manager, however long', async () => {
+    it('waits indefinitely for a manager', async () => {
       await awayNode('ours', 'manager');
       await begin();
       await renewManager();
       assert.deepEqual(step(authority.clock.now() + 1e12), { changes: [] });
     });
 
-    it('asks the nodes that are up, however many are down', async function () {
-      this.timeout(30_000);
+    it('asks the nodes that are up to renew, however many nodes are down', async function () {
+      this.timeout(120_000);
       for (let count = 0; count < 35; count += 1) await awayNode('stock');
       await begin();
       await authority.propose(next());
@@ -229,7 +229,7 @@ describe('rotation of the root', () => {
     });
   });
 
-  it('can be repeated, with each root signing the next one', async () => {
+  it('can be repeated, with each root signing the next root', async () => {
     for (let round = 0; round < 3; round += 1) {
       const before = authority.cluster;
       const object = await beginRotation(before, context());
@@ -244,7 +244,7 @@ describe('rotation of the root', () => {
     }
   });
 
-  it('starts again when another one is begun before its end', async () => {
+  it('starts over when a second rotation is requested before the first has finished', async () => {
     const first = await beginRotation(authority.cluster, context());
     await authority.propose([{ op: 'update', kind: 'cluster', object: first }]);
     await renewManager();

@@ -1,4 +1,4 @@
-/** When names are ordered, and what users are told when that fails. */
+/** Tests when certificates are ordered, and which messages users get when an order fails. */
 
 import assert from 'node:assert/strict';
 import {
@@ -26,7 +26,7 @@ const noFindings: Findings = { addresses: [], allowedIssuers: [], servers: [] };
 const refused = refusal({ type: 'connection', detail: '' }, host, noFindings);
 const failedAt = (ms: number, digest = 'a') => failureAfter(undefined, refused, digest, ms);
 
-describe('manager/certificates: the next step', () => {
+describe('manager/certificates: choosing the next step', () => {
   const Own = { ...Issued, Fingerprint: '', SecretIDs: [] };
   const order = (at: number): Step => ({ do: 'order', at });
   const cases: [string, Partial<HostCertificate>, number, Step][] = [
@@ -79,7 +79,7 @@ describe('manager/certificates: the next step', () => {
     );
   }
 
-  it('does nothing without the agreement, and keeps the back-off of a name without a route', () => {
+  it('does nothing before the ACME terms are accepted, and keeps the back-off of a host name that has no route', () => {
     const present = { now: day(1) };
     assert.equal(nextStep(bare, { agreement: undefined, isRouted: true }, present).do, 'nothing');
     const record = { ...bare, Failure: failedAt(day(1)) };
@@ -110,7 +110,7 @@ describe('manager/certificates: the back-off', () => {
     ],
     [
       'counts validations across other failures',
-      [refused, noServingNode, unknownName(host), refused],
+      [refused, noServingNode, unknownName, refused],
       [60, 2, 6.2, 300],
     ],
     ['does not count an outage as a validation', [outage, outage, refused], [5, 10, 60]],
@@ -148,7 +148,7 @@ describe('manager/certificates: messages', () => {
     [
       'unauthorized',
       ['192.0.2.9'],
-      /wrong answer.*192.0.2.9 is no address of a node.*point the name to a node/,
+      /wrong answer.*192.0.2.9 is not the address of a node.*point the name to a node/,
     ],
     ['dns', [], /can't resolve shop.example.com.*public DNS/],
     ['caa', [], /they allow only "ca.example".*add a CAA record/],
@@ -156,7 +156,7 @@ describe('manager/certificates: messages', () => {
     ['rejectedIdentifier', [], /issues no certificate.*--route-certificate/],
     ['badCSR', [], /did not complete the order for shop.example.com \(why\)/],
   ];
-  it('spends no validation on a name that leads only to failed nodes', () => {
+  it('no validation is requested for a host name that resolves only to failed nodes', () => {
     const lists = [['192.0.2.2', '192.0.2.3'], ['192.0.2.2', '192.0.2.1'], ['192.0.2.2', '192.0.2.9'], []];
     assert.deepEqual(
       lists.map((addresses) => onlyFailedNodes(addresses, servers)?.kind),
@@ -164,14 +164,14 @@ describe('manager/certificates: messages', () => {
     );
   });
   for (const [type, addresses, expected] of cases) {
-    it(`explains the error ${type} with the addresses [${addresses}]`, () => {
+    it(`the ACME error ${type} is explained for a name with the addresses [${addresses}]`, () => {
       const findings = { addresses, allowedIssuers: ['ca.example'], servers };
       const { Message, Remedy } = refusal({ type, detail: 'why' }, host, findings);
       assert.match(`${Message}: ${Remedy}`, expected);
     });
   }
 
-  it('removes control characters and changes of the writing direction', () => {
+  it('control characters and bidirectional overrides are removed from a message', () => {
     assert.equal(printable('a\x1b\x07\r\nb\u202e\u009bc\u2028'), 'a b c');
   });
 });

@@ -12,7 +12,7 @@ export const testAccount: AcmeAccount = {
   Private: { Key: 'account key' },
 };
 
-/** It is valid for 90 days, and its renewal has begun. */
+/** A certificate that is valid for 90 days and whose renewal has begun. */
 export const testCertificate = {
   ...newMeta(asId<CertificateId>('shop.example.com')),
   Issued: {

@@ -1,4 +1,4 @@
-/** A store with routes, and the component that orders their certificates from a pebble. */
+/** A store with routes, and the component that orders their certificates from the ACME test server pebble. */
 import assert from 'node:assert/strict';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { acmeAdapter } from '../../../manager/certificates/acme-adapter.ts';
@@ -22,15 +22,15 @@ export const node = makeNode('n1', { Status: { Addr: '127.0.0.1' } });
 export class OrderingCluster {
   readonly store = new Store();
   readonly warnings: Record<string, unknown>[] = [];
-  /** The calls of the adapter and its sessions. */
+  /** The calls that were made to the ACME adapter and its sessions. */
   readonly calls: string[] = [];
-  /** Called after each such call, and after each proposal. */
+  /** Called after each call to the ACME adapter, and after each proposal. */
   afterStep: () => void = () => {};
   nodeState: 'ready' | 'waiting' | 'failed' = 'ready';
   /** How far the leader's clocks are ahead. */
   aheadMs = 0;
   readonly #pebble: Pebble;
-  /** The leader's timers with their times. */
+  /** The leader's pending timers, each with the time at which it is due. */
   readonly #timers = new Map<() => void, number>();
   #stop = (): void => {};
   readonly #clock: Clock = {
@@ -58,7 +58,7 @@ export class OrderingCluster {
     pebble.answer = (token) => this.answer(token);
   }
 
-  /** What a node answers for a token. */
+  /** Returns a node's response to a challenge token. */
   answer(token: string): string | undefined {
     const challenges = this.store.list('certificate').map(({ Order }) => Order?.Challenge);
     return challenges.find((challenge) => challenge?.Token === token)?.KeyAuthorization;
@@ -99,7 +99,7 @@ export class OrderingCluster {
     return this.store.get('certificate', asId<CertificateId>(host))!;
   }
 
-  /** Stops the leader, and starts one that knows only the store. */
+  /** Stops the leader, and starts a new leader that knows only the store. */
   lead(options: Partial<CertificateOrdersOptions> = {}): void {
     this.stop();
     let isLeading = true;
@@ -164,7 +164,7 @@ export class OrderingCluster {
     );
   }
 
-  /** Like `until`, while the leader's clocks advance by a second at each look. */
+  /** Like `until`, but advances the leader's clocks by a second at each check. */
   hurryUntil(isDone: () => unknown): Promise<unknown> {
     return this.until(() => {
       if (isDone()) return true;

@@ -1,4 +1,4 @@
-/** Orders from a real pebble. */
+/** Tests certificate orders against a real pebble ACME server. */
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
@@ -20,7 +20,7 @@ import { Pebble } from './pebble.ts';
 
 const host = 'shop.shoal.test';
 
-describe('manager/certificates with pebble', function () {
+describe('manager/certificates: ordering from the ACME server pebble', function () {
   this.timeout(60_000);
   let pebble: Pebble;
   let cluster: OrderingCluster;
@@ -36,7 +36,7 @@ describe('manager/certificates with pebble', function () {
   });
   afterEach(() => cluster.stop());
 
-  it('gets one certificate for each name with one account, also for a name of more than 64 characters', async () => {
+  it('gets one certificate per host name using a single account, even for a name longer than 64 characters', async () => {
     const hosts = [
       host,
       `${'a'.repeat(60)}.${'b'.repeat(60)}.shoal.test`,
@@ -66,7 +66,7 @@ describe('manager/certificates with pebble', function () {
     cluster.aheadMs += (Date.parse(NotAfter) - Date.parse(NotBefore)) * 0.67;
   };
 
-  it("leaves the cluster's own authority working, although the library brings another X.509 library", async () => {
+  it("the cluster's own CA still works after the ACME client has loaded a second X.509 library", async () => {
     begin();
     await cluster.issued(host);
     const times = { notBeforeMs: 0, notAfterMs: Date.now() + 60_000, serial: realRandom.bytes(16) };
@@ -80,7 +80,7 @@ describe('manager/certificates with pebble', function () {
     assert.ok(leadsToRoots(pem, root.certificatePem));
   });
 
-  it('contacts nobody before the agreement to this directory', async () => {
+  it('contacts no server before the terms of this ACME directory are accepted', async () => {
     cluster.agree({ [acmeAgreedLabel]: 'https://127.0.0.1:1/other' });
     cluster.route(host);
     const Order = { Directory: pebble.directory, StartedAt: '' };
@@ -92,7 +92,7 @@ describe('manager/certificates with pebble', function () {
     await cluster.issued(host);
   });
 
-  it('places one order when the leader is replaced after any step of the first order or of a renewal', async () => {
+  it('places only one order when the leader changes after any step of a first order or a renewal', async () => {
     const stoppedAt = async (step: number): Promise<boolean> => {
       const own = new OrderingCluster(pebble);
       clusters.push(own);
@@ -121,7 +121,7 @@ describe('manager/certificates with pebble', function () {
     assert.equal(pebble.log.match(/Issued certificate serial/g)?.length, 48);
   });
 
-  it('orders a new key before its time when a user asks, once', async () => {
+  it('renews a certificate early with a new key, exactly once, when a user requests it', async () => {
     begin();
     const first = await cluster.issued(host);
     const { Key } = cluster.record(host).Private;
@@ -131,7 +131,7 @@ describe('manager/certificates with pebble', function () {
     assert.deepEqual([Private.Key === Key, IsRenewalRequested, pebble.orders], [false, undefined, 2]);
   });
 
-  it('keeps the old certificate while its renewal fails, and the back-off when the leader changes', async () => {
+  it('keeps the old certificate while its renewal fails, and keeps the back-off when the leader changes', async () => {
     begin();
     const first = await cluster.issued(host);
     const { Key } = cluster.record(host).Private;
@@ -159,12 +159,15 @@ describe('manager/certificates with pebble', function () {
     assert.notEqual(cluster.record(host).Private.Key, Key);
   });
 
-  it('explains a failed connection by DNS, and tries again on request and with other settings', async () => {
+  it('uses the DNS records to explain a failed connection, and retries on request or when the settings change', async () => {
     pebble.addresses.set(host, ['127.0.0.2']);
     begin();
     const { Message, Remedy } = await cluster.failure(host);
-    assert.match(Message, /can't connect to shop.shoal.test on port 80; 127.0.0.2 is no address of a node/);
-    assert.match(Remedy, /^point the name to a node, or forward port 80 of 127.0.0.2 to one/);
+    assert.match(
+      Message,
+      /can't connect to shop.shoal.test on port 80; 127.0.0.2 is not the address of a node/,
+    );
+    assert.match(Remedy, /^point the name to a node, or forward port 80 of 127.0.0.2 to a node/);
     cluster.apply(...retryChanges(cluster.store, host));
     await cluster.failure(host);
     assert.equal(pebble.orders, 2);
@@ -174,14 +177,14 @@ describe('manager/certificates with pebble', function () {
     assert.deepEqual(retryChanges(cluster.store, host), []);
   });
 
-  it('orders no name without an address, stores that once, and orders when the address is there', async () => {
+  it('places no order for a name without an address, stores the reason once, and orders when the name resolves', async () => {
     pebble.addresses.set(host, []);
     let lookups = 0;
     const resolver = nameResolver([pebble.dnsServer]);
     begin({
       resolver: { ...resolver, addresses: (name) => resolver.addresses(name).finally(() => lookups++) },
     });
-    assert.equal((await cluster.failure(host)).Message, 'shop.shoal.test has no address in DNS');
+    assert.equal((await cluster.failure(host)).Message, 'the name has no address in DNS');
     const { index } = cluster.store;
     await cluster.hurryUntil(() => lookups >= 4);
     assert.deepEqual([cluster.calls, cluster.store.index, cluster.warnings.length], [[], index, 1]);
@@ -190,7 +193,7 @@ describe('manager/certificates with pebble', function () {
     await cluster.issued(host);
   });
 
-  it('spends no validation while no node answers, and continues the same order when one does', async () => {
+  it('requests no validation while no node answers the challenge, and continues the same order once a node answers', async () => {
     cluster.nodeState = 'failed';
     begin();
     await cluster.hurryUntil(() => cluster.record(host).Failure);
@@ -209,20 +212,20 @@ describe('manager/certificates with pebble', function () {
     assert.deepEqual([pebble.orders, cluster.count('validate')], [1, 1]);
   });
 
-  it('records no failure while the first HAProxy starts', async () => {
+  it('records no failure while the first node’s HAProxy is still starting', async () => {
     let looks = 0;
     begin({ progress: () => ({ ready: ++looks > 3 ? [node] : [], waiting: [] }) });
     await cluster.issued(host);
     assert.deepEqual(cluster.warnings, []);
   });
 
-  it('replaces an expired order without a failure', async () => {
+  it('replaces an expired order without recording a failure', async () => {
     cluster.nodeState = 'waiting';
     begin();
     await cluster.until(() => cluster.record(host).Order?.Challenge);
     const expired = cluster.record(host).Order!.URL;
     const real = acmeAdapter({}, realClock);
-    // Pebble's orders last a day.
+    // Pebble's orders expire only after a day.
     const connect: Acme['connect'] = async (...args) => {
       const session = await real.connect(...args);
       const readOrder = async (url: string) => {
@@ -237,7 +240,7 @@ describe('manager/certificates with pebble', function () {
     assert.deepEqual([pebble.orders, cluster.warnings], [2, []]);
   });
 
-  it('continues its order after a proposal that failed but was applied', async () => {
+  it('continues the order when a Raft proposal reports failure but was applied', async () => {
     cluster.afterStep = () => {
       if (!cluster.record(host).Order?.URL) return;
       cluster.afterStep = () => {};
@@ -250,7 +253,7 @@ describe('manager/certificates with pebble', function () {
     assert.deepEqual([pebble.orders, cluster.warnings], [1, [{ error: 'no quorum' }]]);
   });
 
-  it("asks for an own certificate for a private name in place of ordering it from Let's Encrypt", async () => {
+  it("asks the user to supply a certificate for a private name instead of ordering it from Let's Encrypt", async () => {
     cluster.agree({}, { directory: defaultAcmeDirectory, ca: pebble.ca });
     cluster.route(host);
     cluster.lead({ acme: { newKey: () => assert.fail(), connect: () => assert.fail() } });
@@ -266,7 +269,7 @@ describe('manager/certificates with pebble', function () {
     await cluster.issued(host);
   });
 
-  it('tells the authority a changed email address at once, and reports one that it rejects', async () => {
+  it('sends a changed email address to the authority at once, and reports a rejected address', async () => {
     begin();
     await cluster.issued(host);
     cluster.agree({ [acmeEmailLabel]: 'ops@example.com' });
@@ -278,7 +281,7 @@ describe('manager/certificates with pebble', function () {
     assert.match(`${Message}; ${Remedy}`, /rejects the email address: .*--acme-email/);
   });
 
-  it('orders again from a changed directory through a proxy, and keeps the old certificate until then', async () => {
+  it('orders a new certificate through a proxy when the ACME directory changes, and keeps the old certificate until then', async () => {
     const port = Number(new URL(pebble.directory).port);
     const proxy = http.createServer().on('connect', (_request, client) => {
       const server = connect(port, '127.0.0.1').on('error', () => {});
@@ -296,7 +299,7 @@ describe('manager/certificates with pebble', function () {
     proxy.close();
   });
 
-  it('names --acme-ca for an untrusted directory, and --acme-directory for a wrong URL', async () => {
+  it('suggests --acme-ca when the directory is untrusted, and --acme-directory when its URL is wrong', async () => {
     const times = { notBeforeMs: 0, notAfterMs: Date.now() + 60_000, serial: realRandom.bytes(16) };
     const { certificatePem: ca } = await makeAuthority({ commonName: 'other', ...times });
     cluster.agree({}, { directory: pebble.directory, ca });
@@ -314,7 +317,7 @@ describe('manager/certificates with pebble', function () {
     assert.match(cluster.record(host).Failure!.Remedy, /--acme-directory/);
   });
 
-  it('makes a few calls and log entries for 1,000 names while the authority is unreachable', async () => {
+  it('makes only a few calls and log entries for 1,000 names while the authority is unreachable', async () => {
     const hosts = Array.from({ length: 1_000 }, (_, at) => `n${at}.${host}`);
     cluster.agree({}, { directory: `https://127.0.0.1:${await freePort()}/dir`, ca: pebble.ca });
     cluster.route(...hosts);
@@ -333,7 +336,7 @@ describe('manager/certificates with pebble', function () {
     assert.match(cluster.record(hosts[999]!).Failure!.Message, /can't be reached: connection refused$/);
   });
 
-  it("waits as long as the authority's Retry-After says, and cleans its text", async () => {
+  it("waits as long as the authority's Retry-After says, and sanitizes the authority's message", async () => {
     const server = https.createServer(pebble.identity, (_request, response) => {
       const problem = {
         type: 'urn:ietf:params:acme:error:rateLimited',
@@ -349,11 +352,11 @@ describe('manager/certificates with pebble', function () {
     cluster.route(host);
     cluster.lead();
     const { Message, WaitMs } = await cluster.failure(host).finally(() => server.close());
-    assert.match(Message, /limits the requests of this cluster: \[2J x{233}\.{3}$/);
+    assert.match(Message, /is rate-limiting this cluster: \[2J x{233}\.{3}$/);
     assert.equal(WaitMs, 7_200_000);
   });
 
-  it('refuses a certificate for another key', async () => {
+  it('refuses an issued certificate that does not match the ordered key', async () => {
     const real = acmeAdapter({}, realClock);
     const connect: Acme['connect'] = async (...args) => {
       const session = await real.connect(...args);
@@ -364,7 +367,7 @@ describe('manager/certificates with pebble', function () {
     assert.equal(cluster.record(host).Issued, undefined);
   });
 
-  it('orders other names while the lookups of many names hang', async () => {
+  it('keeps ordering certificates for other names while the DNS lookups of many names hang', async () => {
     const hanging = [...'abcdef'].map((one) => `${one}.${host}`);
     cluster.route(...hanging);
     const addresses = (name: string) =>
@@ -379,7 +382,7 @@ describe('manager/certificates with pebble', function () {
     assert.deepEqual(await nameResolver([pebble.dnsServer]).allowedIssuers(host), ['ca.example']);
   });
 
-  it('replaces an account and an order that the authority has forgotten, with bad nonces and valid authorizations', async () => {
+  it('replaces an account and an order that the CA has forgotten, even when the CA rejects nonces and reuses authorizations', async () => {
     cluster.nodeState = 'waiting';
     begin();
     await cluster.until(() => cluster.record(host).Order?.Challenge);

@@ -1,4 +1,4 @@
-/** The ACME server pebble on loopback, with a DNS server and a web server for its validations. */
+/** Runs the ACME test server pebble on loopback, with a DNS server and a web server for its validations. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -15,16 +15,16 @@ import { freePort } from '../../cli/clusters/daemon.ts';
 const nameError = 3;
 
 export class Pebble {
-  /** The A records. Other names that end with .shoal.test have 127.0.0.1. */
+  /** The A records by name. All other names that end with .shoal.test resolve to 127.0.0.1. */
   readonly addresses = new Map<string, string[]>();
-  /** The `issue` value of CAA records. */
+  /** The `issue` value of each name's CAA record. */
   readonly issuers = new Map<string, string>();
-  /** What port 80 answers for a token. */
+  /** Returns the response that the web server sends for a challenge token. */
   answer: (token: string) => string | undefined = () => undefined;
   directory = '';
-  /** The root of the directory's HTTPS. */
+  /** The root certificate of the ACME directory's HTTPS server. */
   ca = '';
-  /** Its certificate and key, for other servers on 127.0.0.1. */
+  /** Pebble's certificate and key, which other servers on 127.0.0.1 can use. */
   identity = { cert: '', key: '' };
   dnsServer = '';
   log = '';
@@ -45,12 +45,12 @@ export class Pebble {
     return pebble;
   }
 
-  /** How many orders it has created since its start. */
+  /** The number of orders that pebble has created since it started. */
   get orders(): number {
     return this.log.match(/Added order /g)?.length ?? 0;
   }
 
-  /** It forgets all accounts and orders. */
+  /** Restarts pebble, which then forgets all accounts and orders. */
   async restart(environment: NodeJS.ProcessEnv = {}): Promise<void> {
     await this.#kill();
     this.log = '';
@@ -66,7 +66,7 @@ export class Pebble {
           if (String(chunk).includes('ACME directory available')) resolve();
         });
     });
-    // It prints that line just before it listens.
+    // Pebble prints its startup line just before it listens.
     while (!(await isListening(new URL(this.directory).port)));
   }
 

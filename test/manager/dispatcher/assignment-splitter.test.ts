@@ -25,7 +25,7 @@ describe('dispatcher/assignment-splitter', () => {
     assert.deepEqual(splitAssignments({ ...message, changes: [...message.changes] }), [message]);
   });
 
-  it('a restarted worker first gets all running tasks, then secrets before the tasks that need them', () => {
+  it('a restarted worker gets all running tasks first, and then each secret before the tasks that need it', () => {
     const changes = [secret('s1', 600), secret('s2', 600), task('new'), task('old', 'RUNNING')];
     const parts = splitAssignments({ type: 'COMPLETE', results_in: '7', changes }, 900);
     assert.deepEqual(parts.map(idsOf), [
@@ -41,7 +41,7 @@ describe('dispatcher/assignment-splitter', () => {
     );
   });
 
-  it('for any message: nothing is lost or repeated, parts follow each other, and none is too large', () => {
+  it('splits any message into consecutive parts within the size limit, and loses or repeats nothing', () => {
     const change = fc.oneof(
       fc.record({ bytes: fc.nat(1200) }).map(
         ({ bytes }) =>

@@ -10,7 +10,7 @@ import { makeCluster, makeNode, makeRevision, makeSecret, makeTask, TestBed } fr
 
 const nodeId = asId<NodeId>('node1');
 
-/** A message in short form: `+task a`, `-secret s`. */
+/** Returns a message's changes in short form, such as `+task a` or `-secret s`. */
 function says(message: AssignmentsMessage__Output | undefined): string[] {
   return (message?.changes ?? []).map((change) => {
     const item = change.assignment!;
@@ -66,11 +66,11 @@ describe('dispatcher/assignments', () => {
     });
   }
 
-  it('reads the `null` of a Docker Swarm manager as no options of a tmpfs', () => {
+  it('treats `null` from a Docker Swarm manager as a tmpfs without options', () => {
     assert.deepEqual(parseTmpfsOptions('null'), []);
   });
 
-  it('sends everything first, secrets before the tasks that use them', () => {
+  it('sends the complete state first, with secrets before the tasks that use them', () => {
     const bed = bedWithSecret();
     bed.commit(
       { op: 'create', kind: 'task', object: makeTask('a', 'node1', 'running') },
@@ -104,7 +104,7 @@ describe('dispatcher/assignments', () => {
     ]);
   });
 
-  it('then sends only changes, each message after the last one', () => {
+  it('sends only changes after the first message, and each message refers to the previous message', () => {
     const bed = bedWithSecret();
     const set = new AssignmentSet(nodeId);
     assert.deepEqual(says(set.complete(bed.store)), []);
@@ -127,7 +127,7 @@ describe('dispatcher/assignments', () => {
     assert.deepEqual(says(set.incremental(bed.store, [asId<TaskId>('a')])), ['-task a']);
   });
 
-  it('keeps a secret while one task uses it, even when its last user is replaced in the same message', () => {
+  it('keeps a secret while any task uses it, even when the last such task is replaced in the same message', () => {
     const bed = bedWithSecret();
     const set = new AssignmentSet(nodeId);
     bed.commit({ op: 'create', kind: 'task', object: makeTask('a', 'node1') });
@@ -151,7 +151,7 @@ describe('dispatcher/assignments', () => {
     assert.deepEqual(says(set.incremental(bed.store, [asId<TaskId>('a')])), ['-task a', '-secret s1']);
   });
 
-  it('property: a worker that applies all messages has the same as after a COMPLETE one', () => {
+  it('a worker that applies all incremental messages ends with the same state as from a COMPLETE message (property)', () => {
     const step = fc.record({
       id: fc.constantFrom('a', 'b', 'c'),
       act: fc.constantFrom<'create' | 'remove' | 'stop' | TaskState>(
@@ -194,7 +194,7 @@ describe('dispatcher/assignments', () => {
   });
 });
 
-/** A worker's state: its objects, with each task's desired state. */
+/** Applies a message to a worker's state, which holds its objects and each task's desired state. */
 function follow(held: Map<string, unknown>, message: AssignmentsMessage__Output): void {
   if (message.type === 'COMPLETE') held.clear();
   for (const change of message.changes ?? []) {

@@ -1,4 +1,4 @@
-/** A store with a few objects and a dispatcher's dependencies, for the tests of this folder and of logs. */
+/** Provides a store with a few objects, and a dispatcher's dependencies, for the dispatcher and log tests. */
 import { type Change, newMeta, type Propose } from '../../../manager/model/change.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
@@ -112,7 +112,7 @@ export function makeSecret(id: string, data: string): Secret {
   };
 }
 
-/** A store whose proposals are applied one turn later, and may be made to fail. */
+/** A store that applies proposals one event loop turn later. A test can make proposals fail. */
 export class TestBed {
   readonly clock = new VirtualClock();
   readonly store = new Store();
@@ -143,7 +143,7 @@ export class TestBed {
   }
 }
 
-/** A Sink that stores its messages. While `isBlocked` it applies backpressure. */
+/** A Sink that stores its messages, and applies backpressure while `isBlocked` is true. */
 export class TestSink<Message> implements Sink<Message> {
   readonly messages: Message[] = [];
   ended: { error: ShoalError | undefined } | undefined;

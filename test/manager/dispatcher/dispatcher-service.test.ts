@@ -95,20 +95,20 @@ describe('dispatcher over gRPC', () => {
     const cancelled = failure(session);
     session.cancel();
     await cancelled;
-    // A call on the same connection is handled after the earlier cancellation.
+    // This call uses the same connection, so the server handles it after the cancellation.
     await assert.rejects(channel.call('Dispatcher', 'Heartbeat', { session_id: 'wrong' }));
     await bed.clock.run(10_000);
     assert.match(bed.node(nodeId).Status.Message ?? '', /connection ended/);
   });
 
-  it('a follower returns the leader’s address in a form that stock engines understand, too', async () => {
+  it('a follower returns the leader’s address in a form that stock Docker Engines also understand', async () => {
     leads = false;
     const session = channel.client('Dispatcher').Session({});
     const error = failure(session);
     const message = await next<SessionMessage__Output>(session);
     assert.deepEqual(message.managers, [
       { peer: { node_id: 'manager2', addr: '10.0.0.2:2377' }, weight: '10' },
-      // Without them it would only try a leader that has just failed.
+      // If the other managers were not listed, the engine would only retry a leader that has just failed.
       { peer: { node_id: 'manager1', addr: '10.0.0.1:2377' }, weight: '1' },
       { peer: { node_id: 'manager3', addr: '10.0.0.3:2377' }, weight: '1' },
     ]);
@@ -144,7 +144,7 @@ describe('dispatcher over gRPC', () => {
 
     afterEach(() => client.close());
 
-    it('keep the node ready, which the open stream alone does not', async () => {
+    it('keep the node ready, while an open stream without heartbeats does not', async () => {
       for (let second = 0; second < 30; second += 1) {
         await bed.clock.run(1_000);
         await client.heartbeat(sessionId, timeoutMs);
@@ -168,7 +168,7 @@ describe('dispatcher over gRPC', () => {
       await assert.rejects(client.heartbeat(sessionId, timeoutMs), refusal);
     });
 
-    it('fail for another session, and from then on', async () => {
+    it('fail for a wrong session id, and all later heartbeats on the stream fail too', async () => {
       for (const id of ['other', sessionId]) {
         await assert.rejects(client.heartbeat(id, timeoutMs), { code: 'invalid-argument' });
       }
@@ -184,7 +184,7 @@ describe('dispatcher over gRPC', () => {
       await assert.rejects(client.heartbeat(sessionId, timeoutMs), { code: 'not-leader' });
     });
 
-    it('fail when the response is late', async () => {
+    it('fail when the manager’s response is late', async () => {
       let expire = (): void => {};
       const after = (_delayMs: number, action: () => void) => {
         expire = action;
@@ -198,7 +198,7 @@ describe('dispatcher over gRPC', () => {
       await assert.rejects(sent, { code: 'timeout' });
     });
 
-    it('need a certificate', async () => {
+    it('are refused without a client certificate', async () => {
       const anonymous = createChannel(channel.address, { roots: root.pem, serverName: 'swarm-manager' });
       const sent = new HeartbeatStream(anonymous, bed.clock).send(sessionId, timeoutMs);
       await assert.rejects(
@@ -215,7 +215,7 @@ interface Stream {
   on(event: 'error', listener: (error: unknown) => void): unknown;
 }
 
-/** The next message of a stream; rejects when the stream fails first. */
+/** Resolves with the stream's next message, or rejects if the stream fails first. */
 function next<Message>(stream: Stream): Promise<Message> {
   return new Promise((resolve, reject) => {
     stream.once('data', (message) => resolve(message as Message));
@@ -223,7 +223,7 @@ function next<Message>(stream: Stream): Promise<Message> {
   });
 }
 
-/** The error of a stream. */
+/** Resolves with the error that ends the stream. */
 function failure(stream: Stream): Promise<Error> {
   return new Promise((resolve) => {
     stream.on('error', (error) => resolve(fromGrpcError(error)));

@@ -71,7 +71,7 @@ describe('dispatcher', () => {
   afterEach(() => bed.dispatcher.stop());
 
   describe('registration', () => {
-    it('sets the node to ready with its address and description, and sends it its data', async () => {
+    it('marks the node as ready, stores its address and description, and sends the node its own record', async () => {
       const manager = makeNode('manager1', {
         Spec: { Labels: {}, Role: 'manager', Availability: 'active' },
         ManagerStatus: { Leader: true, Reachability: 'reachable', Addr: '10.0.0.9:2377' },
@@ -91,7 +91,7 @@ describe('dispatcher', () => {
       assert.equal(message.network_bootstrap_keys?.[0]?.key?.length, 16);
     });
 
-    it('reports an engine that does not respond, for as long as it does not', async () => {
+    it('reports a node’s engine as unresponsive until the engine responds again', async () => {
       const labels = { [engineUnavailableLabel]: 'connection refused' };
       const asked = {
         description: { hostname: 'alpha', engine: { engine_version: '', labels, plugins: [] } },
@@ -104,26 +104,26 @@ describe('dispatcher', () => {
       assert.deepEqual(bed.node('node1').Status, { State: 'ready', Addr: '10.0.0.1' });
     });
 
-    it('data of an earlier session that is stored late does not replace that of the newer one', async () => {
+    it('does not let late data from an earlier session overwrite the newer session’s data', async () => {
       await bed.register();
       const labels = { [engineUnavailableLabel]: 'connection refused' };
       const asked = {
         description: { hostname: 'alpha', engine: { engine_version: '', labels, plugins: [] } },
       };
-      // Both while the first is being stored.
+      // The second registration arrives while the first is being stored.
       await Promise.allSettled([bed.register(agent, asked), bed.register()]);
       await settle();
       assert.deepEqual(bed.node('node1').Status, { State: 'ready', Addr: '10.0.0.1' });
     });
 
-    it('of an unchanged node needs no log entry', async () => {
+    it('needs no log entry for an unchanged node', async () => {
       await bed.register();
       const before = bed.proposals.length;
       await bed.register();
       assert.equal(bed.proposals.length, before);
     });
 
-    it('ends the older session and makes its id invalid', async () => {
+    it('ends the node’s older session and invalidates that session’s id', async () => {
       const first = await bed.register();
       const second = await bed.register();
       assert.ok(isShoalError(first.sink.ended?.error, 'conflict'));
@@ -142,7 +142,7 @@ describe('dispatcher', () => {
       await assert.rejects(bed.register({ ...agent, role: 'manager' }), /worker token/);
     });
 
-    it('has no effect when it is not committed', async () => {
+    it('has no effect when its log entry is not committed', async () => {
       bed.refusal = new ShoalError('no-quorum', 'no quorum');
       await assert.rejects(bed.register(), (error) => isShoalError(error, 'no-quorum'));
       assert.equal(bed.dispatcher.sessionCount, 0);
@@ -150,7 +150,7 @@ describe('dispatcher', () => {
   });
 
   describe('session messages', () => {
-    it('follow changes of the node, of the managers and of the keys, and nothing else', async () => {
+    it('are sent when the node, the managers or the keys change, and for no other change', async () => {
       const { sink } = await bed.register();
       const spec = { ...bed.node('node1').Spec, Availability: 'drain' as const };
       bed.commit({ op: 'merge', kind: 'node', id: node1, fields: { Spec: spec } });
@@ -186,7 +186,7 @@ describe('dispatcher', () => {
   });
 
   describe('heartbeats', () => {
-    it('are a second apart on a small cluster and at most 250 a second on a large one', async () => {
+    it('are sent every second in a small cluster, and limited to 250 a second in total in a large cluster', async () => {
       const { sessionId } = await bed.register();
       assert.deepEqual(bed.dispatcher.heartbeat(node1, sessionId), { period: { seconds: '1', nanos: 0 } });
       assert.equal(heartbeatPeriodMs(250, 1000), 1000);
@@ -195,7 +195,7 @@ describe('dispatcher', () => {
       }
     });
 
-    it('keep the node ready; three missed ones make it down, with the reason', async () => {
+    it('keep the node ready, and three missed heartbeats mark it as down with a reason', async () => {
       const { sink, sessionId } = await bed.register();
       for (let beat = 0; beat < 20; beat++) {
         await bed.clock.run(1_000);
@@ -217,7 +217,7 @@ describe('dispatcher', () => {
       assert.deepEqual(bed.node('node1').Status, { State: 'ready', Addr: '10.0.0.1' });
     });
 
-    it('a longer period applies as soon as it is stored, also to nodes that use the shorter one', async () => {
+    it('a longer heartbeat period applies as soon as it is stored, even to nodes that still use the shorter period', async () => {
       await bed.register();
       await bed.clock.run(2_000);
       const { Spec, ID: id } = bed.store.cluster()!;
@@ -239,7 +239,7 @@ describe('dispatcher', () => {
       assert.deepEqual(bed.node('node1').Status, { State: 'ready', Addr: '10.0.0.1' });
     });
 
-    it('an agent that restarts in time stays ready, one that ended its session goes down', async () => {
+    it('a node stays ready when its agent restarts in time, and is marked as down when its agent has ended the session', async () => {
       const first = await bed.register();
       first.handle.close();
       await bed.clock.run(2_000);
@@ -251,7 +251,7 @@ describe('dispatcher', () => {
       assert.match(bed.node('node1').Status.Message ?? '', /connection ended/);
     });
 
-    it('a loss that could not be stored is stored later', async () => {
+    it('marking a node as down is retried when it could not be stored', async () => {
       await bed.register();
       bed.refusal = new ShoalError('no-quorum', 'no quorum');
       await bed.clock.run(10_000);
@@ -293,7 +293,7 @@ describe('dispatcher', () => {
       bed.proposals.length = 0;
     });
 
-    it('are stored, never go backwards, and need no entry when they have nothing new', async () => {
+    it('are stored, never move a task to an earlier state, and write no log entry when they contain nothing new', async () => {
       await bed.report(sessionId, 'a', 'RUNNING', 'started');
       assert.deepEqual(bed.task('a').Status, {
         Timestamp: '1970-01-01T00:00:10.000Z',
@@ -308,7 +308,7 @@ describe('dispatcher', () => {
       assert.equal(bed.proposals.length, 1);
     });
 
-    it('that arrive together share a proposal, and of one task the furthest state counts', async () => {
+    it('share a proposal when they arrive together, and each task’s most advanced state wins', async () => {
       for (let index = 0; index < 50; index++) {
         bed.commit({ op: 'create', kind: 'task', object: makeTask(`t${index}`, 'node1') });
       }
@@ -320,7 +320,7 @@ describe('dispatcher', () => {
       assert.equal(bed.task('t49').Status.State, 'running');
     });
 
-    it('about tasks of other nodes and from wrong sessions are refused', async () => {
+    it('are refused for another node’s tasks and for an invalid session', async () => {
       await assert.rejects(bed.report(sessionId, 'b', 'RUNNING'), (error) =>
         isShoalError(error, 'permission-denied'),
       );
@@ -330,7 +330,7 @@ describe('dispatcher', () => {
       assert.equal(bed.proposals.length, 0);
     });
 
-    it('that are not committed fail, so that the agent reports again', async () => {
+    it('fail when they are not committed, so that the agent reports again', async () => {
       bed.refusal = new ShoalError('no-quorum', 'no quorum');
       await assert.rejects(bed.report(sessionId, 'a', 'RUNNING'), (error) =>
         isShoalError(error, 'no-quorum'),
@@ -339,7 +339,7 @@ describe('dispatcher', () => {
   });
 
   describe('assignments', () => {
-    it('are sent completely, then as changes, and only to their node', async () => {
+    it('are sent in full at first and then as changes, and only to the node that they are for', async () => {
       const { sessionId } = await bed.register();
       const { sink } = bed.assign(sessionId);
       assert.deepEqual(
@@ -354,7 +354,7 @@ describe('dispatcher', () => {
       assert.equal(sink.messages[1]?.changes?.[0]?.assignment?.task?.id, 'a');
     });
 
-    it('are combined while the agent is slow, not queued', async () => {
+    it('are merged instead of queued while the agent reads slowly', async () => {
       const { sessionId } = await bed.register();
       const { sink } = bed.assign(sessionId);
       await settle();
@@ -370,7 +370,7 @@ describe('dispatcher', () => {
       assert.equal(sink.messages[2]?.changes?.length, 19);
     });
 
-    it('need the current session, and end with it', async () => {
+    it('need the node’s current session, and their stream ends with that session', async () => {
       const { sessionId } = await bed.register();
       assert.throws(
         () => bed.assign('wrong'),
@@ -381,7 +381,7 @@ describe('dispatcher', () => {
       assert.ok(isShoalError(sink.ended?.error, 'timeout'));
     });
 
-    it('are sent completely again after the store was restored from a snapshot', async () => {
+    it('are sent in full again after the store is restored from a snapshot', async () => {
       const { sessionId } = await bed.register();
       bed.commit({ op: 'create', kind: 'task', object: makeTask('a', 'node1') });
       const snapshot = bed.store.snapshot();
@@ -394,7 +394,7 @@ describe('dispatcher', () => {
     });
   });
 
-  it('ends every stream when it no longer leads, with the new leader’s address', async () => {
+  it('ends every stream with the new leader’s address when this manager loses the leadership', async () => {
     const { sink, sessionId } = await bed.register();
     const assignments = bed.assign(sessionId);
     bed.dispatcher.stop('10.0.0.9:2377');

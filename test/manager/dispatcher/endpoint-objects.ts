@@ -1,4 +1,4 @@
-/** Nodes, networks and tasks with a data plane, for the tests of endpoints. */
+/** Test nodes, networks and tasks that use a data plane, for the endpoint tests. */
 import { newMeta } from '../../../manager/model/change.ts';
 import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -9,7 +9,7 @@ import { emptyDescription, makeNode, makeRevision, makeService, makeTask, type T
 export const networkId = 'net1';
 /** Labels of a node with a data plane. */
 export const overlayLabels = { [engineIdLabel]: 'engine', [dataPlaneLabel]: 'vxlan' };
-/** Node `n1` has 10.1.0.251 on the network, `n2` 10.1.0.252. */
+/** Returns a node with a data plane. On the overlay network, n1 has the address 10.1.0.251 and n2 has 10.1.0.252. */
 export function overlayNode(number: number, fields: Partial<ClusterNode> = {}): ClusterNode {
   const id = `n${number}`;
   return makeNode(id, {
@@ -52,7 +52,7 @@ export function overlayService(): Service {
   } as Service;
 }
 
-/** A running task of the service: task1 on n1 has 10.1.0.11. */
+/** Returns a running task of the service, with the given node and overlay address. */
 export function overlayTask(id: string, nodeId: string, address: string): Task {
   return {
     ...makeTask(id, nodeId, 'running'),
@@ -60,7 +60,7 @@ export function overlayTask(id: string, nodeId: string, address: string): Task {
   } as unknown as Task;
 }
 
-/** A store with `nodes` nodes, the network, the service, and one task of it on each node: t1 on n1, … */
+/** Fills the store with `nodes` nodes, the network, the service, and one task on each node: t1 on n1, and so on. */
 export function fill(bed: TestBed, nodes: number): void {
   bed.commit({ op: 'create', kind: 'network', object: overlayNetwork() });
   bed.commit(

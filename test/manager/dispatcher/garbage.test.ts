@@ -7,7 +7,7 @@ import { taskStateOfWire, taskStates } from '../../../proto/objects/task-state.t
 import { dockerTime } from '../../../proto/rpc/wire-values.ts';
 import { makeTask, TestBed } from './cluster.ts';
 
-/** Everything that the decoder can return: any field may be missing, and numbers may have any value. */
+/** These generators cover everything that the decoder can return: any field may be missing, and numbers may have any value. */
 const int64 = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map(String);
 const int32 = fc.integer();
 const text = fc.oneof(fc.string({ unit: 'binary' }), fc.constantFrom('__proto__', 'constructor', ''));
@@ -44,8 +44,8 @@ const description = some({
   tls_info: some({ trust_root: bytes, cert_issuer_subject: bytes, cert_issuer_public_key: bytes }),
 });
 
-describe('arbitrary messages of agents', () => {
-  it('about a task become a valid status, or nothing', () => {
+describe('arbitrary messages from agents', () => {
+  it('become a valid task status or are ignored', () => {
     const bed = new TestBed();
     bed.commit({ op: 'create', kind: 'task', object: makeTask('a', 'node1') });
     fc.assert(
@@ -62,7 +62,7 @@ describe('arbitrary messages of agents', () => {
     );
   });
 
-  it('about a node become a description with valid numbers', () => {
+  it('become a node description with valid numbers', () => {
     fc.assert(
       fc.property(description, (sent) => {
         const { Resources, Hostname } = dockerDescription(sent as never);
@@ -72,7 +72,7 @@ describe('arbitrary messages of agents', () => {
     );
   });
 
-  it('with invalid times and states count as having none', () => {
+  it('invalid times and states are treated as absent', () => {
     assert.equal(dockerTime({ seconds: '9'.repeat(18), nanos: 0 }), undefined);
     assert.equal(dockerTime({ seconds: '0', nanos: -5 }), undefined);
     assert.equal(dockerTime({ seconds: '0', nanos: 2 ** 31 - 1 }), undefined);

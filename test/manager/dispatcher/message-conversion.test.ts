@@ -18,14 +18,14 @@ import { loadPackage } from '../../../proto/rpc/grpc.ts';
 import { dockerTime, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
 import { makeCluster, makeNode, makeRevision, makeService, makeTask } from './cluster.ts';
 
-/** The message that a receiver decodes for `assignments`, through the real encoding. */
+/** Encodes the task in a real assignments message, and returns the task as the receiver decodes it. */
 function overTheWire<T>(task: T): T {
   const { Assignments } = loadPackage().Dispatcher.service;
   const bytes = Assignments.responseSerialize({ changes: [{ assignment: { task: task as object } }] });
   return Assignments.responseDeserialize(bytes).changes?.[0]?.assignment?.task as T;
 }
 
-/** Without undefined fields and empty lists and maps, which protobuf does not distinguish from absent ones. */
+/** Removes undefined fields and empty lists and maps, which protobuf does not distinguish from absent fields. */
 function compact(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(compact);
   if (value === null || typeof value !== 'object' || Buffer.isBuffer(value)) return value;
@@ -67,7 +67,7 @@ describe('dispatcher/wire', () => {
     assert.deepEqual(wireTimestamp('1969-12-31T23:59:59.500Z'), { seconds: '-1', nanos: 500_000_000 });
   });
 
-  it('durations are nanoseconds', () => {
+  it('durations are converted as nanoseconds', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 1e15 }), (nanoseconds) => {
         const { seconds, nanos } = wireDuration(nanoseconds)!;
@@ -77,7 +77,7 @@ describe('dispatcher/wire', () => {
     );
   });
 
-  it('a task pulls with the credentials that its service has now', () => {
+  it('a task is sent with the current registry credentials of its service', () => {
     const auth = (Image: string, RegistryAuth: string) => ({ Image, PullOptions: { RegistryAuth } });
     const revision = makeRevision('revision1', { ContainerSpec: auth('r.test/web:1', 'stale') });
     const pulls = (ContainerSpec: ContainerSpec) => {
@@ -92,13 +92,13 @@ describe('dispatcher/wire', () => {
     assert.equal(pulls({ Image: 'r.test/web:2' }), 'stale');
   });
 
-  it('pads credentials that an earlier client stored without padding', () => {
+  it('base64 credentials that an earlier client stored without padding are sent with padding', () => {
     const sent = (RegistryAuth: string) =>
       wireContainerSpec({ Image: 'a', PullOptions: { RegistryAuth } }, undefined).pull_options?.registry_auth;
     assert.deepEqual(['e30', 'eyAgfQ', 'eyB9', 'e30='].map(sent), ['e30=', 'eyAgfQ==', 'eyB9', 'e30=']);
   });
 
-  it('a status is unchanged after sending and receiving', () => {
+  it('a task status is unchanged after encoding and decoding', () => {
     const status: TaskStatus = {
       Timestamp: '2026-03-01T10:20:30.123456789Z',
       State: 'failed',
@@ -112,7 +112,7 @@ describe('dispatcher/wire', () => {
     assert.deepEqual(dockerTaskStatus(wireTaskStatus(status), 0), status);
   });
 
-  it('a port that a stock engine reports twice is one port', () => {
+  it('a port that a stock engine reports twice is stored once', () => {
     const port = { protocol: 'TCP', target_port: 80, published_port: 8080, publish_mode: 'HOST' } as const;
     const status = dockerTaskStatus({ state: 'RUNNING', port_status: { ports: [port, { ...port }] } }, 0);
     assert.deepEqual(status.PortStatus?.Ports, [
@@ -120,7 +120,7 @@ describe('dispatcher/wire', () => {
     ]);
   });
 
-  it('a first report without a time gets the time of its arrival', () => {
+  it('a task’s first status report gets its arrival time when it has no timestamp', () => {
     const status = dockerTaskStatus({ state: 'ACCEPTED', message: 'accepted' }, Date.UTC(2026, 0, 2));
     assert.deepEqual(status, {
       Timestamp: '2026-01-02T00:00:00.000Z',
@@ -129,7 +129,7 @@ describe('dispatcher/wire', () => {
     });
   });
 
-  it('a description is unchanged after sending and receiving', () => {
+  it('a node description is unchanged after encoding and decoding', () => {
     const description: NodeDescription = {
       Hostname: 'alpha',
       Platform: { Architecture: 'x86_64', OS: 'linux' },
@@ -147,7 +147,7 @@ describe('dispatcher/wire', () => {
     assert.deepEqual(dockerDescription(wireNodeDescription(description)), description);
   });
 
-  it('a worker receives a task as it was built', () => {
+  it('a worker decodes the same task that the manager encoded', () => {
     const revision = makeRevision('revision1', {
       ContainerSpec: {
         Image: 'nginx@sha256:00',
@@ -191,7 +191,7 @@ describe('dispatcher/wire', () => {
     assert.deepEqual(compact(received), compact(built));
   });
 
-  it('a stock engine gets everything that its overlay needs, and its own address', () => {
+  it('a stock Docker Engine gets its own overlay address and everything else that its overlay driver needs', () => {
     const DriverState = {
       Name: 'overlay',
       Options: { 'com.docker.network.driver.overlay.vxlanid_list': '4098' },
@@ -214,7 +214,7 @@ describe('dispatcher/wire', () => {
     assert.deepEqual(wireNode(node, () => undefined).attachments, [], 'a network that is gone');
   });
 
-  it('virtual addresses are sent as IPv4; predefined networks are marked', () => {
+  it('only IPv4 virtual addresses are sent, and predefined networks are labelled as predefined', () => {
     const base = makeService('service1', 'revision1');
     const NetworkID = asId<NetworkId>('net1');
     const Addrs = ['10.0.1.2/24', 'fd00::2/64'];
@@ -232,7 +232,7 @@ describe('dispatcher/wire', () => {
     assert.equal(host?.network?.driver_state?.name, 'host');
   });
 
-  it('a stock engine always gets the role worker, Shoal’s agent its true role', () => {
+  it('a stock Docker Engine is always sent the worker role, and Shoal’s agent is sent its real role', () => {
     const spec = { Labels: {}, Role: 'manager', Availability: 'active' } as const;
     const stock = makeNode('node1', { Spec: spec, Private: { Role: 'manager' } });
     assert.deepEqual(
@@ -247,7 +247,7 @@ describe('dispatcher/wire', () => {
     );
   });
 
-  it('init is absent when the spec does not set it', () => {
+  it('the field init is absent when the spec does not set it', () => {
     assert.equal(wireContainerSpec({ Image: 'a' }, undefined).init, undefined);
     assert.deepEqual(wireContainerSpec({ Image: 'a', Init: true }, undefined).init, { value: true });
   });

@@ -15,7 +15,7 @@ import { makeCluster, makeNode, TestBed, TestSink } from './cluster.ts';
 
 const node1 = asId<NodeId>('node1');
 
-/** A leader's dispatcher and restarts, and a host that responds to probes while `isUp`. */
+/** A leader's dispatcher and restart tracker, and a host that responds to probes while `isUp` is true. */
 class Harness extends TestBed {
   isUp = true;
   readonly probed: string[] = [];
@@ -40,7 +40,7 @@ class Harness extends TestBed {
     this.lead();
   }
 
-  /** Another leader continues with the store's state. */
+  /** Starts another leader, which continues from the store's state. */
   lead(): void {
     this.restarts?.stop();
     this.dispatcher?.stop();
@@ -70,8 +70,8 @@ class Harness extends TestBed {
   }
 }
 
-describe('restarts of daemons', () => {
-  it('a node that leaves the swarm is down at once, with that reason', async () => {
+describe('announced daemon restarts', () => {
+  it('a node that leaves the swarm is marked as down at once, and its status says that it left', async () => {
     const bed = new Harness();
     assert.equal(await bed.restarts.announce(node1, await bed.register(), true, true), 0);
     assert.deepEqual(bed.node(node1).Status, {
@@ -82,7 +82,7 @@ describe('restarts of daemons', () => {
     });
   });
 
-  it('waits for a node for the grace period, and then marks it as down', async () => {
+  it('the leader waits for the node during the grace period, and then marks the node as down', async () => {
     const bed = new Harness();
     const graceMs = await bed.restarts.announce(node1, await bed.register(), false);
     assert.equal(graceMs, 90_000);
@@ -97,7 +97,7 @@ describe('restarts of daemons', () => {
     assert.equal(bed.node('node1').Status.RestartingUntil, undefined);
   });
 
-  it('sets the node to ready when its daemon is back, and checks its heartbeats again', async () => {
+  it('a node is ready again when its daemon returns, and its heartbeats are checked again', async () => {
     const bed = new Harness();
     await bed.restarts.announce(node1, await bed.register(), false);
     await bed.clock.run(20_000);
@@ -109,7 +109,7 @@ describe('restarts of daemons', () => {
     assert.equal(bed.state, 'down');
   });
 
-  it('marks a host as down within about 3 s when it no longer responds to probes', async () => {
+  it('a node is marked as down within about 3 s when its host stops responding to probes', async () => {
     const bed = new Harness();
     await bed.restarts.announce(node1, await bed.register(), false);
     await bed.clock.run(10_000);
@@ -124,7 +124,7 @@ describe('restarts of daemons', () => {
     assert.equal(bed.probed.length, length);
   });
 
-  it('ignores that a host never responded', async () => {
+  it('the leader keeps waiting for a host that has never responded to probes', async () => {
     const bed = new Harness();
     bed.isUp = false;
     await bed.restarts.announce(node1, await bed.register(), false);
@@ -133,7 +133,7 @@ describe('restarts of daemons', () => {
     assert.ok(bed.probed.length > 100);
   });
 
-  it('continues under the next leader, which gives an overdue node some time to connect', async () => {
+  it('a new leader continues the wait, and gives an overdue node some time to connect', async () => {
     const bed = new Harness();
     await bed.restarts.announce(node1, await bed.register(), false);
     await bed.clock.run(30_000);
@@ -147,12 +147,12 @@ describe('restarts of daemons', () => {
     assert.equal(bed.state, 'down');
   });
 
-  it('replaces the tasks of a host that shuts down at once', async () => {
+  it('tasks are replaced at once when their host shuts down', async () => {
     const bed = new Harness();
     assert.equal(await bed.restarts.announce(node1, await bed.register(), true), 0);
     assert.deepEqual(bed.node('node1').Status, {
       State: 'down',
-      Message: 'its host shuts down',
+      Message: 'its host was shut down',
       Addr: '10.0.0.1',
       HasShutDown: true,
     });
@@ -160,7 +160,7 @@ describe('restarts of daemons', () => {
     assert.equal(bed.state, 'down');
   });
 
-  it('does not wait when the grace period is 0', async () => {
+  it('the leader does not wait when the grace period is 0', async () => {
     const bed = new Harness('0s');
     assert.equal(await bed.restarts.announce(node1, await bed.register(), false), 0);
     assert.equal(bed.state, 'ready');
@@ -168,7 +168,7 @@ describe('restarts of daemons', () => {
     assert.equal(bed.state, 'down');
   });
 
-  it('checks heartbeats as usual when the announcement could not be stored or has an old session', async () => {
+  it('heartbeats are checked as usual when the announcement could not be stored or belongs to an old session', async () => {
     const bed = new Harness();
     const sessionId = await bed.register();
     await assert.rejects(bed.restarts.announce(node1, 'another', false), (error) =>
@@ -184,7 +184,7 @@ describe('restarts of daemons', () => {
     assert.equal(bed.state, 'down');
   });
 
-  it('sets a node to ready whose daemon was back before its announcement was stored', async () => {
+  it('a node is ready when its daemon returns before the announcement has been stored', async () => {
     const bed = new Harness();
     const announced = bed.restarts.announce(node1, await bed.register(), false);
     const sessionId = await bed.register();
@@ -194,10 +194,10 @@ describe('restarts of daemons', () => {
   });
 });
 
-describe('signs of a host', () => {
+describe('probe results of a host', () => {
   const isLostAfter = (...probes: boolean[]) => isHostLost(probes.reduce(withProbe, noSigns));
 
-  it('show its loss when it responded once and then not four times in a row', () => {
+  it('a host counts as lost when it has responded once and then misses four probes in a row', () => {
     assert.equal(isLostAfter(true, false, false, false, false), true);
     assert.equal(isLostAfter(true, false, false, false), false);
     assert.equal(isLostAfter(true, false, false, true, false, false), false);
@@ -218,7 +218,7 @@ describe('probe of a host', () => {
 
   afterEach(() => server.close());
 
-  it('treats an open port and a refusal as a response', async () => {
+  it('treats both an accepted and a refused connection as a response', async () => {
     assert.equal(await probe('127.0.0.1', port, 10_000), true);
     await new Promise((resolve) => server.close(resolve));
     assert.equal(await probe('127.0.0.1', port, 10_000), true);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { settleMs } from '../../../manager/dispatcher/endpoints/endpoint-draining.ts';
 import { EndpointPublisher } from '../../../manager/dispatcher/endpoints/endpoint-publisher.ts';
-import { serviceStateOf } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { buildServiceState } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { asId, type NodeId, type ServiceId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -15,14 +15,14 @@ const gatheredMs = 20;
 const serviceId = asId<ServiceId>('service1');
 const given = { Ports: [{ Protocol: 'tcp' as const, TargetPort: 80, PublishedPort: 32_001 }] };
 
-/** A node with a proxy for published ports; it has an address on the network for its task. */
+/** Returns a node that uses a proxy for published ports, and has an address on its task's network. */
 function proxyNode(number: number): ClusterNode {
   const Labels = { [engineIdLabel]: `e${number}`, [dataPlaneLabel]: 'proxy' };
   const Engine = { EngineVersion: '20.10', Labels, Plugins: [] };
   return overlayNode(number, { Description: { ...emptyDescription, Hostname: `h${number}`, Engine } });
 }
 
-/** web, published over the ingress network: t1 on a node of the mesh, t2 on one with a proxy; and another proxy. */
+/** Publishes `web` over the ingress network. t1 runs on a mesh node, t2 on a node with a proxy, and a third node also has a proxy. */
 class Published extends TestBed {
   readonly withdrawn: string[] = [];
   readonly publisher: EndpointPublisher;
@@ -80,7 +80,7 @@ class Published extends TestBed {
   }
 
   endpoints() {
-    return (serviceStateOf(this.store, serviceId)?.endpoints ?? []).map(
+    return (buildServiceState(this.store, serviceId)?.endpoints ?? []).map(
       ({ task_id, addresses, host_address, host_ports }) => [task_id, addresses, host_address, host_ports],
     );
   }
@@ -97,8 +97,8 @@ class Published extends TestBed {
   }
 }
 
-describe('endpoints of published ports, where nodes have a proxy', () => {
-  it('are reached through their network and their node’s port, or through the port that the engine assigned', () => {
+describe('endpoints of published ports on nodes with a proxy', () => {
+  it('are reachable through the overlay address and the node’s published port, or through a port that the engine assigned', () => {
     const bed = new Published();
     assert.deepEqual(bed.endpoints(), [
       ['t1', { [networkId]: '10.1.0.11' }, '192.0.2.1', { '80': 8080 }],
@@ -106,7 +106,7 @@ describe('endpoints of published ports, where nodes have a proxy', () => {
     ]);
   });
 
-  it('are not reached through a port that is in use on their node, nor before their own port is known', () => {
+  it('are not reached through a node port that another program uses, or before the task’s own port is known', () => {
     const bed = new Published();
     const Problems = [{ Message: 'held', ServiceID: serviceId, Since: '' }];
     bed.commit({ op: 'merge', kind: 'node', id: asId('n1'), fields: { Problems } });
@@ -116,12 +116,12 @@ describe('endpoints of published ports, where nodes have a proxy', () => {
     assert.deepEqual(bed.endpoints(), [['t1', { [networkId]: '10.1.0.11' }, undefined, undefined]]);
   });
 
-  it('of an encrypted network are not reached without encryption', () => {
+  it('are not reached without encryption when their network is encrypted', () => {
     const bed = new Published({ encrypted: '' });
     assert.deepEqual(bed.endpoints(), [['t1', { [networkId]: '10.1.0.11' }, undefined, undefined]]);
   });
 
-  it('are sent to nodes with a proxy, which must also confirm that they are drained', async () => {
+  it('are also sent to nodes with a proxy, and a drain waits for those nodes to confirm', async () => {
     const bed = new Published();
     const watchers = ['n1', 'n2', 'n3'].map((id) => bed.watch(id));
     await settle();

@@ -7,7 +7,7 @@ import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeCluster, makeNode, makeRevision, makeTask, TestBed, TestSink } from './cluster.ts';
 
 describe('assignments for many nodes', () => {
-  it('of ten batches all arrive, in fewer than two messages a node', async () => {
+  it('assignments that are created in ten batches all arrive, in fewer than two messages per node', async () => {
     const bed = new TestBed();
     const { store, propose, clock } = bed;
     bed.commit(

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { HashIndex, hashOf } from '../../../manager/event-loop/hash-index.ts';
 
-/** More than one table holds here. */
+/** This many entries don't fit in a single table. */
 const many = 40_000;
 
 function placesOf(table: HashIndex, hash: number): number[] {
@@ -15,12 +15,12 @@ function placesOf(table: HashIndex, hash: number): number[] {
 }
 
 describe('manager/event-loop/hash-index', () => {
-  // Hashes that wish for one slot, also around the table's end, and one hash for several places.
+  // These hashes collide in the same slots, including wrap-around at the table's end. One hash may map to several positions.
   const hash = fc.oneof(fc.integer({ min: -3, max: 3 }), fc.constantFrom(15, 31, 47, 16, 32, 0x7fffffff));
   const step = fc.record({ isAdded: fc.boolean(), hash, place: fc.nat(6).map((at) => at * 2 ** 40) });
 
   for (const [size, filled] of Object.entries({ few: 0, many })) {
-    it(`keeps ${size} places under their hashes, whichever come and go`, () => {
+    it(`finds every position by its hash after any additions and removals, with ${size} initial entries`, () => {
       fc.assert(
         fc.property(fc.array(step, { maxLength: 150 }), (steps) => {
           const table = new HashIndex();
@@ -66,10 +66,10 @@ describe('manager/event-loop/hash-index', () => {
     for (let at = 0; at < many; at += 1) assert.deepEqual(placesOf(table, hashOf(`id-${at}`)), []);
   });
 
-  it('has different hashes for different keys, also if one letter or the order differs', () => {
+  it('gives different keys different hashes, even when the keys differ only in one letter or in the order of letters', () => {
     const keys = ['', 'a', 'b', 'ab', 'ba', ...Array.from({ length: many }, (_, at) => `s${at % 200}/${at}`)];
     const hashes = new Set(keys.map(hashOf));
-    // Of 40,000 numbers of 32 bits some 0.2 pairs are equal by chance.
+    // Among 40,000 random 32-bit numbers, about 0.2 pairs are equal by chance.
     assert.ok(hashes.size >= keys.length - 3, `${keys.length - hashes.size} of ${keys.length} are equal`);
     const sizes = new Array<number>(64).fill(0);
     for (const key of keys) sizes[hashOf(key) >>> 26]! += 1;

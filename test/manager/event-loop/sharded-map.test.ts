@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { ShardedMap } from '../../../manager/event-loop/sharded-map.ts';
 
-/** More entries than a single map gets. */
+/** This many entries don't fit in a single shard. */
 const many = 9_000;
 
 const idOf = (at: number): string => `id-${at}`;
 
 describe('manager/event-loop/sharded-map', () => {
-  it('distributes keys evenly that differ at or near their end', () => {
+  it('distributes keys evenly when they differ only at or near their end', () => {
     for (const keyOf of [
       idOf,
       (at: number) => `s${at}/1`,

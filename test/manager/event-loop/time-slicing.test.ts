@@ -4,7 +4,7 @@ import type { StateMachine } from '../../../manager/raft/raft-node.ts';
 import { restoreInSlices } from '../../../manager/raft/snapshot/snapshot.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 
-/** Every look at it is a millisecond later; pauses end at once, and are counted. */
+/** A clock that advances by a millisecond each time it is read. Its pauses end at once and are counted. */
 class BusyClock implements Clock {
   pauses = 0;
   #nowMs = 0;
@@ -42,7 +42,7 @@ describe('manager/event-loop/time-slicing', () => {
     return { machine, taken };
   }
 
-  it('restores a large state with pauses for others', async () => {
+  it('pauses for other work while it restores a large state', async () => {
     const clock = new BusyClock();
     const { machine, taken } = machineOf(100);
     await restoreInSlices(clock, machine, 7, new Uint8Array());
@@ -50,7 +50,7 @@ describe('manager/event-loop/time-slicing', () => {
     assert.ok(clock.pauses >= 10, `${clock.pauses} pauses`);
   });
 
-  it('restores at once without support for steps', async () => {
+  it('restores without pauses when the state machine can’t restore in steps', async () => {
     const clock = new BusyClock();
     const restored: number[] = [];
     const { restoreSteps: _, ...machine } = machineOf(0).machine;
@@ -65,7 +65,7 @@ describe('manager/event-loop/time-slicing', () => {
     assert.ok(taken.length > 0 && taken.length < 50, `${taken.length} steps`);
   });
 
-  it('rejects with the error of a step', async () => {
+  it('rejects with the error that a step throws', async () => {
     const failing = (function* () {
       yield;
       throw new Error('damaged');

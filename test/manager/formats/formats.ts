@@ -1,4 +1,4 @@
-/** Files written by earlier versions, in the folders beside this file (see README.md). */
+/** Loads the files that earlier releases wrote, from the folders beside this file (see README.md). */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -16,7 +16,7 @@ export function openOldBackup(version: string): Promise<Backup> {
   return openBackup(readFileSync(join(formats, `${version}.backup`)), 'a key for tests only');
 }
 
-/** What `version` itself read from its folder and its backup. */
+/** Returns the objects that release `version` itself read from its data folder and its backup. */
 export function oldContents(version: string): {
   objects: { [K in Kind]?: ObjectOf[K][] };
   audit: AuditRecord[];
@@ -24,7 +24,7 @@ export function oldContents(version: string): {
   return JSON.parse(readFileSync(join(formats, `${version}.json`), 'utf8'));
 }
 
-/** The versions whose folders continue the cluster of 0.1.0. */
+/** The releases whose data folders hold the cluster that 0.1.0 created. */
 export const oldVersions: readonly string[] = ['0.1.0', '0.1.0-release', '0.2.0'];
 
 /** The versions whose snapshots have a format that is no longer written. */

@@ -1,4 +1,4 @@
-/** The routes of images, on a manager in memory with blobs on a real disk. */
+/** Tests the image routes on an in-memory manager that keeps blobs on a real disk. */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
@@ -42,7 +42,7 @@ describe('images: the API', () => {
     assert.deepEqual([Platform, Volumes], [{ OS: 'linux', Architecture: 'amd64' }, ['/data']]);
   });
 
-  it('asks only for the blobs that it lacks, and moves the tag', async () => {
+  it('a push uploads only the missing blobs, and points the tag to the new image', async () => {
     assert.equal((await push(api, 'app', first)).sent.length, 3);
     assert.deepEqual((await push(api, 'app', first)).sent, []);
     const next = await push(api, 'app', second);
@@ -60,7 +60,7 @@ describe('images: the API', () => {
   const uploads: [string, string, string | Buffer, Record<string, string>, number, RegExp][] = [
     ['compressed bytes', `${digest}?size=5`, gzipSync('layer'), gzip, 201, /^{}/],
     ['other bytes', `${digest}?size=5`, 'LAYER', {}, 400, /has another digest/],
-    ['fewer bytes', `${digest}?size=6`, 'layer', {}, 400, /shorter than its size/],
+    ['fewer bytes', `${digest}?size=6`, 'layer', {}, 400, /shorter than its declared size/],
     [
       'bytes that unpack to more',
       `${digest}?size=5`,
@@ -71,7 +71,7 @@ describe('images: the API', () => {
     ],
     ['a body that is not gzip', `${digest}?size=5`, 'layer', gzip, 400, /not valid gzip/],
     ['an unknown encoding', `${digest}?size=5`, 'layer', { 'content-encoding': 'br' }, 400, /must be gzip/],
-    ['no size', digest, 'layer', {}, 400, /number of bytes/],
+    ['no size', digest, 'layer', {}, 400, /size of the blob in bytes/],
     ['a path in place of a digest', '..%2Fraft?size=5', 'layer', {}, 400, /64 hex digits/],
     [
       'more than the disk can spare',
@@ -92,7 +92,7 @@ describe('images: the API', () => {
     });
   }
 
-  it('stops an upload when others fill the disk meanwhile', async () => {
+  it('stops an upload when other writers fill the disk meanwhile', async () => {
     const bytes = Buffer.alloc(2 ** 25);
     const spaces = [50, 4];
     Object.defineProperty(cluster.host.disk, 'freeBytes', { get: () => (spaces.shift() ?? 4) * 2 ** 30 });
@@ -105,7 +105,7 @@ describe('images: the API', () => {
     assert.deepEqual(readdirSync(cluster.host.blobFolder), []);
   });
 
-  it('refuses a push with a missing layer, a bad name, or a configuration that is none', async () => {
+  it('refuses a push with a missing layer, an invalid name or an invalid configuration', async () => {
     const partial = { ...first, blobs: new Map([...first.blobs].slice(0, 2)) };
     await assert.rejects(push(api, 'app', partial), /has not arrived at this manager: push again/);
     await assert.rejects(push(api, 'App', first), /not the name of an image/);
@@ -113,14 +113,14 @@ describe('images: the API', () => {
     assert.deepEqual(await list(), []);
   });
 
-  it('accepts a service only with the digest of an image that it keeps', async () => {
+  it('accepts a service that refers to a cluster image only with the digest of a stored image', async () => {
     const { Reference } = await push(api, 'app', first);
     assert.match((await create('shoal.internal/app')).text, /needs its digest/);
     assert.match((await create(`shoal.internal/app@${digest}`)).text, /shoal image push app:latest/);
     await succeeds(create(Reference));
   });
 
-  it('refuses to remove an image that runs, and keeps one that a rollback needs', async () => {
+  it('refuses to remove an image that is in use, and keeps an image that a rollback needs', async () => {
     const { Reference } = await push(api, 'app', first);
     const unused = await push(api, 'app', second);
     await succeeds(create(Reference));
@@ -132,7 +132,7 @@ describe('images: the API', () => {
     });
   });
 
-  it('refuses a removal when a deploy has taken the image meanwhile', async () => {
+  it('refuses a removal when a deploy has started to use the image meanwhile', async () => {
     const { Reference } = await push(api, 'app', first);
     cluster.host.beforeNextCommit(() => succeeds(create(Reference)));
     const { status, text } = await api.delete('/swarm/images?name=app');
@@ -146,11 +146,11 @@ describe('images: the API', () => {
     cluster.host.beforeNextCommit(() => succeeds(api.delete('/swarm/images?name=app')));
     const { status, text } = await create(Reference);
     assert.equal(status, 400, text);
-    assert.match(text, /image app:latest was removed meanwhile: run `shoal compose up --build`/);
+    assert.match(text, /image app:latest was removed in the meantime: run `shoal compose up --build`/);
     assert.deepEqual(cluster.host.store.find('service', 'name', 'my_app'), []);
   });
 
-  it('applies both as managers of 0.3.0 do while there are some, and rolls that service back later', async () => {
+  it('while managers run 0.3.0, accepts a deploy that races with the removal of its image, and can later roll back to that spec', async () => {
     const { host } = cluster;
     const setFeatureVersion = (FeatureVersion: number) =>
       host.apply([{ op: 'update', kind: 'cluster', object: { ...host.store.cluster()!, FeatureVersion } }]);
@@ -164,7 +164,7 @@ describe('images: the API', () => {
     await succeeds(api.post(`/services/${ID}/update?version=${Version.Index}&rollback=previous`, Spec));
   });
 
-  it('removes one image of a name by the beginning of its digest', async () => {
+  it('removes one of several images with the same name when given its digest prefix', async () => {
     const { Digest, Reference } = await push(api, 'app', first);
     await push(api, 'app', second);
     assert.deepEqual((await api.delete(`/swarm/images?name=${Digest.slice(7, 19)}`)).json.Removed, [
@@ -172,7 +172,7 @@ describe('images: the API', () => {
     ]);
   });
 
-  it('expires an image without tag and revision after an hour', async () => {
+  it('expires an image after an hour when no tag or revision refers to it', async () => {
     const { host } = cluster;
     const built = { IsTagged: false };
     await succeeds(create((await push(api, 'used', first, built)).Reference));
@@ -191,7 +191,7 @@ describe('images: the API', () => {
     assert.deepEqual(await left(), ['used:latest', 'tagged:latest']);
   });
 
-  it("gives a limited user neither another stack's image nor its layers", async () => {
+  it('denies a user who is limited to one stack the images and layers of other stacks', async () => {
     const { Reference } = await push(api, 'ledger', first, { Stack: 'bank' });
     const user = await cluster.user({ Stacks: ['shop'] });
     assert.deepEqual(await list(user), []);
@@ -212,7 +212,7 @@ describe('images: the API', () => {
     await succeeds(create(own.Reference, user, 'shop'));
   });
 
-  it("lets a plain name stand only for the caller's own push or an admin's", async () => {
+  it('resolves a name without a digest only to an image that the caller or an admin pushed', async () => {
     const user = await cluster.user({});
     await push(user, 'nginx', first);
     await push(api, 'app', second);

@@ -1,4 +1,4 @@
-/** Blobs between real managers, and what nodes get of them, over real TLS and disks. */
+/** Tests how blobs are copied between real managers and served to nodes, over real TLS and disks. */
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -18,7 +18,7 @@ import { TestApi, TestHost } from '../api/host.ts';
 import { boundMs, ManagersOnPorts, type Seat } from '../managers-on-ports.ts';
 import { digestOf, push, testImage } from './test-image.ts';
 
-describe('images: between managers and nodes', function () {
+describe('images: distribution to managers and nodes', function () {
   this.timeout(120_000);
   const layer = randomBytes(3 * 2 ** 20);
   const blob = { Digest: digestOf(layer), Size: layer.length };
@@ -57,7 +57,7 @@ describe('images: between managers and nodes', function () {
     );
   const as = ({ identity }: Seat) => ({ identity, clock: realClock, signal: new AbortController().signal });
 
-  /** A worker with a task of `Image`. No agent runs it. */
+  /** Creates a worker with a task that uses `Image`. No agent runs the task. */
   async function workerWith(Image: string): Promise<Seat> {
     const worker = await managers.node('worker');
     const { ID } = (
@@ -85,7 +85,7 @@ describe('images: between managers and nodes', function () {
     return worker;
   }
 
-  it('stores an image once a majority has it; the others catch up, and all remove it', async () => {
+  it('an image is committed once a majority of managers has it, is copied to the other managers later, and is removed from all', async () => {
     const seats = await form(3);
     const [, second, third] = seats as [Seat, Seat, Seat];
     await managers.stop(third);
@@ -99,18 +99,18 @@ describe('images: between managers and nodes', function () {
     await allHave(seats, 0);
   });
 
-  it('stores nothing while too few managers can write the blobs, and names them', async () => {
+  it('a push stores nothing when too few managers can write the blobs, and the error names the failing managers', async () => {
     const [, second] = (await form(2)) as [Seat, Seat];
     writeFileSync(join(managers.blobFolder(second), '..'), 'a file in place of the directory');
     await assert.rejects(push(api, 'app', image), /2 of 2 managers must have the layers.*manager1: /);
     assert.equal(store().count('image'), 0);
   });
 
-  it('demotes a manager only when the others have its blobs', async () => {
+  it('a manager is demoted only when the other managers have its blobs', async () => {
     const [first, second] = (await form(2)) as [Seat, Seat];
     await push(api, 'app', image);
     await allHave([first, second], 3);
-    // A manager does not look at its directory without a reason.
+    // The manager does not notice the missing file, because it scans its directory only when an event requires it.
     rmSync(layerOn(first));
     const node = store().get('node', second.nodeId)!;
     const object = { ...node, Spec: { ...node.Spec, Role: 'worker' as const } };
@@ -120,7 +120,7 @@ describe('images: between managers and nodes', function () {
     assert.ok(readFileSync(layerOn(first)).equals(layer));
   });
 
-  it('serves a worker only the images of its tasks, also without a leader', async () => {
+  it('a worker can pull only the images of its own tasks, even while there is no leader', async () => {
     const [first, second] = (await form(2)) as [Seat, Seat];
     const { Reference } = await push(api, 'app', image);
     const other = await push(api, 'other', testImage('private'));
@@ -137,7 +137,7 @@ describe('images: between managers and nodes', function () {
     await assert.rejects(askManager(second.address, 'list', {}, as(worker)), /is not a manager/);
   });
 
-  it('replaces a damaged blob from another manager', async () => {
+  it('a damaged blob is replaced with a copy from another manager', async () => {
     const [first, second] = (await form(2)) as [Seat, Seat];
     await push(api, 'app', image);
     writeFileSync(layerOn(first), Buffer.alloc(layer.length));
@@ -149,7 +149,7 @@ describe('images: between managers and nodes', function () {
     await waitFor(isRepaired, boundMs, 'the repaired blob');
   });
 
-  it('lets an agent wait while a manager may have the image, and tells it when none has', async () => {
+  it('an agent waits while some manager may have the image, and is notified when no manager has it', async () => {
     const [first, second] = (await form(2)) as [Seat, Seat];
     const { Reference } = await push(api, 'app', image);
     const worker = await workerWith(Reference);

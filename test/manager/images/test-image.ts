@@ -1,4 +1,4 @@
-/** Images with arbitrary bytes as layers, for tests of managers, which never unpack a layer. */
+/** Builds test images whose layers are arbitrary bytes. That is enough for managers, because they never unpack a layer. */
 import { createHash } from 'node:crypto';
 import type { ListedImage } from '../../../proto/api/images.ts';
 import type { Answer } from '../api/host.ts';
@@ -8,7 +8,7 @@ export const digestOf = (bytes: Buffer | string) =>
 
 export interface TestImage {
   readonly config: string;
-  /** By digest, with the configuration. */
+  /** The image's blobs by digest, including the configuration. */
   readonly blobs: ReadonlyMap<string, Buffer>;
 }
 
@@ -28,7 +28,7 @@ interface Client {
   send(method: string, url: string, body: Buffer): Promise<Answer>;
 }
 
-/** The three steps of a push. Throws the text of a response that is an error. */
+/** Runs the three steps of a push. Throws the text of any error response. */
 export async function push(
   client: Client,
   Name: string,

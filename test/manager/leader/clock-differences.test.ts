@@ -1,4 +1,4 @@
-/** Clock differences of managers: which are stored, and how the leader measures them over the network. */
+/** Tests which clock differences between managers are stored, and how the leader measures them over the network. */
 import assert from 'node:assert/strict';
 import {
   type ClockReading,
@@ -11,7 +11,7 @@ import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { World } from '../orchestrator/world/world.ts';
 
-describe('managers’ clocks', () => {
+describe('clock differences between managers', () => {
   const members = ['n1', 'n2', 'n3'];
   const stored = (world: World) => world.store.list('node').map((node) => node.ClockAheadMs);
   const read = (world: World, ahead: Record<string, number>, withinMs = 10, leader = 'n1', of = members) => {
@@ -23,7 +23,7 @@ describe('managers’ clocks', () => {
     return changes.length;
   };
 
-  it('are stored while they differ by more than a second, and again after a noticeable change', () => {
+  it('are stored while they exceed a second, and updated after a noticeable change', () => {
     const world = new World(3);
     assert.equal(read(world, { n2: 900, n3: -1_100 }), 0);
     assert.equal(read(world, { n2: 5_000, n3: -60_000 }), 2);
@@ -37,7 +37,7 @@ describe('managers’ clocks', () => {
     assert.equal('ClockAheadMs' in world.store.get('node', 'n2' as NodeId)!, false);
   });
 
-  it('are not stored when the measurement is too slow, and not for the leader and workers', () => {
+  it('are not stored when the measurement took too long, and are never stored for the leader or for workers', () => {
     const world = new World(3);
     assert.equal(read(world, { n2: 3_000 }, 2_500), 0);
     assert.equal(read(world, { n2: 3_000, n3: 9_000 }), 2);
@@ -45,7 +45,7 @@ describe('managers’ clocks', () => {
     assert.deepEqual(stored(world), [-3_000, undefined, undefined]);
   });
 
-  it('are measured regularly; an estimate must be confirmed by a second one', async () => {
+  it('are measured regularly, and each estimate must be confirmed by a second measurement', async () => {
     const world = new World(3);
     const clock = new VirtualClock();
     const asked: string[] = [];

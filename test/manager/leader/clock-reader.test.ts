@@ -1,4 +1,4 @@
-/** When the leader opens a connection to read another manager's clock. */
+/** Tests when the leader opens a connection to read another manager's clock. */
 import assert from 'node:assert/strict';
 import { realClock } from '../../../cli/runtime.ts';
 import type { ClockReader } from '../../../manager/leader/clock-monitor.ts';
@@ -48,14 +48,14 @@ describe('the reader of managers’ clocks', () => {
     return server.close();
   });
 
-  it('keeps its connection as long as the address is needed', async () => {
+  it('keeps its connection to a manager for as long as that manager’s address is needed', async () => {
     reader.keepOnly([address]);
     assert.equal(await connectionsAfterReading(), 1);
     reader.keepOnly([]);
     assert.equal(await connectionsAfterReading(), 2);
   });
 
-  it('connects again with a new certificate', async () => {
+  it('reconnects when the node gets a new certificate', async () => {
     identity = await issue('leader');
     assert.equal(await connectionsAfterReading(), 2);
   });

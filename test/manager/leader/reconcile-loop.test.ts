@@ -11,7 +11,7 @@ import { settle } from '../../simulation/effects/clock.ts';
 import { Bench, random } from '../orchestrator/world/bench.ts';
 import { makeCluster, makeNode, makeRevision, makeService, makeSpec } from '../orchestrator/world/objects.ts';
 
-/** `clock` with a wall clock that differs by an offset. */
+/** Wraps `clock` so that its wall clock is off by `skewMs`. */
 function skewed(clock: Clock, skewMs: () => number): Clock {
   return {
     now: () => clock.now() + skewMs(),
@@ -20,7 +20,7 @@ function skewed(clock: Clock, skewMs: () => number): Clock {
   };
 }
 
-/** `clock` on which work takes time without timers. */
+/** Wraps `clock` so that `spend` can advance the time without firing timers. */
 function workOn(clock: Clock): { clock: Clock; spend: (durationMs: number) => void } {
   let spentMs = 0;
   return {
@@ -37,7 +37,7 @@ function secret(name: string): Change {
   return { op: 'create', kind: 'secret', object: { ...meta, ID, Spec: { Name: name, Labels: {} } } };
 }
 
-/** A reconciler that records the keys for which it is called. */
+/** Returns a reconciler that records the keys for which it is called. */
 function listener(over: Partial<Reconciler> = {}): Reconciler & { readonly asked: string[] } {
   const asked: string[] = [];
   return {
@@ -54,7 +54,7 @@ function listener(over: Partial<Reconciler> = {}): Reconciler & { readonly asked
 }
 
 describe('manager/leader/reconcile-loop', () => {
-  it('reconciles everything on start and after a snapshot, and changes in between', async () => {
+  it('reconciles all objects at the start and after a snapshot, and otherwise only changed objects', async () => {
     const bench = new Bench();
     const part = listener();
     const loop = bench.loop([part]);
@@ -71,7 +71,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('continues only when it is settled whether a failed proposal was applied', async () => {
+  it('after a failed proposal, continues only once it knows whether the proposal was applied', async () => {
     const bench = new Bench();
     const part = listener({
       reconcile: (view) => ({
@@ -83,7 +83,7 @@ describe('manager/leader/reconcile-loop', () => {
     bench.settle = async () => {
       settled += 1;
       if (settled === 2) throw new ShoalError('timeout', 'not yet');
-      // It was applied all the same.
+      // The failed proposal was applied anyway.
       if (settled === 3) bench.apply(bench.proposed[0]!);
     };
     bench.refusals.push('timeout');
@@ -93,7 +93,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('reports the time of the clock’s last step', async () => {
+  it('reports when the clock last jumped', async () => {
     const bench = new Bench();
     let skewMs = 0;
     const clock = skewed(bench.clock, () => skewMs);
@@ -130,7 +130,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('reconciles everything after a step of the clock, as wake-up times are invalid then', async () => {
+  it('reconciles everything after the clock jumps, because wake-up times are then invalid', async () => {
     const bench = new Bench();
     let skewMs = 0;
     const clock = skewed(bench.clock, () => skewMs);
@@ -155,7 +155,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('combines events in busy times', async () => {
+  it('combines events that arrive while it is busy', async () => {
     const bench = new Bench();
     let rounds = 0;
     const part = listener({
@@ -178,7 +178,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('has one proposal at a time, and splits large ones', async () => {
+  it('sends one proposal at a time, and splits large proposals', async () => {
     const bench = new Bench();
     const part = listener({
       reconcile: (view, key) =>
@@ -197,7 +197,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('gives each reconciler its turn, with the previous one’s changes applied', async () => {
+  it('runs each reconciler after the previous reconciler’s changes are applied', async () => {
     const bench = new Bench();
     const order: string[] = [];
     const maker = (name: string): Reconciler =>
@@ -218,7 +218,7 @@ describe('manager/leader/reconcile-loop', () => {
   });
 
   describe('with a reconciler that decides in batches', () => {
-    /** Creates `a`, `b` and `c` in one batch each, and records the state at each decision. */
+    /** Returns a reconciler that creates `a`, `b` and `c` in separate batches, and records the state that it sees each time. */
     function inPieces(bench: Bench) {
       const seen: string[] = [];
       const piece = (name: string, then: string | undefined): Reconciliation => {
@@ -232,7 +232,7 @@ describe('manager/leader/reconcile-loop', () => {
       return { seen, part: listener({ keysFor: () => [], reconcile }) };
     }
 
-    it('requests each batch when the previous one is stored, and gives others their turn in between', async () => {
+    it('requests each batch after the previous batch is stored, and runs other reconcilers in between', async () => {
       const bench = new Bench();
       const { seen, part } = inPieces(bench);
       const other = listener();
@@ -248,7 +248,7 @@ describe('manager/leader/reconcile-loop', () => {
       await loop.stop();
     });
 
-    it('starts again when one is refused', async () => {
+    it('starts over when a batch is refused', async () => {
       const bench = new Bench();
       const { seen, part } = inPieces(bench);
       bench.refusals.push('out-of-sequence');
@@ -267,13 +267,13 @@ describe('manager/leader/reconcile-loop', () => {
       await settle();
       bench.store.restore(0, new Store().snapshot());
       await bench.clock.run(20);
-      // The proposal in progress is applied after the snapshot; a batch without changes does not end a round.
+      // The pending proposal is applied after the snapshot. A batch without changes does not end the sequence of batches.
       assert.deepEqual(seen, ['a after ', 'a after a', 'b after a', 'c after a,b']);
       await loop.stop();
     });
   });
 
-  it('a reconciler with remaining batches gets other keys in turn, and not the same one', async () => {
+  it('reconciles other keys between the batches of an unfinished key, and does not restart the unfinished key', async () => {
     const bench = new Bench();
     const asked: string[] = [];
     const piece = (number: number): Reconciliation => {
@@ -308,7 +308,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('pauses between slow keys, and gives others their turn', async () => {
+  it('pauses between slow keys, and runs other reconcilers in between', async () => {
     const bench = new Bench();
     const work = workOn(bench.clock);
     const asked: string[] = [];
@@ -328,7 +328,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('pauses for as long as a very slow reconciliation took', async () => {
+  it('pauses after a very slow reconciliation for as long as that reconciliation took', async () => {
     const bench = new Bench();
     const work = workOn(bench.clock);
     const times: number[] = [];
@@ -348,7 +348,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('wakes a reconciler at the requested time, unless that was changed', async () => {
+  it('wakes a reconciler at the time that it requested, unless it has changed the request since', async () => {
     const bench = new Bench();
     const times: number[] = [];
     const start = bench.clock.now();
@@ -370,7 +370,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('wakes a reconciler on time while another one keeps the loop busy', async () => {
+  it('wakes a reconciler on time while another reconciler keeps the loop busy', async () => {
     const bench = new Bench();
     const startMs = bench.clock.now();
     const calledAfterMs: number[] = [];
@@ -399,7 +399,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('retries after a conflict at once, and after other errors with growing delays', async () => {
+  it('retries at once after a conflict, and with growing delays after other errors', async () => {
     const bench = new Bench();
     const part = listener({
       reconcile: (view) => ({ changes: view.count('secret') === 0 ? [secret('a')] : [] }),
@@ -415,7 +415,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('continues with others when one fails, and calls it again', async () => {
+  it('continues with the other reconcilers when one fails, and retries the failed reconciler', async () => {
     const bench = new Bench();
     let faults = 0;
     const faulty = listener({
@@ -435,7 +435,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('passes every proposal to finish', async () => {
+  it('lets the `finish` callback add changes to every proposal', async () => {
     const bench = new Bench();
     const part = listener({
       reconcile: (view) => ({ changes: view.count('secret') === 0 ? [secret('a')] : [] }),
@@ -450,7 +450,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('stops during a proposal, during a pause, and when idle', async () => {
+  it('can be stopped during a proposal, during a pause, and when idle', async () => {
     const bench = new Bench(50);
     const part = listener({ reconcile: (view) => ({ changes: [secret(`s${view.count('secret')}`)] }) });
     const loop = bench.loop([part]);

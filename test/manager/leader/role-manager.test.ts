@@ -9,7 +9,7 @@ import { makeNode } from '../dispatcher/cluster.ts';
 
 type GroupMember = RaftStatus['members'][number];
 
-/** A group that a node without an object leads. */
+/** Returns a Raft group whose leader has no node object. */
 function groupOf(members: readonly GroupMember[]): RaftStatus {
   const leader = { raftId: 1, nodeId: 'leader', address: '10.0.0.1:2377' };
   return {
@@ -24,7 +24,7 @@ function groupOf(members: readonly GroupMember[]): RaftStatus {
   };
 }
 
-/** The changes for the node `n` as `member` of a group with another leader. */
+/** Returns the reachability that is stored for node `n` when `member` is its Raft status and another node leads. */
 function reachabilityOf(member: Partial<GroupMember>): string | undefined {
   const store = new Store();
   store.applyEntry(1, { now: 0, changes: [{ op: 'create', kind: 'node', object: makeNode('n') }] });
@@ -42,7 +42,7 @@ function reachabilityOf(member: Partial<GroupMember>): string | undefined {
 }
 
 describe('the role of a node’s next certificate', () => {
-  it('is set without reverting a certificate that was issued at the same time', () => {
+  it('is stored without overwriting a certificate that was issued concurrently', () => {
     const store = new Store();
     const { Private, ...rest } = makeNode('n');
     const node: ClusterNode = { ...rest, Private, Spec: { ...rest.Spec, Role: 'manager' } };
@@ -65,7 +65,7 @@ describe('the role of a node’s next certificate', () => {
     assert.deepEqual(planRoles(store, groupOf([])).roles, []);
   });
 
-  it('is stored in one entry with the manager’s status', () => {
+  it('is stored in the same log entry as the manager’s status', () => {
     const store = new Store();
     const ManagerStatus = { Reachability: 'reachable', Addr: '10.0.0.2:2377' } as const;
     const before = makeNode('n');
@@ -104,7 +104,7 @@ describe('a manager that is being replaced', () => {
     apply(1, made);
   });
 
-  it('stays one until the other node votes, and becomes a worker in the entry that records this', () => {
+  it('stays a manager until its successor is a voter, and becomes a worker in the log entry that ends the replacement', () => {
     assert.deepEqual(next(member('old', false), member('new', true)), []);
     const end = next(member('old', false), member('new', false));
     assert.equal(end.length, 2);
@@ -114,7 +114,7 @@ describe('a manager that is being replaced', () => {
     assert.equal(node('new').Spec.Role, 'manager');
   });
 
-  it('is not admitted again in between', () => {
+  it('is not readmitted to the Raft group during the replacement', () => {
     const group = groupOf([member('new', false)]);
     assert.throws(() => refuseReplaced(store, group, 'old'), {
       code: 'permission-denied',
@@ -124,7 +124,7 @@ describe('a manager that is being replaced', () => {
     refuseReplaced(store, groupOf([member('new', true)]), 'old');
   });
 
-  it('stays one when the replacement is cancelled', () => {
+  it('stays a manager when the replacement is cancelled', () => {
     const called = { op: 'merge', kind: 'node', id: asId<NodeId>('new') } as const;
     apply(2, [{ ...called, fields: { Spec: { ...node('new').Spec, Role: 'worker' } } }]);
     apply(3, next(member('old', false)));
@@ -132,7 +132,7 @@ describe('a manager that is being replaced', () => {
     assert.equal(node('old').Spec.Role, 'manager');
   });
 
-  it('is no longer recorded when it left by itself', () => {
+  it('is removed from its successor’s record when the old manager’s node is removed before the replacement ends', () => {
     apply(2, [{ op: 'remove', kind: 'node', id: asId<NodeId>('old') }]);
     apply(3, next(member('new', true)));
     assert.equal(node('new').Private.Replaces, undefined);
@@ -141,13 +141,13 @@ describe('a manager that is being replaced', () => {
 });
 
 describe('the status of a manager', () => {
-  it('is reachable when it votes and responds', () => {
+  it('is "reachable" when the manager is a voter and responds', () => {
     assert.equal(reachabilityOf({}), 'reachable');
     assert.equal(reachabilityOf({ isActive: false }), 'unreachable');
   });
 
-  // Otherwise a user might rely on it, stop another manager, and lose the quorum.
-  it('is unknown while it has no vote, because it does not count for the quorum', () => {
+  // If a learner were shown as reachable, a user might stop another manager and lose the quorum.
+  it('is "unknown" while the manager is a learner, because a learner does not count for the quorum', () => {
     assert.equal(reachabilityOf({ isLearner: true }), 'unknown');
     assert.equal(reachabilityOf({ isLearner: true, isActive: false }), 'unknown');
   });

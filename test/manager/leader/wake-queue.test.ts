@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { WakeQueue } from '../../../manager/leader/wake-queue.ts';
 
 describe('manager/leader/wake-queue', () => {
-  it('returns keys in the order of their last set time', () => {
+  it('returns keys in the order of their most recently set wake-up times', () => {
     const times = new WakeQueue();
     for (let at = 0; at < 100; at += 1) times.set(0, `k${at}`, (at * 37) % 101);
     times.set(0, 'k5', 500);

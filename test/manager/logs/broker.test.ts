@@ -57,7 +57,7 @@ describe('logs/broker', () => {
     return { sink, subscription: broker.subscribe(request, sink) };
   }
 
-  it('requests lines from a service’s nodes, forwards them, and ends when all have sent theirs', async () => {
+  it('requests lines from a service’s nodes, forwards them, and ends when every node has finished', async () => {
     const [one, two] = [listen(node1), listen(node2)];
     const { sink } = read({ service_ids: ['service1'] }, { tail: 10 });
     const asked = one.sink.messages[0]!;
@@ -76,7 +76,7 @@ describe('logs/broker', () => {
     assert.equal(sink.messages[1]?.messages?.[0]?.context?.node_id, 'node2');
   });
 
-  it('asks the node of a task that is starting, and not that of a task whose container has not started', () => {
+  it('queries the node of a starting task, but not the node of a task whose container has not started', () => {
     for (const [id, state] of [
       ['node3', 'starting'],
       ['node4', 'ready'],
@@ -112,7 +112,7 @@ describe('logs/broker', () => {
     assert.match(read({ task_ids: ['b'] }).sink.ended?.error?.message ?? '', /node beta is not available/);
   });
 
-  it('gives a node that is up some time to connect, as after a change of leader', async () => {
+  it('gives a node that is up some time to connect, for example after a change of leader', async () => {
     const { sink } = read({ task_ids: ['b'] });
     assert.equal(sink.ended === undefined, true);
     const two = listen(node2);
@@ -139,7 +139,7 @@ describe('logs/broker', () => {
     assert.deepEqual([two.sink.messages[1]?.id, two.sink.messages[1]?.close], [subscription_id, true]);
   });
 
-  it('the time of a slow reader does not count for the node', async () => {
+  it('does not count time spent waiting for a slow reader against a node’s time limit', async () => {
     const one = listen(node1);
     const { sink } = read({ task_ids: ['a'] });
     sink.isBlocked = true;
@@ -152,7 +152,7 @@ describe('logs/broker', () => {
     assert.equal(sink.ended === undefined, true);
   });
 
-  it('tells a following reader about a missing node, as a line of its task', async () => {
+  it('with --follow, reports a missing node in a log line of that node’s task', async () => {
     const { sink } = read({ task_ids: ['b'] }, { follow: true });
     await bed.clock.run(nodeTimeoutMs);
     const [notice] = sink.messages[0]?.messages ?? [];
@@ -167,7 +167,7 @@ describe('logs/broker', () => {
     assert.equal(sink.messages.length, 1);
   });
 
-  it('reports a node that disconnects, and a task that was never placed', async () => {
+  it('reports a node that disconnects, and a task that was never assigned to a node', async () => {
     bed.commit({ op: 'create', kind: 'task', object: makeTask('c', undefined, 'pending') });
     const one = listen(node1);
     const { sink } = read({ task_ids: ['a', 'c'] });
@@ -181,7 +181,7 @@ describe('logs/broker', () => {
     );
   });
 
-  it('follows a service to nodes where its tasks start later', async () => {
+  it('with --follow, also requests logs from nodes on which the service’s tasks start later', async () => {
     const three = asId<NodeId>('node3');
     listen(node1);
     listen(node2);
@@ -196,7 +196,7 @@ describe('logs/broker', () => {
     assert.deepEqual(texts(sink), ['late']);
   });
 
-  describe('a node that reconnects to a following reader', () => {
+  describe('a node that reconnects while a reader follows the logs', () => {
     const at = (ms: number) => wireTime(bed.clock.now() + ms);
     const of = (task: string, text: string, time: WireTimestamp) => ({
       ...line(text),
@@ -204,7 +204,7 @@ describe('logs/broker', () => {
       timestamp: time,
     });
 
-    it('continues after the last line of each of its tasks', async () => {
+    it('resumes after the last line that it sent for each task', async () => {
       bed.commit({ op: 'create', kind: 'task', object: makeTask('a2', 'node1', 'running') });
       const first = listen(node1);
       listen(node2);
@@ -213,7 +213,7 @@ describe('logs/broker', () => {
       await bed.clock.run(100_000);
       const sent = [of('a', 'a1', at(-90)), of('a2', 'b1', at(-80)), of('a', 'a2', at(-10))];
       await broker.publisher(node1).publish({ subscription_id, messages: sent });
-      // Another line of a2 was written earlier and has not arrived.
+      // Task a2 wrote another line earlier, and that line has not arrived yet.
       const late = of('a2', 'b2', at(-50));
       await bed.clock.run(5_000);
       first.handle.close();
@@ -227,7 +227,7 @@ describe('logs/broker', () => {
       assert.equal(sink.ended === undefined, true);
     });
 
-    it('starts from the beginning when it had not sent all past lines', async () => {
+    it('starts again from the beginning when it had not yet sent all past lines', async () => {
       const first = listen(node1);
       const { sink } = read({ task_ids: ['a'] }, { follow: true });
       const subscription_id = first.sink.messages[0]?.id ?? '';
@@ -240,7 +240,7 @@ describe('logs/broker', () => {
       assert.deepEqual(texts(sink), ['one', 'two']);
     });
 
-    it('does not get requests for lines from before the reader’s start time', async () => {
+    it('is not asked for lines from before the reader’s start time', async () => {
       const first = listen(node1);
       await bed.clock.run(100_000);
       const since = at(0);
@@ -253,7 +253,7 @@ describe('logs/broker', () => {
     });
   });
 
-  it('notifies the nodes when the reader has gone, and refuses what they still send', async () => {
+  it('notifies the nodes when the reader disconnects, and refuses lines that the nodes send afterwards', async () => {
     const one = listen(node1);
     const { subscription } = read({ task_ids: ['a'] }, { follow: true });
     const subscription_id = one.sink.messages[0]?.id ?? '';
@@ -282,7 +282,7 @@ describe('logs/broker', () => {
     await publishing;
   });
 
-  it('refuses lines from nodes that were not asked, and empty requests', async () => {
+  it('refuses empty requests, and lines from nodes that were not asked for logs', async () => {
     const one = listen(node1);
     read({ task_ids: ['a'] });
     const subscription_id = one.sink.messages[0]?.id ?? '';
@@ -296,7 +296,7 @@ describe('logs/broker', () => {
     );
   });
 
-  it('closes all streams when it stops, with the leader’s address', () => {
+  it('closes all streams with the leader’s address when it stops', () => {
     const one = listen(node1);
     const { sink } = read({ task_ids: ['a'] }, { follow: true });
     broker.stop('10.0.0.9:2377');
@@ -304,7 +304,7 @@ describe('logs/broker', () => {
     assert.ok(isShoalError(one.sink.ended?.error, 'not-leader'));
   });
 
-  it('encodes tail as SwarmKit does', () => {
+  it('encodes the tail option as SwarmKit does', () => {
     assert.deepEqual(
       (['all', 0, 1, 10] as const).map((tail) => wireLogOptions({ ...all, tail }).tail),
       ['0', '-1', '-2', '-11'],

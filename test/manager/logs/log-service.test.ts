@@ -87,7 +87,7 @@ describe('logs over gRPC', () => {
     assert.equal(`${sink.messages[0]?.messages?.[0]?.data}`, 'hello');
   });
 
-  it('a reader that stops reading blocks its lines, but not the heartbeats on the same connection', async () => {
+  it('a reader that stops reading blocks its log stream, but not the heartbeats on the same connection', async () => {
     const asked = next(await listen());
     const sink = new TestSink<SubscribeLogsMessage__Output>();
     sink.isBlocked = true;
@@ -109,7 +109,7 @@ describe('logs over gRPC', () => {
     subscription.close();
   });
 
-  it('allows only managers to read and agents to write', async () => {
+  it('allows only managers to read logs, and only agents to publish them', async () => {
     const call = agent.client('Logs').SubscribeLogs({ selector: { task_ids: ['a'] } });
     const error = await new Promise<{ details?: string }>((resolve) => call.once('error', resolve as never));
     assert.match(error.details ?? '', /a worker may not call this/);

@@ -46,7 +46,7 @@ async function collect(lines: AsyncIterable<LogEntry>): Promise<string[]> {
 }
 
 describe('logs/reader', () => {
-  it('requests what the API requests, and returns lines with their origin', async () => {
+  it('forwards the API’s request, and returns each line with its origin', async () => {
     const { opened, open } = source();
     const lines = readLogs(
       open,
@@ -77,7 +77,7 @@ describe('logs/reader', () => {
     assert.ok(opened[0]!.isClosed);
   });
 
-  it('returns every line that was sent before the end, then throws the stream’s error', async () => {
+  it('returns every line that was sent before the stream failed, and then throws the stream’s error', async () => {
     const { opened, open } = source();
     const lines = readLogs(open, query, new AbortController().signal, clock);
     const first = lines.next();
@@ -109,7 +109,7 @@ describe('logs/reader', () => {
     assert.ok(opened[0]!.isClosed);
   });
 
-  it('ends when its signal aborts, and releases the senders', async () => {
+  it('ends when its abort signal fires, and unblocks the senders', async () => {
     const { opened, open } = source();
     const abort = new AbortController();
     const collected = collect(readLogs(open, { ...query, follow: true }, abort.signal, clock));
@@ -121,7 +121,7 @@ describe('logs/reader', () => {
     await opened[0]!.sink.send(message('late'));
   });
 
-  it('releases a sender whose lines were not read', async () => {
+  it('unblocks a sender whose lines were never read', async () => {
     const { opened, open } = source();
     const lines = readLogs(open, query, new AbortController().signal, clock);
     const first = lines.next();
@@ -151,7 +151,7 @@ describe('logs/reader', () => {
       assert.ok(what());
     }
 
-    it('continues through the next one, without losing or repeating a line', async () => {
+    it('continues through the next leader, without losing or repeating a line', async () => {
       const { opened, open } = source();
       const abort = new AbortController();
       const told: string[] = [];
@@ -187,7 +187,7 @@ describe('logs/reader', () => {
       assert.deepEqual(told, ['a', 'b', 'c', 'd', 'e', 'of another task', 'f']);
     });
 
-    it('requests only the last minute when all past lines were received, and not the tail again', async () => {
+    it('requests only the last minute, without the tail option, when all past lines have already been received', async () => {
       const { opened, open } = source();
       const abort = new AbortController();
       const told: string[] = [];
@@ -212,7 +212,7 @@ describe('logs/reader', () => {
       assert.deepEqual(told, ['missed']);
     });
 
-    it('has a time limit unless the reader follows', async () => {
+    it('stops retrying after a time limit, unless the reader follows the logs', async () => {
       let tries = 0;
       const open: OpenLogs = () => {
         tries++;

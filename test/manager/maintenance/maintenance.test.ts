@@ -28,7 +28,7 @@ describe('maintenance on the leader', () => {
     return { bed, nodes, maintenance: new Maintenance(bed.store, bed.clock) };
   }
 
-  it('recognizes an image however a spec names it', () => {
+  it('recognizes that an image is in use, however a spec spells its name', () => {
     const digest = `sha256:${'ab'.repeat(32)}`;
     const cases: [spec: string, engine: string, isSame: boolean][] = [
       ['nginx', 'nginx:latest', true],
@@ -48,21 +48,21 @@ describe('maintenance on the leader', () => {
       assert.equal(imageMatcher([spec])(engine), isSame, `${spec} ${engine}`);
   });
 
-  it('needs the containers of tasks that have not ended', async () => {
+  it('keeps the containers of tasks that have not ended', async () => {
     const { bed, maintenance } = await clusterOf(0);
     for (const State of ['ready', 'failed'] as const)
       bed.commit({ op: 'create', kind: 'task', object: makeTask(State, 's', { Status: { State } }) });
     assert.deepEqual(maintenance.needed({ task_ids: ['ready', 'failed', 'removed'] }).task_ids, ['ready']);
   });
 
-  it('tests the data path port of each node of a large cluster from 16 others', async () => {
+  it('tests each node’s data path port from 16 other nodes in a large cluster', async () => {
     const { bed, nodes } = await clusterOf(100);
     const paths = portPaths(bed.store, nodes);
     assert.ok(paths.every(({ From, To, Port }) => From !== To && Port === 4790));
     for (const { ID } of nodes) assert.equal(paths.filter(({ To }) => To === ID).length, 16);
   });
 
-  it('asks again for the removal of images when the node opens a new session meanwhile', async () => {
+  it('repeats the request to remove images when the node opens a new session before it responds', async () => {
     const { bed, nodes, maintenance } = await clusterOf(1);
     const { ID } = nodes[0]!;
     const first = maintenance.watch(ID, new TestSink());
@@ -77,7 +77,7 @@ describe('maintenance on the leader', () => {
     assert.equal(await bed.clock.runFor(pruning, 20_000), 3);
   });
 
-  it('refuses the dry run for an agent of 0.2.0, which would remove more than ours', async () => {
+  it('refuses a dry run for a 0.2.0 agent, because that agent would remove more than a current agent', async () => {
     const { nodes, maintenance } = await clusterOf(1);
     await assert.rejects(
       maintenance.planCleanup(nodes[0]!.ID, { after_ms: 1 }),
@@ -85,7 +85,7 @@ describe('maintenance on the leader', () => {
     );
   });
 
-  it('reports nodes that don’t answer, and no blocked ports because of them', async () => {
+  it('reports nodes that don’t answer, without counting their ports as blocked', async () => {
     const { bed, nodes, maintenance } = await clusterOf(3);
     const answering = maintenance.watch(nodes[0]!.ID, {
       send: async ({ id }) => void (id && answering.report({ id })),

@@ -7,8 +7,8 @@ import { asId, type NetworkId, type NodeId, type TaskId } from '../../../proto/o
 import { TestBed } from '../dispatcher/cluster.ts';
 import { makeNetwork, makeNode, makeService, makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 
-describe('the check of networks from tasks', () => {
-  /** Node nI has the task tI with the address 10.0.1.I. */
+describe('the check of connections between tasks', () => {
+  /** Returns a cluster of `count` nodes, in which node n1 runs task t1 with the address 10.0.1.1, and so on. */
   function clusterOf(count: number) {
     const bed = new TestBed();
     bed.commit({ op: 'create', kind: 'network', object: makeNetwork('front') });
@@ -34,7 +34,7 @@ describe('the check of networks from tasks', () => {
     return bed;
   }
 
-  /** The failures that are reported when the probes of n1 get `answer`, and all others succeed. */
+  /** Returns the failures that are reported when the probes from n1 get `answer` and all other probes succeed. */
   async function failuresWhen(
     bed: TestBed,
     answer: (round: number) => NetworkProbeResult,
@@ -57,7 +57,7 @@ describe('the check of networks from tasks', () => {
 
   const silent = { lookup: 'timeout', connections: ['timeout'] };
 
-  it('reports what fails twice, and nothing that fails once', async () => {
+  it('reports a probe that fails twice, but not a probe that fails once', async () => {
     assert.deepEqual(await failuresWhen(clusterOf(2), () => silent), ['dns n1 n1', 'task n1 n2']);
     const later = { lookup: 'unknown', connections: ['refused'] };
     assert.deepEqual(await failuresWhen(clusterOf(2), (round) => (round === 1 ? silent : later)), []);
@@ -73,12 +73,12 @@ describe('the check of networks from tasks', () => {
     assert.deepEqual(failures, []);
   });
 
-  it('does not report a task that has ended before the store knows it', async () => {
+  it('does not report a task that has exited but is still stored as running', async () => {
     assert.deepEqual(await failuresWhen(clusterOf(2), () => silent, 2), ['dns n1 n1']);
     assert.deepEqual(await failuresWhen(clusterOf(2), () => silent, 1), []);
   });
 
-  it('connects to each node of a large cluster from 8 others', () => {
+  it('connects to each node from 8 other nodes in a large cluster', () => {
     const { store } = clusterOf(50);
     const targets = [...planProbes(store, store.list('node')).values()].flat().flatMap(({ peers }) => peers);
     for (const { ID } of store.list('node')) {

@@ -11,7 +11,7 @@ function secretWith(Labels: Record<string, string>): Secret {
 }
 
 describe('manager/model/change', () => {
-  it('decodes entries unchanged', () => {
+  it('an encoded log entry decodes to the original entry', () => {
     const entry = {
       now,
       changes: [{ op: 'create', kind: 'secret', object: secretWith({ a: 'b' }) }],
@@ -19,7 +19,7 @@ describe('manager/model/change', () => {
     assert.deepEqual(decodeEntry(encodeEntry(entry)), entry);
   });
 
-  it('reads the key __proto__ as another one, in either form, the same on every manager', () => {
+  it('renames the key __proto__ in both short and long entries, so that every manager decodes the same entry', () => {
     const odd = { op: 'create', kind: 'secret', object: secretWith({ ['__proto__']: 'x' }) } as const;
     for (const times of [1, 300]) {
       const [first] = decodeEntry(encodeEntry({ now, changes: Array(times).fill(odd) })).changes;

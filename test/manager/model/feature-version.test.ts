@@ -1,4 +1,4 @@
-/** The feature version, and the users that move out of the cluster's object with version 2. */
+/** Tests the feature version, and the migration in version 2 that moves users out of the cluster object. */
 
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
@@ -33,14 +33,14 @@ function apply(store: Store, ...changes: Change[]) {
   return store.applyEntry(store.index + 1, { now: 0, changes });
 }
 
-describe('manager/model/feature-version', () => {
+describe('the cluster’s feature version', () => {
   let created: Cluster;
 
   before(async () => {
     created = (await bootstrapCluster({ random: realRandom, clock: realClock })).cluster;
   });
 
-  /** A store as 0.2.0 leaves it. */
+  /** Returns a store in the state in which release 0.2.0 would leave it. */
   function olderStore(Users?: User[]): Store {
     const { FeatureVersion: _version, ...object } = created;
     const store = new Store();
@@ -54,7 +54,7 @@ describe('manager/model/feature-version', () => {
     return store;
   }
 
-  it('is the highest version of links, and new clusters begin with it', () => {
+  it('is the highest version of the link protocol in a new cluster', () => {
     assert.equal(latestFeatureVersion, Math.max(...linkVersions));
     assert.equal(created.FeatureVersion, latestFeatureVersion);
     for (const kind of kinds) assert.ok(tables[kind].since <= latestFeatureVersion, kind);
@@ -77,7 +77,7 @@ describe('manager/model/feature-version', () => {
     assert.deepEqual(raiseFeatureVersion(store, [member('m2', 99)]), []);
   });
 
-  it('stays at 2 while a manager runs 0.3.0, and refusals name that manager', () => {
+  it('stays at 2 while a manager runs 0.3.0, and requests for newer features are refused with that manager’s name', () => {
     const store = upgraded(olderStore());
     assert.deepEqual(raiseFeatureVersion(store, [member('m2', 3), member('m3', 2)]), []);
     const load = () => requireFeatureVersion(store, 3, 'loading a dump');
@@ -106,7 +106,7 @@ describe('manager/model/feature-version', () => {
     assert.throws(() => requireManagerRelease(store, 'node w1', '0.3.0'), /need Shoal 0\.4\.0/);
   });
 
-  it('names the managers to upgrade when a user does not fit into the cluster’s object', () => {
+  it('the error names the managers to upgrade when another user does not fit into the cluster object', () => {
     const store = olderStore(Array.from({ length: 1_000 }, (_, number) => testUser(`user${number}`)));
     const others = () => [member('m2', 1), member('m3', 2), member('m4')];
     requireFeatures(store, [changeOfUser(store, 'user7', undefined)], others);
@@ -122,7 +122,7 @@ describe('manager/model/feature-version', () => {
     assert.equal(listUsers(store).length, 1_001);
   });
 
-  it('stores webhooks only when it is raised, and names the managers to upgrade until then', () => {
+  it('webhooks can be stored only after the version is raised, and until then the error names the managers to upgrade', () => {
     const store = olderStore();
     const change = { op: 'create', kind: 'webhook', object: testWebhook('ops') } as const;
     assert.throws(
@@ -141,7 +141,7 @@ describe('manager/model/feature-version', () => {
     { op: 'create', kind: 'certificate', object: testCertificate },
     { op: 'create', kind: 'acmeAccount', object: testAccount },
   ] as const) {
-    it(`stores the kind ${change.kind} only when it is raised`, () => {
+    it(`objects of the kind ${change.kind} can be stored only after the version is raised`, () => {
       const store = olderStore();
       assert.throws(
         () => requireFeatures(store, [change], () => [member('m2', 1)]),
@@ -153,7 +153,7 @@ describe('manager/model/feature-version', () => {
     });
   }
 
-  it('admits older managers only until it is raised', () => {
+  it('older managers can join only until the version is raised', () => {
     const store = olderStore();
     for (const release of [undefined, '0.2.0']) requireManagerRelease(store, 'node h4', release);
     upgraded(store);
@@ -165,7 +165,7 @@ describe('manager/model/feature-version', () => {
       );
   });
 
-  it('gives snapshots a new format and the table of users only when it is raised', () => {
+  it('snapshots get the new format and a user table only after the version is raised', () => {
     const store = olderStore([testUser('ci')]);
     const written = () => {
       const [head, ...rest] = unpackMultiple(store.snapshot()) as [{ version: number }, ...unknown[]];
@@ -179,7 +179,7 @@ describe('manager/model/feature-version', () => {
     assert.deepEqual(listUsers(copy), [testUser('ci')]);
   });
 
-  it('refuses a change of users that was computed before the migration, so that no removed user returns', () => {
+  it('a change to users that was computed before the migration is refused, so that no removed user comes back', () => {
     const store = olderStore([testUser('ci'), testUser('leaver')]);
     const late = changeOfUser(store, 'other', testUser('other'));
     upgraded(store);
@@ -192,7 +192,7 @@ describe('manager/model/feature-version', () => {
     assert.deepEqual(listUsers(store), [testUser('ci')]);
   });
 
-  it('keeps the users and their audit records the same whenever the two steps of the upgrade happen', () => {
+  it('users and their audit records are the same, no matter when the version is raised and the users are migrated', () => {
     const names = ['a', 'b', 'c'];
     const edit = fc.record({
       name: fc.constantFrom(...names),
@@ -226,7 +226,7 @@ describe('manager/model/feature-version', () => {
     fc.assert(property, { seed: 29, numRuns: 300 });
   });
 
-  it('shows users to no one but admins, before and after the migration', () => {
+  it('only admins can see users, both before and after the migration', () => {
     const store = olderStore([testUser('ci')]);
     for (const Role of ['view', 'deploy'] as const)
       assert.equal(

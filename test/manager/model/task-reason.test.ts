@@ -1,8 +1,8 @@
-/** The history of tasks, and the reasons for their states. */
+/** Tests the history of tasks, and the reasons for their states. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { explainUpdate } from '../../../manager/model/services/update-progress.ts';
-import { explain, problemsWith, reasonForList, reasonOf } from '../../../manager/model/task-reason.ts';
+import { explain, explainTask, problemsWith, reasonForList } from '../../../manager/model/task-reason.ts';
 import { Store } from '../../../manager/store/store.ts';
 import type { NodeProblem, Task } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal, taskStates } from '../../../proto/objects/task-state.ts';
@@ -12,7 +12,7 @@ import { World } from '../orchestrator/world/world.ts';
 const texts = (task: Task) => (task.Private.History ?? []).map((moment) => moment.Text ?? '');
 
 describe('manager/model/task-reason', () => {
-  it('a task keeps its history with reasons, through snapshots', () => {
+  it('a task keeps its state history and the reasons, even across snapshots', () => {
     const world = new World(2).createService('s', makeSpec()).run();
     const [first] = world.active('s');
     world.setNode(first!.NodeID!, { Status: { State: 'down' } }).settle();
@@ -29,7 +29,7 @@ describe('manager/model/task-reason', () => {
     assert.deepEqual(copy.get('task', first!.ID)?.Private.History, lost.Private.History);
   });
 
-  it('the history is limited, and keeps its first moments', () => {
+  it('the history has a size limit, and keeps its earliest entries', () => {
     const world = new World(1).createService('s', makeSpec()).settle();
     const [task] = world.active('s');
     for (let at = 0; at < 60; at += 1) {
@@ -42,9 +42,9 @@ describe('manager/model/task-reason', () => {
     assert.equal(kept.at(-1), 'reason 59');
   });
 
-  it('every state that may last has a reason', () => {
+  it('every state in which a task can stay for long has a reason', () => {
     const world = new World(1).createService('s', makeSpec()).settle();
-    const reason = (id: string) => reasonOf(world.store, world.task(id), world.now);
+    const reason = (id: string) => explainTask(world.store, world.task(id), world.now);
     const [task] = world.active('s');
     const { ID } = task!;
     assert.match(reason(ID), /waiting for the scheduler/);
@@ -79,7 +79,7 @@ describe('manager/model/task-reason', () => {
     assert.match(reason(next.ID), /^stopping \(scaled down\): .*stop grace period of 10 s since/);
   });
 
-  it('whatever is stored, each task that neither runs nor ended as it should has a reason; a step says who has to act', () => {
+  it('every task that is neither running nor finished normally has a reason, and a pending step names who must act', () => {
     const world = new World(1).createService('s', makeSpec()).settle().schedule();
     const first = world.active('s')[0]!;
     const states = fc.constantFrom(...taskStates);
@@ -102,7 +102,7 @@ describe('manager/model/task-reason', () => {
         const endsWell = ['complete', 'shutdown', 'remove'].includes(State);
         const isHeard = node === 'ready' || isTerminal(State) || compareTaskStates(State, 'assigned') < 0;
         assert.equal(reason.kind === 'none', !fails && isHeard && (goesWell || endsWell));
-        assert.equal(reasonOf(world.store, task, world.now) === '', reason.kind === 'none');
+        assert.equal(explainTask(world.store, task, world.now) === '', reason.kind === 'none');
         if (reason.kind === 'none') return;
         assert.ok(!stepWords.includes(reason.text), `only ${reason.text}`);
         if (fails && isHeard) assert.equal(reason.kind, 'cause');
@@ -122,7 +122,7 @@ describe('manager/model/task-reason', () => {
     );
   });
 
-  it('a task that waits for the managers says so, and not that its node has to start it', () => {
+  it('the reason of a task that waits for the managers names the managers, not the task’s node', () => {
     const world = new World(1).createService('s', makeSpec()).settle().schedule();
     const first = world.active('s')[0]!;
     const Status = { ...first.Status, State: 'ready' as const, Message: 'prepared' };
@@ -130,17 +130,17 @@ describe('manager/model/task-reason', () => {
     assert.deepEqual(explain(world.store, held, world.now), {
       kind: 'step',
       by: 'managers',
-      text: 'waiting for the managers to let it start',
+      text: 'waiting for the managers to start the task',
     });
     const delayed: Task = { ...held, Private: { ...held.Private, StartAt: world.now + 5_000 } };
     assert.equal(explain(world.store, delayed, world.now).kind, 'cause');
     assert.match(
-      reasonOf(world.store, { ...held, DesiredState: 'running' }, world.now),
+      explainTask(world.store, { ...held, DesiredState: 'running' }, world.now),
       /node n1 to start it/,
     );
   });
 
-  it('a waiting update names what it waits for: a task, its delay, its monitoring period', () => {
+  it('a waiting update says whether it waits for a task, for the update delay or for the monitoring period', () => {
     const second = 1e9;
     const UpdateConfig = { Parallelism: 1, Delay: 10 * second, Monitor: 5 * second };
     const world = new World(2)
@@ -162,16 +162,19 @@ describe('manager/model/task-reason', () => {
     world.run();
     assert.ok(text().startsWith('1 of 2 tasks updated'), text());
     const at = (afterMs: number) => new Date(world.now + afterMs).toISOString();
-    assert.ok(text().endsWith(`the next task follows after the update delay, at ${at(10_000)}`), text());
+    assert.ok(
+      text().endsWith(`the next task will be updated after the update delay, at ${at(10_000)}`),
+      text(),
+    );
     world.pass(10_000).run();
     assert.equal(text(), `2 of 2 tasks updated; monitoring for failures until ${at(5_000)}`);
-    // The managers' turn: nothing is waited for any more.
+    // The update has nothing left to wait for, so the managers have to take the next step.
     assert.equal(explainUpdate(world.store, world.service('s'), world.now + 5_000).kind, 'step');
     world.pass(5_000).run();
     assert.deepEqual(told(), { kind: 'none' });
   });
 
-  it('names a rejected task that waits for its restart delay while the old task serves', () => {
+  it('an update’s reason names a rejected task that waits for its restart delay while the old task keeps serving', () => {
     const UpdateConfig = { Parallelism: 1, FailureAction: 'continue' } as const;
     const world = new World()
       .createService('s', makeSpec({ Mode: { Replicated: { Replicas: 1 } }, UpdateConfig }))
@@ -185,7 +188,7 @@ describe('manager/model/task-reason', () => {
     assert.match(reason.kind === 'cause' ? reason.text : '', /^0 of 1 tasks updated; task \w+ is rejected/);
   });
 
-  it('a running task has the problems of its node with its service, and a service those of all nodes', () => {
+  it('a running task shows the problems that its node has with its service, and the service shows such problems of all nodes', () => {
     const world = new World(3)
       .createService('s', makeSpec())
       .createService('other', makeSpec({ Name: 'other' }))
@@ -215,7 +218,7 @@ describe('manager/model/task-reason', () => {
     assert.deepEqual([reasons('s'), problemsWith(world.store, service)], [[''], []]);
   });
 
-  it('a list leaves out steps that began a moment ago', () => {
+  it('a task list omits the reason when a task’s current step has only just begun', () => {
     const world = new World(1).createService('s', makeSpec()).settle().schedule();
     const task = world.active('s')[0]!;
     assert.equal(reasonForList(world.store, task, world.now), '');

@@ -1,6 +1,6 @@
 import type { User } from '../../../proto/objects/access.ts';
 
-/** A user whose certificate has its name as the fingerprint. */
+/** Returns a user whose certificate fingerprint is the user's name. */
 export function testUser(Name: string): User {
   return {
     Name,

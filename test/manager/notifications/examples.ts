@@ -1,4 +1,4 @@
-/** Problems and webhooks for tests, and a receiver on loopback. */
+/** Provides example problems and webhooks, and a webhook receiver on loopback. */
 import { once } from 'node:events';
 import http from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -21,7 +21,7 @@ export function testProblem(name: string, fields: Partial<Problem> = {}): Proble
   };
 }
 
-/** Its URL is its name. */
+/** Returns a webhook whose URL equals its name. */
 export function testWebhook(Name: string): Webhook {
   return {
     ...newMeta(asId<WebhookId>(Name)),
@@ -31,7 +31,7 @@ export function testWebhook(Name: string): Webhook {
   };
 }
 
-/** Answers with the status that a path begins with, and repeats the path as many servers do. `/silent` gets no answer. */
+/** Starts a server that responds with the status code at the start of the path, and echoes the path. It never answers `/silent`. */
 export async function startReceiver() {
   const requests: { url: string; headers: http.IncomingHttpHeaders; body: string }[] = [];
   const server = http.createServer(async (request, response) => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { newWebhook } from '../../../manager/api/extensions/notifications/new-webhook.ts';
-import { payloadOf } from '../../../manager/notifications/formats.ts';
+import { formatPayload } from '../../../manager/notifications/formats.ts';
 import type { Notification } from '../../../proto/api/notifications.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
 import { testProblem, testWebhook } from './examples.ts';
@@ -12,7 +12,7 @@ function message(Began: Problem[], Ended: Problem[] = []): Notification {
 }
 
 function slackTexts(notification: Notification): { title: string; text: string } {
-  const { text: title, blocks, ...rest } = JSON.parse(payloadOf('slack', notification).body);
+  const { text: title, blocks, ...rest } = JSON.parse(formatPayload('slack', notification).body);
   const { text } = blocks[1].text;
   assert.deepEqual(rest, { mrkdwn: false, unfurl_links: false, unfurl_media: false });
   assert.deepEqual(blocks, [
@@ -34,7 +34,7 @@ Ended: service db: 0 of 3 replicas are running (began 2026-01-01 00:00:00 UTC)
 
 Sent by manager h1 of cluster c1.`;
     assert.deepEqual(slackTexts(both), { title, text });
-    assert.deepEqual(payloadOf('ntfy', both), {
+    assert.deepEqual(formatPayload('ntfy', both), {
       headers: {
         'Content-Type': 'text/plain; charset=utf-8',
         Title: title,
@@ -45,14 +45,14 @@ Sent by manager h1 of cluster c1.`;
     });
   });
 
-  it('counts the problems that do not fit', () => {
+  it('a message says how many more problems did not fit into it', () => {
     const many = message(Array.from({ length: 80 }, (_, number) => testProblem(`web${number}`)));
-    for (const text of [slackTexts(many).text, payloadOf('ntfy', many).body])
+    for (const text of [slackTexts(many).text, formatPayload('ntfy', many).body])
       assert.equal(text.match(/^Since/gm)!.length + Number(/(\d+) more not shown/.exec(text)![1]), 80);
     assert.equal(slackTexts(many).title, 'Shoal: 80 problems began');
   });
 
-  it('text of users stays text, and within the limits', () => {
+  it('text from users is escaped and kept within the size limits', () => {
     const piece = fc.constantFrom(
       ...[
         '<!channel>',
@@ -81,7 +81,7 @@ Sent by manager h1 of cluster c1.`;
         fc.array(problem, { maxLength: 2 }),
         (began, ended) => {
           const slack = slackTexts(message(began, ended));
-          const ntfy = payloadOf('ntfy', message(began, ended));
+          const ntfy = formatPayload('ntfy', message(began, ended));
           assert.match(slack.title, /^[\w .,:/[\]-]{1,150}$/);
           assert.equal(ntfy.headers.Title, slack.title);
           assert.doesNotMatch(slack.text, /[<>]|&(?!amp;|lt;|gt;)/);
@@ -129,9 +129,9 @@ describe('notifications: a new webhook', () => {
     [{ URL: 'https://ntfy.sh' }, /no topic/],
     [{ URL: 'http://h/hidden3' }, /webhook ops already has this URL/],
     [{ URL: 'http://h/hidden', Name: 'ops' }, /webhook ops already exists/],
-    [{ URL: 'http://h/hidden' }, /can have 10 webhooks/],
+    [{ URL: 'http://h/hidden' }, /can have at most 10 webhooks/],
   ] as const) {
-    it(`${JSON.stringify(request)} is refused without repeating the URL`, () => {
+    it(`${JSON.stringify(request)} is refused, and the error does not repeat the URL`, () => {
       assert.throws(
         () => newWebhook(request, ten),
         ({ message }: Error) => reason.test(message) && !message.includes('hidden'),

@@ -1,11 +1,11 @@
-/** The adapter against a server on loopback, which also acts as the proxy. */
+/** Tests the HTTP adapter against a loopback server, which also acts as the proxy. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { httpPost } from '../../../manager/notifications/http-post.ts';
 import { freePort } from '../../cli/clusters/daemon.ts';
 import { startReceiver } from './examples.ts';
 
-describe('notifications: requests', () => {
+describe('notifications: the HTTP client for webhooks', () => {
   let receiver: Awaited<ReturnType<typeof startReceiver>>;
   beforeEach(async () => {
     receiver = await startReceiver();
@@ -23,7 +23,7 @@ describe('notifications: requests', () => {
     assert.deepEqual([url, headers.authorization, body], ['/204?x=1', `Basic ${btoa(':a/b')}`, 'ü']);
   });
 
-  it('follows no redirect, and reports failures without the text of the server', async () => {
+  it('follows no redirect, and reports failures without the server’s response text', async () => {
     const urls = [
       `http://${receiver.host}/307/hidden`,
       `http://${receiver.host}/404/hidden`,
@@ -42,7 +42,7 @@ describe('notifications: requests', () => {
     assert.equal(receiver.requests.length, 2);
   });
 
-  it('closes the connection when the time is up', async () => {
+  it('closes the connection when the request times out', async () => {
     const late = new AbortController();
     const result = post(`http://${receiver.host}/silent`, {}, late.signal);
     const [, response] = await once(receiver.server, 'request');
@@ -52,7 +52,7 @@ describe('notifications: requests', () => {
     assert.deepEqual(await result, { IsDelivered: false, Answer: 'no answer in time' });
   });
 
-  it("uses the environment's proxy, except for loopback, and shows nothing of its password", async function () {
+  it("uses the proxy from the environment except for loopback, and never shows the proxy's password", async function () {
     if (!process.allowedNodeEnvironmentFlags.has('--use-env-proxy')) return this.skip();
     const proxy = `http://user:hidden@${receiver.host}`;
     const environment = { HTTP_PROXY: proxy, HTTPS_PROXY: proxy };

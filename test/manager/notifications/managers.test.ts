@@ -1,4 +1,4 @@
-/** Notifications of real managers in virtual time. The test sets the list of problems and the webhooks' answers. */
+/** Tests the notifications of real managers in virtual time. The test sets the list of problems and the webhooks' responses. */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -12,7 +12,7 @@ import { type GroupSeat, ManagerGroup } from '../manager-group.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
 import { testProblem, testWebhook } from './examples.ts';
 
-describe('notifications: managers', function () {
+describe('notifications: the notifier on real managers', function () {
   this.timeout(60_000);
   let group: ManagerGroup;
   let problems: Problem[];
@@ -36,7 +36,7 @@ describe('notifications: managers', function () {
   const since = (seconds = 0) => new Date(group.clock.now() + seconds * 1000).toISOString();
   const begin = (name: string, fields: Partial<Problem> = {}) =>
     problems.push(testProblem(name, { Since: since(), ...fields }));
-  /** The messages since the last call, such as `+web -db`. */
+  /** Returns the messages that were sent since the last call, in a short form such as `+web -db`. */
   const news = () =>
     sent
       .splice(0)
@@ -58,7 +58,7 @@ describe('notifications: managers', function () {
   });
   afterEach(() => group.stop());
 
-  it('announces a problem once after a minute, and its end, and writes only then', async () => {
+  it('announces a problem once after a minute and again when it ends, and writes Raft log entries only at those times', async () => {
     await form(3, 'ops');
     begin('web');
     await pass(59);
@@ -77,7 +77,7 @@ describe('notifications: managers', function () {
     assert.deepEqual([news(), stored('ops').Announced], [['-web'], []]);
   });
 
-  it("reports the manager's own list unless it is given another", async () => {
+  it("uses the manager's own list of problems when no other list is given", async () => {
     group.options = { post };
     await form(1, 'ops');
     const { changes } = createServiceChanges(makeSpec({ Name: 'web' }), group.clock.now(), () =>
@@ -93,7 +93,7 @@ describe('notifications: managers', function () {
     );
   });
 
-  it('reads the list only while there are webhooks', async () => {
+  it('reads the list of problems only while webhooks exist', async () => {
     await form(1);
     await pass(10);
     assert.equal(listings, 0);
@@ -104,7 +104,7 @@ describe('notifications: managers', function () {
     assert.equal(listings, 5);
   });
 
-  it('announces neither short nor planned problems, and no end for one that pauses or becomes planned', async () => {
+  it('does not announce short or planned problems, and announces no end when a problem briefly disappears or becomes planned', async () => {
     await form(1, 'ops');
     begin('web');
     begin('update', { IsPlanned: true });
@@ -122,7 +122,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), []);
   });
 
-  it('reports no end of a node’s problem while the node is down', async () => {
+  it('does not announce the end of a node’s problem while the node is down', async () => {
     await form(1, 'ops');
     const node = { Object: { Type: 'node', ID: 'n1', Name: 'n1' } } as const;
     begin('disk', { ...node, Kind: 'disk-full' });
@@ -136,7 +136,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news().join(' '), '-disk -down');
   });
 
-  it('continues after the list of problems could not be made', async () => {
+  it('keeps working after an error in computing the list of problems', async () => {
     await form(1, 'ops');
     const { store, problems: list } = group.leader();
     const real = store.list.bind(store);
@@ -153,7 +153,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), ['+web']);
   });
 
-  it('waits a minute for a start time in the future', async () => {
+  it('waits a minute when a problem’s start time is in the future', async () => {
     await form(1, 'ops');
     begin('ahead', { Since: since(86_400) });
     await pass(59);
@@ -162,7 +162,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), ['+ahead']);
   });
 
-  it('sends one message for a node and 50 services, the node first, and one for their ends', async () => {
+  it('combines the problems of a node and 50 services in one message that lists the node first, and their end in another', async () => {
     await form(1, 'ops');
     for (let number = 0; number < 50; number += 1) {
       begin(`web${number}`);
@@ -182,7 +182,7 @@ describe('notifications: managers', function () {
     assert.equal(sent[0]!.Began[0]!.ID, 'h2');
   });
 
-  it('stores at most 500 problems, and announces the others when there is room', async () => {
+  it('stores at most 500 problems, and announces the rest when earlier problems end', async () => {
     await form(1, 'ops');
     for (let number = 0; number < 502; number += 1) begin(`web${number}`, { Cause: 'x'.repeat(50_000) });
     await pass(90);
@@ -196,7 +196,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), ['+web500 -web0']);
   });
 
-  it('retries the same message with back-off up to a limit, while other webhooks get theirs', async () => {
+  it('retries the same message with a capped back-off, without delaying other webhooks', async () => {
     await form(1, 'silent', 'broken', 'late', 'ops');
     failing = new Set(['broken', 'late']);
     const to = (name: string) => sent.filter(({ url }) => url === name);
@@ -213,11 +213,11 @@ describe('notifications: managers', function () {
       [8, 8, 2, 1],
     );
     assert.equal(new Set(to('broken').map(({ ID }) => ID)).size, 1);
-    assert.equal(stored('broken').LastFailure?.Answer, 'refused (given up after attempt 8)');
+    assert.equal(stored('broken').LastFailure?.Answer, 'refused (gave up after attempt 8)');
     assert.ok(stored('late').LastSuccess);
   });
 
-  it('after a change of leader repeats nothing, although the problem is missing for a while, and reports the end', async () => {
+  it('does not announce a problem again that briefly disappears after a change of leader, and still announces its end', async () => {
     await form(3, 'ops');
     begin('web');
     begin('db');
@@ -231,7 +231,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), ['-db']);
   });
 
-  it('after a change of leader sends what the former leader could not deliver', async () => {
+  it('a new leader sends the messages that the former leader could not deliver', async () => {
     await form(3, 'ops');
     failing.add('ops');
     begin('web');
@@ -258,7 +258,7 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), []);
   });
 
-  it('reports a lost quorum from the disk alone, and its end, each once and across restarts', async () => {
+  it('announces a lost quorum once and its recovery once, even across restarts, using only the data on disk', async () => {
     await form(3, 'ops');
     await pass(1);
     const [first, second, third] = group.seats as [GroupSeat, GroupSeat, GroupSeat];
@@ -286,14 +286,17 @@ describe('notifications: managers', function () {
     assert.ok(stored('ops').LastSuccess);
   });
 
-  it('a leader that is cut off reports only its own state, while the next leader reports the list', async () => {
+  it('an isolated leader announces only its own loss of the quorum, and the new leader announces the cluster’s problems', async () => {
     await form(3, 'ops');
     begin('web');
     group.cut.add(leaderSeat().address);
     await pass(75);
     const own = sent.filter(({ Manager }) => Manager === 'node1').flatMap(({ Began }) => Began);
     assert.equal(own.length, 1);
-    assert.match(own[0]!.Cause, /^this manager has no quorum.*Unless the others have a quorum without it/);
+    assert.match(
+      own[0]!.Cause,
+      /^this manager has no quorum.*Unless the other managers have their own quorum/,
+    );
     assert.deepEqual(news().sort(), ['+node/node1/no-quorum', '+web']);
     group.cut.clear();
     await pass(25);

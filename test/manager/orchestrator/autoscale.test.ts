@@ -22,9 +22,12 @@ const measured = (running: number, load: number, known = running): Measured => (
   problem: '',
 });
 
-describe('autoscale: one decision', () => {
+describe('autoscale: a single decision', () => {
   const options = optionsOf({ max: '10', min: '2', 'down-window': '0', 'up-window': '0' });
-  /** Present number, running tasks, their load relative to the target, measured tasks; the expected number. */
+  /**
+   * Each row has a title, the current replica count, a measurement, and the expected replica count. A measurement has the number
+   * of running tasks, their load relative to the target, and the number of measured tasks.
+   */
   const rows: [string, number, Measured, number][] = [
     ['as it should be', 4, measured(4, 4), 4],
     ['a tenth above is near enough', 4, measured(4, 4.4), 4],
@@ -49,7 +52,7 @@ describe('autoscale: one decision', () => {
     it(what, () => assert.equal(decide(options, current, state, undefined, 0).replicas, expected));
   }
 
-  it('by the load that another service reports: from and to zero', () => {
+  it('scales from and to zero based on the load that another service reports', () => {
     const queue = optionsOf({
       max: '10',
       min: '0',
@@ -66,7 +69,7 @@ describe('autoscale: one decision', () => {
   });
 });
 
-describe('autoscale: in time', () => {
+describe('autoscale: decisions over time', () => {
   const options = optionsOf({
     max: '10',
     'up-window': '20s',
@@ -74,10 +77,7 @@ describe('autoscale: in time', () => {
     cooldown: '30s',
   });
 
-  /**
-   * Applies a series of loads, one every five seconds, with a copy of the state each time, as another leader would
-   * read it.
-   */
+  /** Applies one of `loads` every five seconds. Each decision gets a copy of the state, as if a new leader had read it. */
   function play(loads: readonly number[], begin = 4): { counts: number[]; last: Decision } {
     let state: AutoscaleState | undefined;
     let last: Decision | undefined;
@@ -91,7 +91,7 @@ describe('autoscale: in time', () => {
     return { counts, last: last! };
   }
 
-  it('scales up when that was recommended for the whole window, and then waits for the cooldown', () => {
+  it('scales up only when more replicas were recommended for the whole window, and then waits for the cooldown', () => {
     const { counts } = play([4, 8, 8, 8, 8, 8, 10, 10, 10, 10, 10, 10, 10]);
     assert.deepEqual(counts, [4, 4, 4, 4, 4, 8, 8, 8, 8, 8, 8, 10, 10]);
   });
@@ -112,17 +112,17 @@ describe('autoscale: in time', () => {
   it('reports what it waits for, and until when', () => {
     assert.match(
       play([4, 8]).last.state.Reason,
-      /wants 8, and waits for its window until 1970-01-01T00:00:25/,
+      /plans to scale to 8 when the window ends at 1970-01-01T00:00:25/,
     );
     assert.match(
       play([4, 8, 8, 8, 8, 8, 16, 16, 16, 16, 16]).last.state.Reason,
-      /wants 10, and waits for its cooldown until 1970-01-01T00:00:55/,
+      /plans to scale to 10 when the cooldown ends at 1970-01-01T00:00:55/,
     );
     assert.match(
       play([4, 8, 8, 8, 8, 8]).last.state.Reason,
       /went from 4 to 8 at 1970-01-01T00:00:25.*: cpu/,
     );
-    assert.match(play([400]).last.state.Reason, /wants 10/);
+    assert.match(play([400]).last.state.Reason, /plans to scale to 10/);
   });
 
   it('stores nothing while nothing has changed', () => {
@@ -134,7 +134,7 @@ describe('autoscale: in time', () => {
     }
   });
 
-  it('stays within its limits, respects the cooldown, stores little, and any leader decides the same', () => {
+  it('stays within the limits, respects the cooldown, keeps its stored state small, and decides the same under any leader', () => {
     fc.assert(
       fc.property(
         fc.array(fc.double({ min: 0, max: 30, noNaN: true }), { maxLength: 80 }),
@@ -160,7 +160,7 @@ describe('autoscale: in time', () => {
             if (one.replicas !== current) {
               assert.ok(now - changedAt >= 30 * second);
               changedAt = now;
-              // Never beyond the recommendations of the whole window.
+              // The replica count changes only as far as every recommendation in the window supports.
               const back = one.replicas > current ? 4 : 12;
               const window = advised.slice(-back);
               if (one.replicas > current) assert.ok(window.every((count) => count >= one.replicas));
@@ -191,7 +191,7 @@ describe('autoscale: services', () => {
   });
   const replicas = (world: World, id = 'web') => world.service(id).Spec.Mode.Replicated?.Replicas;
 
-  /** The service's tasks share this load while time passes. */
+  /** Advances the time while the service's tasks share the given CPU and memory load. */
   function use(world: World, durationMs: number, nanoCpus: number, memoryBytes = 0): World {
     for (let passed = 0; passed < durationMs; passed += 5 * second) {
       const tasks = world.running('web');
@@ -209,7 +209,7 @@ describe('autoscale: services', () => {
     return world.run();
   }
 
-  it('get more tasks, and fewer when the load ends; another leader continues', () => {
+  it('scale up under load and scale down when the load ends, even across a change of leader', () => {
     const world = new World().createService('web', spec);
     use(world, minute, 1e9);
     assert.equal(replicas(world), 2);
@@ -222,7 +222,7 @@ describe('autoscale: services', () => {
     assert.match(world.service('web').Private.Autoscale?.Change ?? '', /^went from 2 to 4 at .*: cpu is 90%/);
     assert.match(
       world.service('web').Private.Autoscale?.Reason ?? '',
-      /cpu is 5% a task, target 50%: wants 1/,
+      /cpu is 5% per task, target 50%: plans to scale to 1/,
     );
     use(world, 40 * second, 0.2e9);
     assert.equal(replicas(world), 1);
@@ -230,7 +230,7 @@ describe('autoscale: services', () => {
     assert.deepEqual(world.unsettled(), []);
   });
 
-  it('ignore samples from before the last change, also without a window or a cooldown', () => {
+  it('ignore samples from before the last scaling, even without a window or a cooldown', () => {
     const hasty = { ...labels, 'shoal.autoscale.down-window': '0s', 'shoal.autoscale.cooldown': '0s' };
     const Mode = { Replicated: { Replicas: 6 } };
     const world = new World().createService('web', { ...spec, Labels: hasty, Mode }).run();
@@ -241,7 +241,7 @@ describe('autoscale: services', () => {
     assert.equal(replicas(world), 4);
   });
 
-  it('by memory, in size and in per cent', () => {
+  it('scale by memory usage, with the target given as a size or a percentage', () => {
     for (const target of ['50%', '50m']) {
       const asked = { ...labels, 'shoal.autoscale.metric': 'memory', 'shoal.autoscale.target': target };
       const world = new World().createService('web', { ...spec, Labels: asked });
@@ -250,7 +250,7 @@ describe('autoscale: services', () => {
     }
   });
 
-  it("never exceed the cluster's limit, and keep existing tasks above it", () => {
+  it("never scale up beyond the cluster's replica limit, but keep existing tasks when the limit is lowered", () => {
     const world = new World().createService('web', spec).run();
     const allow = (count: number) => {
       const cluster = world.store.cluster()!;
@@ -262,7 +262,7 @@ describe('autoscale: services', () => {
     allow(4);
     use(world, 2 * minute, 9 * 0.5e9);
     assert.equal(replicas(world), 4);
-    assert.match(world.service('web').Private.Autoscale?.Reason ?? '', /its maximum is 4/);
+    assert.match(world.service('web').Private.Autoscale?.Reason ?? '', /the maximum is 4/);
     allow(3);
     use(world, 2 * minute, 9 * 0.5e9);
     assert.equal(replicas(world), 4);
@@ -272,7 +272,7 @@ describe('autoscale: services', () => {
     assert.equal(replicas(world), 3);
   });
 
-  it('are unchanged while there are no samples, with the reason', () => {
+  it('keep their replica count while there are no samples, and show the reason', () => {
     const world = new World().createService('web', spec).run();
     world.pass(5 * minute);
     assert.equal(replicas(world), 2);
@@ -293,7 +293,7 @@ describe('autoscale: services', () => {
     assert.equal(replicas(world), 2);
   });
 
-  it('by a metric of another service of their stack, from and to zero, also jobs', () => {
+  it('services and jobs scale from and to zero based on a metric of another service in their stack', () => {
     const stack = { 'com.docker.stack.namespace': 'app' };
     const asked = {
       ...stack,
@@ -327,11 +327,14 @@ describe('autoscale: services', () => {
         return count(world);
       };
       assert.deepEqual([say(0), say(1), say(25), say(400), say(30), say(0)], [0, 1, 3, 4, 3, 0]);
-      assert.match(world.service('work').Private.Autoscale?.Reason ?? '', /is 0 at queue, of 10 a task/);
+      assert.match(
+        world.service('work').Private.Autoscale?.Reason ?? '',
+        /is 0 at queue, target 10 per task/,
+      );
     }
   });
 
-  it('stay within their limits and cooldown during load, updates, lost nodes and new leaders, and become stable', () => {
+  it('respect their limits and cooldown under any load, updates, node losses and leader changes, and stabilize in the end', () => {
     type Move =
       | { kind: 'load'; share: number }
       | { kind: 'leader' }
@@ -393,7 +396,7 @@ describe('autoscale: services', () => {
     );
   });
 
-  it('an update with the previous number of replicas keeps the present one; another number applies', () => {
+  it('keep the autoscaled replica count when an update repeats the old count, and use the update’s count when it differs', () => {
     const world = new World().createService('web', spec);
     use(world, 20 * second, 1.8e9);
     assert.equal(replicas(world), 4);

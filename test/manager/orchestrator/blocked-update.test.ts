@@ -21,8 +21,8 @@ function status(world: World): [string | undefined, string | undefined] {
   return [State, Message];
 }
 
-describe('update: a new task needs what the old one of its slot holds', () => {
-  /** Updates to web:2, whose task finds no node for that reason. */
+describe('update: a new task is blocked by resources that the old task of its slot holds', () => {
+  /** Starts an update to web:2, whose new task finds no node because the old task holds its resources. */
   function blocked(update: Partial<UpdateConfig>): World {
     const spec = makeSpec({ Mode: { Replicated: { Replicas: 1 } } });
     const UpdateConfig = { Parallelism: 1, ...update };
@@ -38,7 +38,7 @@ describe('update: a new task needs what the old one of its slot holds', () => {
     return world.settle();
   }
 
-  it('is a failure of the update when the new one is to start first', () => {
+  it('the blocked task counts as a failure of a start-first update', () => {
     const world = blocked({ Order: 'start-first' }).pass(4_999);
     assert.equal(status(world)[0], 'updating');
     world.pass(1);
@@ -51,7 +51,7 @@ describe('update: a new task needs what the old one of its slot holds', () => {
     );
   });
 
-  it('is forgotten when a later status has copied the mark, as a leader of 0.2.0 does', () => {
+  it('the task does not count as blocked when a later status only copied the blocked mark, as a 0.2.0 leader does', () => {
     const world = blocked({ Order: 'start-first' }).pass(1);
     const { ID: id, Status } = world.active('s').find((task) => world.image(task) === 'web:2')!;
     const later = { ...Status, Timestamp: new Date(world.now).toISOString(), Err: 'no suitable node' };
@@ -59,7 +59,7 @@ describe('update: a new task needs what the old one of its slot holds', () => {
     assert.equal(status(world.pass(60_000))[0], 'updating');
   });
 
-  it('is acted on for so many tasks at a time', () => {
+  it('only a limited number of blocked tasks is handled at a time', () => {
     const count = slotsAtATime + 10;
     const world = new World(1).createService('s', {
       ...makeSpec({ Mode: { Replicated: { Replicas: count } } }),
@@ -84,13 +84,13 @@ describe('update: a new task needs what the old one of its slot holds', () => {
     assert.equal(ended.length, slotsAtATime);
   });
 
-  it('is rolled back if that is asked', () => {
+  it('the update is rolled back when its failure action is rollback', () => {
     const world = blocked({ Order: 'start-first', FailureAction: 'rollback' }).pass(5_000).runFor(20_000);
     assert.equal(status(world)[0], 'rollback_completed');
     assert.deepEqual(images(world), ['web:1']);
   });
 
-  it('the update goes on when the order is changed to stop-first', () => {
+  it('the update continues when its order is changed to stop-first', () => {
     const world = blocked({ Order: 'start-first' });
     world.updateService('s', (spec) => ({
       ...spec,

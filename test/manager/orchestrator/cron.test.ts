@@ -5,13 +5,13 @@ import { World } from './world/world.ts';
 
 const minute = 60_000;
 
-/** A cluster at midnight with a job that runs every ten minutes. */
+/** Returns a cluster whose clock is at midnight, with a job that runs every ten minutes. */
 function setUp(labels: Record<string, string> = {}, Mode: ServiceMode = { ReplicatedJob: {} }): World {
   const spec = { ...makeSpec({ Labels: { 'shoal.cron': '*/10 * * * *', ...labels } }), Mode };
   return new World().createService('job', spec).settle();
 }
 
-/** The same with a restart policy. */
+/** Like `setUp`, but the job has a restart policy. */
 function setUpTried(
   RestartPolicy: NonNullable<TaskSpec['RestartPolicy']>,
   labels: Record<string, string> = {},
@@ -30,7 +30,7 @@ const startedAt = (world: World): (number | undefined)[] =>
   (world.service('job').Private.Cron?.Runs ?? []).map(({ StartedAt }) =>
     StartedAt === undefined ? undefined : (StartedAt - Date.UTC(2026, 0, 1)) / minute,
   );
-/** The task of the newest run starts and keeps running. */
+/** Starts the task of the newest run and leaves it running. */
 function begin(world: World): string {
   world.settle().schedule().settle();
   const task = world.active('job').at(-1)!;
@@ -39,7 +39,7 @@ function begin(world: World): string {
 }
 
 describe('orchestrator: jobs with a schedule', () => {
-  it('run by the schedule, not on creation, and record the outcome', () => {
+  it('a job runs at its scheduled times, not when it is created, and each run’s outcome is recorded', () => {
     const world = setUp().pass(9 * minute);
     assert.deepEqual(world.tasks('job'), []);
     world.pass(minute).run();
@@ -63,7 +63,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(outcomes(world), ['failed']);
   });
 
-  it('a new leader continues, and one run replaces all missed ones', () => {
+  it('a new leader continues the schedule, and starts a single run for all missed runs', () => {
     const world = setUp()
       .pass(10 * minute)
       .run();
@@ -84,7 +84,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(startedAt(world), [10, 57, 60]);
   });
 
-  it('forbid skips the next run and records it', () => {
+  it('the policy "forbid" skips an overlapping run and records the skip', () => {
     const world = setUp().pass(10 * minute);
     const first = begin(world);
     world.pass(10 * minute);
@@ -99,7 +99,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(outcomes(world), ['complete', 'skipped', 'complete']);
   });
 
-  it('replace stops the previous run before the next one starts', () => {
+  it('the policy "replace" stops the previous run before the next run starts', () => {
     const world = setUp({ 'shoal.cron.overlap': 'replace' }).pass(10 * minute);
     const first = begin(world);
     world.pass(10 * minute).settle();
@@ -113,7 +113,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(outcomes(world), ['replaced', 'complete']);
   });
 
-  it('allow keeps the previous run running beside the next', () => {
+  it('the policy "allow" lets the previous run continue beside the next run', () => {
     const world = setUp({ 'shoal.cron.overlap': 'allow' }).pass(10 * minute);
     const first = begin(world);
     world.pass(10 * minute);
@@ -133,7 +133,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(outcomes(world), ['complete', 'complete']);
   });
 
-  it('allow skips a run that would bring more tasks than the cluster allows', () => {
+  it('the policy "allow" skips a run that would exceed the cluster’s task limit', () => {
     const mode = { ReplicatedJob: { MaxConcurrent: 4, TotalCompletions: 4 } };
     const world = setUp({ 'shoal.cron.overlap': 'allow' }, mode);
     const cluster = world.store.cluster()!;
@@ -148,7 +148,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.equal(world.running('job').length, 8);
   });
 
-  it('an overlapped run starts no more tasks, and does not retry failed ones', () => {
+  it('once a newer run has started, the older run starts no more tasks and does not retry failed tasks', () => {
     const world = setUpTried({ Delay: 15 * minute * 1e6 }, { 'shoal.cron.overlap': 'allow' });
     world.pass(10 * minute);
     world.report(begin(world), 'failed').settle();
@@ -165,7 +165,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(outcomes(world), ['failed', 'complete']);
   });
 
-  it('an overlapped run does not wait for a lost node', () => {
+  it('once a newer run has started, the older run does not wait for a lost node', () => {
     const world = setUp({ 'shoal.cron.overlap': 'allow' }).pass(10 * minute);
     const first = begin(world);
     world.pass(10 * minute);
@@ -173,7 +173,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(outcomes(world), ['failed', 'running']);
   });
 
-  it('each run has all its attempts', () => {
+  it('each run gets the full number of restart attempts', () => {
     const world = setUpTried({ MaxAttempts: 1, Delay: 0 });
     for (const tried of [['failed'], ['failed', 'failed']]) {
       world.pass(10 * minute);
@@ -183,7 +183,7 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.equal(world.tasks('job').filter(({ JobIteration }) => JobIteration?.Index === 2).length, 2);
   });
 
-  it('keeps the configured number of runs', () => {
+  it('the history keeps the configured number of runs', () => {
     const world = setUp({ 'shoal.cron.history': '2' });
     for (let run = 0; run < 5; run += 1) world.pass(10 * minute).run();
     assert.deepEqual(startedAt(world), [40, 50]);
@@ -204,7 +204,7 @@ describe('orchestrator: jobs with a schedule', () => {
   });
 
   for (const history of ['0', '10']) {
-    it(`a node that was drained catches up on a global job with a history of ${history} runs`, () => {
+    it(`a node runs the global job that it missed while drained, with a history limit of ${history} runs`, () => {
       const world = setUp({ 'shoal.cron.history': history }, { GlobalJob: {} });
       const completed = () =>
         world

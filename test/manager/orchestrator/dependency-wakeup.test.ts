@@ -1,4 +1,4 @@
-/** Services with dependencies: on creation, update, restarts, and after a power failure. */
+/** Tests services with dependencies during creation, updates and restarts, and after a power failure. */
 import assert from 'node:assert/strict';
 import { dependencyCycle } from '../../../manager/model/services/dependencies.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
@@ -15,7 +15,7 @@ function spec(name: string, dependencies?: string, more: Partial<ServiceSpec> = 
 const job = { Mode: { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 2 } } };
 
 describe('manager/orchestrator/dependency-wakeup', () => {
-  it('starts a service when what it depends on runs, and prepares it meanwhile', () => {
+  it('prepares a service’s tasks at once, but starts them only when the service’s dependency is running', () => {
     const world = new World(2).createService('web', spec('web', 'db:service_healthy')).run();
     const [task] = world.active('web');
     assert.deepEqual([task?.DesiredState, task?.Status.State], ['ready', 'ready'], 'there is no db yet');
@@ -29,7 +29,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.deepEqual(world.unsettled(), []);
   });
 
-  it('accepts a started container for service_started, before its health check has passed', () => {
+  it('treats service_started as met once the dependency’s container has started, before its health check passes', () => {
     const world = new World(1).createService('web', spec('web', 'db')).createService('db', spec('db'));
     world.settle().schedule().settle();
     const [db] = world.active('db');
@@ -43,7 +43,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(world.settle().active('web')[0]?.DesiredState, 'running');
   });
 
-  it('waits for all completions of a job, and for those of its new run in an update', () => {
+  it('waits until a job has completed all its tasks, and during an update waits for the job’s new run', () => {
     const world = new World(2)
       .createService('web', spec('web', 'migrate:service_completed_successfully'))
       .createService('migrate', spec('migrate', undefined, job));
@@ -75,7 +75,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(world.service('web').UpdateStatus?.State, 'completed');
   });
 
-  it('updates a service only after its dependencies', () => {
+  it('updates a service only after its dependencies are updated', () => {
     const world = new World(2)
       .createService('db', spec('db'))
       .createService('web', spec('web', 'db:service_healthy'))
@@ -96,7 +96,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     );
   });
 
-  it('keeps the order after a power failure of all hosts, whichever node comes back first', () => {
+  it('keeps the start order after a power failure of all hosts, whichever node comes back first', () => {
     const world = new World(2)
       .createService('db', spec('db'))
       .createService('web', spec('web', 'db:service_healthy'))
@@ -105,7 +105,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     const [web] = world.active('web');
     world.setNode(db!.NodeID!, { Status: { State: 'unknown' } });
     world.newLeader();
-    // The web's node is back first and reports the state of its container.
+    // The node of `web` is back first and reports the state of its container.
     world.report(web!.ID, 'failed').pass(60_000).schedule().settle();
     assert.equal(world.active('web')[0]?.DesiredState, 'ready', 'what db was before the cut does not count');
     world
@@ -117,7 +117,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.deepEqual([world.running('db').length, world.running('web').length], [1, 1]);
   });
 
-  it('does not treat a lost node’s task as running when the node is back', () => {
+  it('does not count a dependency’s replaced task as running when its lost node comes back', () => {
     const world = new World(3)
       .createService('db', spec('db'))
       .createService('web', spec('web', 'db:service_healthy'))
@@ -133,14 +133,14 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.deepEqual([world.running('db').length, world.running('web').length], [1, 1]);
   });
 
-  it('keeps the order when the nodes are lost one after the other and come back at once', () => {
+  it('keeps the start order when the nodes are lost one after the other and come back together', () => {
     const world = new World(2)
       .createService('db', spec('db'))
       .createService('web', spec('web', 'db:service_healthy'))
       .run();
     const [{ NodeID: dbNode }, { NodeID: webNode }] = [world.active('db')[0]!, world.active('web')[0]!];
     assert.notEqual(dbNode, webNode);
-    // The database still counts as running when the web is to be restarted.
+    // The database still counts as running when `web` is due to be restarted.
     world.setNode(webNode!, { Status: { State: 'down' } }).settle();
     world.setNode(dbNode!, { Status: { State: 'down' } }).settle();
     world.setNode(webNode!, { Status: { State: 'ready' } }).setNode(dbNode!, { Status: { State: 'ready' } });
@@ -150,7 +150,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.deepEqual([world.running('db').length, world.running('web').length], [1, 1]);
   });
 
-  it('does not count tasks of an engine that does not respond', () => {
+  it('does not count a dependency’s tasks as running while their engine does not respond', () => {
     const world = new World(2)
       .createService('db', spec('db'))
       .createService('web', spec('web', 'db:service_healthy'))
@@ -173,7 +173,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(world.running('web').length, 1);
   });
 
-  it('finds cycles, also through stored services, and prefers services of the same stack', () => {
+  it('detects dependency cycles, including through stored services, and resolves names to services of the same stack first', () => {
     const world = new World(1).createService('db', spec('db', 'web'));
     const of = (...specs: ServiceSpec[]) => dependencyCycle(world.store, specs);
     assert.deepEqual(of(spec('web', 'db')), ['web', 'db', 'web']);

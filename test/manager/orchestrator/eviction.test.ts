@@ -13,7 +13,7 @@ function resources(world: World, Resources: Record<string, unknown>): World {
   return world.setNode('n1', { Description: { Resources } });
 }
 
-/** A service whose tasks reserve `reserve`, all on n1, with n2 free. */
+/** Returns a cluster in which all tasks of a service run on n1 and reserve `reserve`, and n2 is empty. */
 function onOneNode(
   reserve: { NanoCPUs?: number; MemoryBytes?: number },
   generic: GenericResource[][] = [[], []],
@@ -38,7 +38,7 @@ function places(world: World): (string | undefined)[] {
     .map((task) => task.NodeID);
 }
 
-/** All stopping tasks stop, and their replacements are placed on n2. */
+/** Lets all stopping tasks stop, and places their replacements on n2. */
 function follow(world: World): World {
   world.settle();
   for (const task of world.workable()) world.work(task);
@@ -58,8 +58,8 @@ describe('manager/orchestrator/eviction', () => {
   });
 
   const shrunk: [string, Record<string, unknown>, RegExp][] = [
-    ['CPUs', { NanoCPUs: 3e9, MemoryBytes: 8e9 }, /node n1 has too few CPUs for it now/],
-    ['memory', { NanoCPUs: 4e9, MemoryBytes: 5e9 }, /too few bytes of memory/],
+    ['CPUs', { NanoCPUs: 3e9, MemoryBytes: 8e9 }, /node n1 no longer has enough CPUs for the task/],
+    ['memory', { NanoCPUs: 4e9, MemoryBytes: 5e9 }, /no longer has enough bytes of memory/],
   ];
   for (const [what, left, words] of shrunk) {
     it(`moves the newest tasks when a node has less ${what}`, () => {
@@ -75,7 +75,7 @@ describe('manager/orchestrator/eviction', () => {
     });
   }
 
-  it('moves tasks whose named resource was removed, and those beyond a smaller amount', () => {
+  it('moves a task when its named generic resource is removed, or when the node’s amount of a resource drops too low', () => {
     const named = onOneNode({}, [[gpu('a')], [gpu('b')]]);
     resources(named, { GenericResources: [gpu('b')] });
     assert.deepEqual(places(follow(named)), ['n2', 'n1']);
@@ -105,10 +105,10 @@ describe('manager/orchestrator/eviction', () => {
     );
   });
 
-  describe('an engine that does not respond', () => {
+  describe('when an engine does not respond', () => {
     const down = { Engine: { Labels: { [engineUnavailableLabel]: 'connect ENOENT' } } };
 
-    it('keeps its tasks for half a minute, then they run elsewhere without waiting for it', () => {
+    it('its tasks are left alone for half a minute, and then replacements start elsewhere without waiting for the engine', () => {
       const world = onOneNode({});
       world.setNode('n1', { Description: down });
       world.pass(engineLostAfterMs - 1);
@@ -127,7 +127,7 @@ describe('manager/orchestrator/eviction', () => {
       assert.deepEqual(world.unsettled(), []);
     });
 
-    it('keeps its tasks when it is back in time', () => {
+    it('its tasks are not replaced if the engine responds again in time', () => {
       const world = onOneNode({});
       world.setNode('n1', { Description: down });
       world.pass(engineLostAfterMs - 1);
@@ -137,7 +137,7 @@ describe('manager/orchestrator/eviction', () => {
       assert.equal(world.store.get('node', 'n1' as NodeId)?.Private.EngineDownSince, undefined);
     });
 
-    it('is tolerated for as long as the service’s present settings say', () => {
+    it('its tasks are left alone for as long as the service’s current settings say', () => {
       const asks = (world: World, policy: string): World =>
         world.updateService('s', (old) => ({ ...old, Labels: { 'shoal.partition': policy } }));
       const waits = asks(onOneNode({}), 'wait:10m');
@@ -153,7 +153,7 @@ describe('manager/orchestrator/eviction', () => {
       assert.equal(never.task('own1').DesiredState, 'shutdown');
     });
 
-    it('is handled by a new leader as by the previous one', () => {
+    it('a change of leader does not alter when its tasks are replaced', () => {
       const world = onOneNode({});
       world.setNode('n1', { Description: down });
       world.pass(engineLostAfterMs / 2);

@@ -16,7 +16,7 @@ function nodes(world: World): string[] {
 }
 
 describe('manager/orchestrator/global', () => {
-  it('runs one task on each node, also on later ones', () => {
+  it('runs one task on each node, including nodes that join later', () => {
     const world = service(2);
     assert.deepEqual(nodes(world), ['n1', 'n2']);
     world.apply([{ op: 'create', kind: 'node', object: makeNode('n3') }]);
@@ -24,7 +24,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.running('s').length, 3);
   });
 
-  it('leaves nodes that are down, drained or removed, and returns', () => {
+  it('stops tasks on nodes that are down, drained or removed, and starts them again when a node returns', () => {
     const world = service();
     world.setNode('n1', { Status: { State: 'down' } }).run();
     assert.deepEqual(nodes(world), ['n2', 'n3']);
@@ -37,7 +37,7 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world.run()), ['n1', 'n2']);
   });
 
-  it('starts an ended task again when a user asks for it, once and only on its node', () => {
+  it('restarts an exited task at a user’s request, exactly once and on the same node', () => {
     const spec = makeSpec({ TaskTemplate: { RestartPolicy: { Condition: 'none' } } });
     const world = new World(2).createService('s', { ...spec, Mode: { Global: {} } }).run();
     const onFirst = () => world.running('s').find(({ NodeID }) => NodeID === 'n1')!;
@@ -49,7 +49,7 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world.report(onFirst().ID, 'failed').run()), ['n2']);
   });
 
-  it('is removed with its tasks when these have stopped', () => {
+  it('removes the tasks of a removed service once they have stopped', () => {
     const world = service(2);
     world.removeService('s').settle();
     assert.deepEqual(
@@ -59,7 +59,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.run().tasks('s').length, 0);
   });
 
-  it('keeps its task on a paused node, and starts none there', () => {
+  it('keeps an existing task on a paused node, but starts no new task there', () => {
     const world = service(2);
     world.setNode('n1', { Spec: { Availability: 'pause' } }).run();
     assert.deepEqual(nodes(world), ['n1', 'n2']);
@@ -70,7 +70,7 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world), ['n1', 'n2']);
   });
 
-  it('follows constraints and labels', () => {
+  it('starts and stops tasks when constraints or node labels change', () => {
     const world = service(2, ['node.labels.zone==a']);
     assert.deepEqual(nodes(world), []);
     world.setNode('n1', { Spec: { Labels: { zone: 'a' } } }).run();
@@ -79,7 +79,7 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world), []);
   });
 
-  it('restarts a task on its node, after the delay', () => {
+  it('restarts a task on the same node after the restart delay', () => {
     const world = service(2);
     const [task] = world.active('s');
     world.report(task!.ID, 'failed').settle();
@@ -88,7 +88,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.runFor(6_000).running('s').length, 2);
   });
 
-  it('does not restart beyond the attempts', () => {
+  it('stops restarting a task after the maximum number of attempts', () => {
     const spec = makeSpec({
       TaskTemplate: { RestartPolicy: { Condition: 'on-failure', MaxAttempts: 1, Delay: 0 } },
     });
@@ -99,7 +99,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.runFor(60_000).active('s').length, 0);
   });
 
-  it('returns to a node that was drained, whatever the attempts', () => {
+  it('starts a task on a node that is active again after a drain, even when the restart attempts are used up', () => {
     const spec = makeSpec({ TaskTemplate: { RestartPolicy: { MaxAttempts: 1, Delay: 0 } } });
     const world = new World(1).createService('s', { ...spec, Mode: { Global: {} } }).run();
     world.report(world.active('s')[0]!.ID, 'failed').run();
@@ -116,7 +116,7 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world.run()), ['n1', 'n2']);
   });
 
-  it('handles the services of a node separately', () => {
+  it('restarts a failed task without affecting another global service on the same node', () => {
     const world = service(2);
     world.createService('r', { ...makeSpec({ Name: 'other' }), Mode: { Global: {} } }).run();
     world.report(world.active('s')[0]!.ID, 'failed').runFor(10_000);
@@ -125,7 +125,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.tasks('r').length, 2);
   });
 
-  /** These events happen while there is no leader. */
+  /** Runs `happens` while there is no leader. */
   function behind(world: World, happens: () => void): World {
     happens();
     world.newLeader();
@@ -141,7 +141,7 @@ describe('manager/orchestrator/global', () => {
     }
   });
 
-  it('a new leader keeps one of two tasks', () => {
+  it('a new leader keeps only one of two tasks on the same node', () => {
     const world = service(1);
     const object = makeTask('extra', 's', { NodeID: 'n1' as NodeId });
     behind(world, () => world.apply([{ op: 'create', kind: 'task', object }])).run();
@@ -157,7 +157,7 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world), ['n3']);
   });
 
-  it('is updated one node at a time', () => {
+  it('updates one node at a time', () => {
     const world = service(3);
     world.updateService('s', (spec) => ({
       ...spec,
@@ -170,7 +170,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.service('s').UpdateStatus?.State, 'completed');
   });
 
-  it('updates a node that was paused or down in the meantime when it comes back', () => {
+  it('updates a node that was paused or down during the update once the node is available again', () => {
     for (const away of [{ Status: { State: 'down' } }, { Spec: { Availability: 'pause' } }] as const) {
       const world = service(2);
       world.setNode('n1', away).run();

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { ServiceId } from '../../../proto/objects/ids.ts';
 import type { ServiceMode, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { makeNode, makeSpec } from './world/objects.ts';
 import { World } from './world/world.ts';
 
@@ -37,7 +36,7 @@ function rerun(world: World): World {
   }));
 }
 
-/** All starting tasks run, and none ends by itself. */
+/** Lets all starting tasks run, without ending any of them. */
 function begin(world: World): World {
   for (let step = 0; step < 100; step += 1) {
     world.settle().schedule();
@@ -49,7 +48,7 @@ function begin(world: World): World {
 }
 
 describe('manager/orchestrator/jobs: replicated', () => {
-  it('runs at most the allowed number at a time, until each slot from 0 on has completed once', () => {
+  it('runs at most the allowed number of tasks at a time, until every slot, counted from 0, has completed once', () => {
     const world = begin(job(replicated(5, 2)));
     assert.deepEqual(
       alive(world).map((task) => [task.Slot, task.DesiredState, task.JobIteration]),
@@ -83,7 +82,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
     assert.equal(completed(world).length, 1);
   });
 
-  it('retries a failed slot after the delay before it starts a new one', () => {
+  it('retries a failed slot after the delay before it starts a new slot', () => {
     const world = begin(job(replicated(3, 1)));
     const [task] = alive(world);
     world.report(task!.ID, 'failed').settle();
@@ -97,7 +96,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
   });
 
   for (const Condition of ['any', 'on-failure'] as const) {
-    it(`does not restart completed tasks with condition ${Condition}`, () => {
+    it(`does not restart completed tasks when the restart condition is ${Condition}`, () => {
       const world = job(replicated(2), 3, { Condition, Delay: 1e9 }).runFor(30_000);
       assert.equal(world.tasks('j').length, 2);
     });
@@ -127,7 +126,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
     });
   }
 
-  it('does not count the loss of a node as an attempt', () => {
+  it('does not count the loss of a node as a restart attempt', () => {
     const world = job(replicated(1), 3, { Condition: 'on-failure', MaxAttempts: 1, Delay: 0 });
     for (const [state, left] of [
       ['orphaned', 1],
@@ -140,7 +139,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
     }
   });
 
-  it('starts a new iteration when it is forced, and counts only its completions', () => {
+  it('starts a new iteration on a forced update, and counts only the completions of that iteration', () => {
     const world = job(replicated(2)).runFor(5_000);
     const before = completed(world).map((task) => task.ID);
     rerun(world).runFor(5_000);
@@ -167,7 +166,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
     );
   });
 
-  it('replaces a task of a lost node at once, and keeps completed ones there', () => {
+  it('replaces a lost node’s task at once, and keeps that node’s completed tasks', () => {
     const world = begin(job(replicated(3, 2), 2));
     const [done, lost] = alive(world);
     world.report(done!.ID, 'complete');
@@ -199,7 +198,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
     assert.equal(completed(world).length, 1);
   });
 
-  it('is removed with its service', () => {
+  it('removes a job’s tasks when its service is removed', () => {
     const world = job(replicated(2)).runFor(3_000);
     world.apply([{ op: 'remove', kind: 'service', id: 'j' as ServiceId }]);
     world.runFor(3_000);
@@ -208,7 +207,7 @@ describe('manager/orchestrator/jobs: replicated', () => {
 });
 
 describe('manager/orchestrator/jobs: global', () => {
-  it('completes once on each node, also on later ones', () => {
+  it('completes once on each node, including nodes that join later', () => {
     const world = job(everywhere, 2).runFor(5_000);
     assert.deepEqual(
       completed(world)
@@ -243,7 +242,7 @@ describe('manager/orchestrator/jobs: global', () => {
     );
   });
 
-  it('stops on a drained node and starts again when it is available', () => {
+  it('stops its task on a drained node, and starts a new task when the node is available again', () => {
     const world = begin(job(everywhere, 2));
     world.setNode('n1', { Spec: { Availability: 'drain' } });
     begin(world);
@@ -260,14 +259,14 @@ describe('manager/orchestrator/jobs: global', () => {
     );
   });
 
-  it('runs again on every node when it is forced', () => {
+  it('runs again on every node after a forced update', () => {
     const world = job(everywhere, 2).runFor(5_000);
     rerun(world).runFor(5_000);
     assert.equal(completed(world).length, 2);
     assert.equal(world.tasks('j').length, 4);
   });
 
-  it('retries on a node where it failed, as far as the policy allows', () => {
+  it('retries a failed task on the same node, as often as the restart policy allows', () => {
     const world = begin(job(everywhere, 1, { Condition: 'on-failure', MaxAttempts: 1, Delay: 0 }));
     begin(world.report(alive(world)[0]!.ID, 'failed'));
     begin(world.report(alive(world)[0]!.ID, 'failed'));
@@ -283,7 +282,7 @@ describe('manager/orchestrator/jobs: properties', () => {
     at: fc.nat(7),
   });
 
-  it('never has too many tasks, never two in a slot, and completes in the end', () => {
+  it('a job never has too many tasks or two tasks in one slot, and eventually completes', () => {
     const modes = [replicated(3, 2), replicated(4, 1), replicated(2), everywhere];
     fc.assert(
       fc.property(fc.constantFrom(...modes), fc.array(step, { maxLength: 60 }), (mode, steps) => {

@@ -1,4 +1,4 @@
-/** Many nodes that are lost together or repeatedly: the number of replacements, and that all tasks run in the end. */
+/** Tests the simultaneous or repeated loss of many nodes. Few replacements may be created, and all tasks must run in the end. */
 import assert from 'node:assert/strict';
 import { decisions } from '../../../manager/leader/leader.ts';
 import type { ReconcileLoop } from '../../../manager/leader/reconcile-loop.ts';
@@ -12,7 +12,7 @@ import { makeCluster, makeNode, makeRevision, makeService, makeSpec } from './wo
 
 const stepMs = 50;
 
-/** A leader's decisions, and agents that start a task in `startMs` while their node is up. */
+/** Runs a leader's reconcilers, with simulated agents that take `startMs` to start a task while their node is up. */
 class Cluster {
   readonly bench = new Bench();
   readonly dead = new Set<NodeId>();
@@ -63,7 +63,7 @@ class Cluster {
     this.bench.apply([{ op: 'merge', kind: 'node', id, fields }]);
   }
 
-  /** The engine does not respond to its agent any more. */
+  /** Makes the node's engine stop responding to its agent. */
   hang(id: NodeId): void {
     const { Description } = this.bench.store.get('node', id)!;
     const Engine = { ...Description.Engine, Labels: { [engineUnavailableLabel]: 'it hangs' } };
@@ -126,7 +126,7 @@ describe('manager/orchestrator/lost-tasks', () => {
     [200, 2_000, 1_000],
     [200, 2_000, 4_000],
   ] as const) {
-    it(`half of ${nodes} nodes, found lost within ${spreadMs} ms: hardly any useless replacement`, async () => {
+    it(`creates few needless replacements when half of ${nodes} nodes are marked as down within ${spreadMs} ms`, async () => {
       const cluster = new Cluster(nodes, replicas, 300);
       await cluster.until(() => cluster.isWhole, 60_000);
       const before = cluster.made;
@@ -177,7 +177,7 @@ describe('manager/orchestrator/lost-tasks', () => {
     await cluster.end();
   });
 
-  it('nodes that are lost and come back before their tasks have started cause few replacements', async () => {
+  it('few replacements are created when nodes are lost and come back before their tasks have started', async () => {
     const replicas = 200;
     const cluster = new Cluster(20, replicas, 120_000);
     const nodes = cluster.bench.store.list('node');

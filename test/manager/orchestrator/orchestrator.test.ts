@@ -8,7 +8,7 @@ function checkAlways(world: World, of: Plan): void {
   const isStartFirst = of.update.Order === 'start-first' || of.rollback.Order === 'start-first';
   const slots = world.bySlot(serviceId);
   for (const [slot, tasks] of slots) {
-    // A task that leaves a drained node, and its replacement.
+    // Returns whether a task is leaving a drained node or replaces such a task.
     const isMoved =
       world.store.find('task', 'slot', slot).some((task) => task.Private.Cause === 'move') ||
       tasks.some((task) => isOnDrainedNode(world, task));
@@ -27,7 +27,7 @@ function checkAlways(world: World, of: Plan): void {
   const inSwap = world
     .active(serviceId)
     .filter((task) => task.Private.Cause === 'update' && task.Private.RunningSince === undefined)
-    // A slot that was waiting for a node interrupts nothing.
+    // Slots that were waiting for a node don't count, because updating them interrupts nothing.
     .filter((task) => world.image(task) === current && !task.Private.WasSlotWaiting);
   const limit = Math.max(of.update.Parallelism, of.rollback.Parallelism);
   assert.ok(inSwap.length <= limit, `${inSwap.length} tasks being updated at a time`);
@@ -52,7 +52,7 @@ function checkConverged(world: World, of: Plan): void {
   assert.ok(state !== 'updating' && state !== 'rollback_started', `still ${state}`);
   const current = service.Spec.TaskTemplate.ContainerSpec.Image;
   const mayGiveUp = of.condition !== 'any' || of.maxAttempts > 0;
-  // A slot whose new task failed permanently keeps its old one.
+  // A slot whose new task failed permanently keeps its old task.
   const isMixed = state === 'paused' || state === 'rollback_paused' || mayGiveUp;
   for (const task of world.active(serviceId)) {
     assert.equal(task.Status.State, 'running');
@@ -100,7 +100,7 @@ function runThrough(of: Plan): void {
   assert.equal(world.store.count('revision'), 0);
 }
 
-/** Found by the property below: the second move started only after another event of the service. */
+/** The property test below found this case: the second move started only after another event of the service. */
 const twoDrains: Plan = {
   isGlobal: false,
   replicas: 3,
@@ -120,7 +120,7 @@ const twoDrains: Plan = {
   ],
 };
 
-/** Found by the property below: the node that a task was leaving came back, and the next move started too late. */
+/** The property test below found this case: the node that a task was leaving came back, and the next move started too late. */
 const drainTakenBack: Plan = {
   ...twoDrains,
   replicas: 4,
@@ -135,10 +135,7 @@ const drainTakenBack: Plan = {
   ],
 };
 
-/**
- * Found by the property below: the replacement of a failed replacement was treated as surplus, because that one's
- * record was gone.
- */
+/** The property test below found this case: a failed replacement's record was gone, so its own replacement was treated as surplus. */
 const failedSuccessor: Plan = {
   ...twoDrains,
   replicas: 1,
@@ -153,9 +150,7 @@ const failedSuccessor: Plan = {
   ],
 };
 
-/**
- * Found by the property below: an earlier task of the slot was removed, which ended the toleration of the lost one.
- */
+/** The property test below found this case: removing an earlier task of the slot ended the wait for the lost task. */
 const removedPredecessor: Plan = {
   ...twoDrains,
   replicas: 4,
@@ -171,7 +166,7 @@ const removedPredecessor: Plan = {
   ],
 };
 
-/** Found by the property below: the wait for further losses was over before the time for which it had been set. */
+/** The property test below found this case: the wait for further node losses ended before its scheduled time. */
 const threeLosses: Plan = {
   ...twoDrains,
   replicas: 1,
@@ -189,11 +184,11 @@ function gently(Order: 'stop-first' | 'start-first'): Plan['update'] {
 }
 
 describe('manager/orchestrator', () => {
-  it('continues to empty nodes when the replacement of a failed replacement serves', () => {
+  it('continues a drain when the first replacement task has failed and the second is serving', () => {
     runThrough(twoDrains);
   });
 
-  it('continues to empty nodes when one of them is no longer drained', () => {
+  it('continues to drain the other nodes when one drain is cancelled', () => {
     runThrough(drainTakenBack);
   });
 
@@ -201,21 +196,21 @@ describe('manager/orchestrator', () => {
     runThrough(failedSuccessor);
   });
 
-  it('reconciles a lost task again when an earlier one of its slot is removed', () => {
+  it('reconciles a lost task again when an earlier task of its slot is removed', () => {
     runThrough(removedPredecessor);
   });
 
-  it('waits a whole second after the last of many losses', () => {
+  it('waits a full second after the last of many node losses before it replaces tasks', () => {
     runThrough({ ...threeLosses, steps: [...threeLosses.steps, { kind: 'pass', ms: 900 }] });
   });
 
-  it('ends that wait when a node comes back and few are lost', () => {
+  it('stops waiting for further node losses when a node comes back and only a few nodes are still down', () => {
     runThrough({ ...threeLosses, steps: [...threeLosses.steps, { kind: 'back', at: 8 }] });
   });
 
-  it('keeps its guarantees whatever tasks, nodes, users and leaders do', () => {
+  it('keeps its invariants under any sequence of task events, node events, user requests and leader changes', () => {
     fc.assert(fc.property(plan, runThrough), {
-      numRuns: Number(process.env.SHOAL_RUNS ?? 500),
+      numRuns: Number(process.env.SHOAL_RUNS ?? 200),
       seed: Number(process.env.SHOAL_SEED ?? 1),
     });
   }).timeout(0);

@@ -44,7 +44,7 @@ function setImage(world: World, Image: string): World {
 }
 
 describe('manager/orchestrator/reaper', () => {
-  it('keeps five tasks per slot, including the running one, and removes the oldest', () => {
+  it('keeps five tasks per slot, including the running task, and removes the oldest', () => {
     const world = service();
     const first = world.active('s')[0]!.ID;
     fail(world, 4);
@@ -55,7 +55,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.task(first), undefined);
   });
 
-  it('keeps five of a slot’s replaced tasks on nodes that are down, although none reports their end', () => {
+  it('keeps only five of a slot’s replaced tasks on nodes that are down, although those tasks never report that they stopped', () => {
     const world = service();
     const lost = Array.from({ length: 8 }, (_, at) =>
       makeTask(`lost${at}`, 's', {
@@ -75,7 +75,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.active('s').length, 1);
   });
 
-  it('removes a stack with its last object', () => {
+  it('removes a stack when the stack’s last object is removed', () => {
     const Labels = { [stackLabel]: 'app' };
     const meta = { Version: { Index: 0 }, CreatedAt: '', UpdatedAt: '' };
     const world = new World(2).createService('s', makeSpec({ Labels })).run();
@@ -97,7 +97,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.store.count('stack'), 0);
   });
 
-  it('applies a changed limit; a negative one keeps all', () => {
+  it('applies a changed history limit, and keeps all tasks when the limit is negative', () => {
     const world = setHistory(service(), -1);
     assert.equal(fail(world, 12).tasks('s').length, 13);
     setHistory(world, 3).settle();
@@ -110,7 +110,7 @@ describe('manager/orchestrator/reaper', () => {
   it('keeps 5,000 tasks of a slot with a limit of 5,000, and removes the oldest', () => {
     const world = fail(setHistory(service(), 5_000), 1);
     const ended = world.tasks('s').find(({ Status }) => Status.State === 'failed')!;
-    // For other causes the orchestrator reads the whole slot at each task's event, which is slow for 5,000 at once.
+    // With any other cause, the orchestrator would read the whole slot for each task's event, which is slow for 5,000 tasks.
     const Private = { ...ended.Private, Cause: 'move' } as const;
     const copies = Array.from({ length: 5_000 }, (_, at) => ({
       ...ended,
@@ -125,7 +125,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.tasks('s').length, 5);
   });
 
-  it('keeps tasks that the restart policy has to count', () => {
+  it('keeps the tasks that the restart policy needs for counting attempts', () => {
     const spec = makeSpec({ TaskTemplate: { RestartPolicy: { MaxAttempts: 7, Delay: 0 } } });
     const world = setHistory(new World(2), 0).createService('s', spec).run();
     fail(world, 7);
@@ -134,7 +134,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.active('s').length, 0);
   });
 
-  it('does not restart a finished slot because its history is empty', () => {
+  it('keeps the last task of a finished slot when the history limit is 0, so that the slot is not restarted', () => {
     const spec = makeSpec({ TaskTemplate: { RestartPolicy: { Condition: 'none' } } });
     const world = setHistory(new World(1), 0).createService('s', spec).run();
     world.report(world.active('s')[0]!.ID, 'complete').runFor(60_000);
@@ -150,7 +150,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.ok(world.task(old!.ID));
   });
 
-  it('removes unassigned tasks of a removed service directly, assigned ones when they have stopped', () => {
+  it('removes a removed service’s unassigned tasks at once, and its assigned tasks when they have stopped', () => {
     const world = new World(1)
       .createService('s', makeSpec({ Mode: { Replicated: { Replicas: 2 } } }))
       .settle();
@@ -171,7 +171,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.store.count('task'), 0);
   });
 
-  it('a new leader removes leftovers, and keeps running tasks and history', () => {
+  it('a new leader removes leftover tasks, and keeps running tasks and the task history', () => {
     const world = fail(service(2), 1);
     const kept = world.tasks('s').map(({ ID }) => ID);
     const gone = {
@@ -192,7 +192,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.deepEqual(ids.sort(), [...kept, 'runs'].sort());
   });
 
-  it('orphans tasks on a node that has been down for a day, under any leader', () => {
+  it('orphans the tasks of a node that has been down for a day, even across leader changes', () => {
     const world = service();
     const [old] = world.active('s');
     world.setNode(old!.NodeID!, { Status: { State: 'down' } }).run();
@@ -205,7 +205,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.match(world.task(old!.ID).Status.Err!, /down for 24 hours/);
   });
 
-  it('starts counting again when the node was back in between', () => {
+  it('restarts the orphan timeout when the node comes back and goes down again', () => {
     const world = service();
     const [old] = world.active('s');
     world
@@ -222,7 +222,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.task(old!.ID).Status.State, 'orphaned');
   });
 
-  it('removes tasks of a removed service whose node was removed', () => {
+  it('removes a removed service’s tasks when their node was removed too', () => {
     const world = service(2);
     world.setNode('n1', { Status: { State: 'down' } }).run();
     world.removeService('s').run();
@@ -233,7 +233,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.store.count('revision'), 0);
   });
 
-  it('keeps the last ten revisions, and those with tasks', () => {
+  it('keeps the last ten revisions, and every revision that has tasks', () => {
     const world = setHistory(service(), -1);
     world.updateService('s', (spec) => ({
       ...spec,

@@ -17,7 +17,7 @@ function slots(world: World): number[] {
 }
 
 describe('manager/orchestrator/replicated', () => {
-  it('fills one slot per replica, and one by default', () => {
+  it('fills one slot per replica, and one slot when the spec has no replica count', () => {
     assert.deepEqual(slots(service(3)), [1, 2, 3]);
     assert.deepEqual(slots(service(0)), []);
     const world = new World(1).createService('s', { ...makeSpec(), Mode: { Replicated: {} } }).run();
@@ -35,7 +35,7 @@ describe('manager/orchestrator/replicated', () => {
     assert.equal(world.service('s').UpdateStatus, undefined, 'scaling is no update');
   });
 
-  it('fills gaps with the lowest numbers', () => {
+  it('uses the lowest free slot numbers for new tasks', () => {
     const world = service(4);
     world.scale('s', 1).run();
     const [left] = slots(world);
@@ -146,7 +146,7 @@ describe('manager/orchestrator/replicated', () => {
     assert.equal(nodes.size, 3);
   });
 
-  it('replaces the tasks of a node that is down at once, and says why', () => {
+  it('immediately replaces the tasks of a node that is down, and records the reason', () => {
     const world = service(3);
     const [lost] = world.active('s').filter((task) => task.NodeID === 'n2');
     world.setNode('n2', { Status: { State: 'down' } }).settle();
@@ -174,7 +174,7 @@ describe('manager/orchestrator/replicated', () => {
     assert.equal(world.task(lost!.ID).Status.State, 'shutdown');
   });
 
-  it('moves the tasks of a drained node, and keeps those of a paused one', () => {
+  it('moves the tasks of a drained node, and keeps the tasks of a paused node', () => {
     const world = service(3);
     const before = world.active('s');
     world.setNode('n1', { Spec: { Availability: 'pause' } }).run();
@@ -211,7 +211,7 @@ describe('manager/orchestrator/replicated', () => {
     assert.match(next!.Status.Message, /node\.labels\.zone==a/);
   });
 
-  it('does not move a task when its constraint was removed before the label', () => {
+  it('does not move a task when its constraint is removed first and the matching node label afterwards', () => {
     const world = new World(2);
     world
       .setNode('n1', { Spec: { Labels: { zone: 'a' } } })
@@ -226,7 +226,7 @@ describe('manager/orchestrator/replicated', () => {
     );
   });
 
-  it('applies the service’s present constraint, also to an older task without one', () => {
+  it('applies the service’s current constraint to an older task that was created without it', () => {
     const world = new World(2);
     const zoned = { Spec: { Labels: { zone: 'a' } } };
     world.setNode('n1', zoned).setNode('n2', zoned);
@@ -249,7 +249,7 @@ describe('manager/orchestrator/replicated', () => {
     assert.equal(world.run().running('s').length, 2);
   });
 
-  it('does not repeat a completed task beside one that was stopped', () => {
+  it('does not rerun a completed task when its slot also has a stopped task', () => {
     const spec = makeSpec({ TaskTemplate: { RestartPolicy: { Condition: 'on-failure' } } });
     const startFirst = { ...spec, UpdateConfig: { Parallelism: 1, Order: 'start-first' as const } };
     const world = new World(2).createService('s', startFirst).run();
@@ -290,7 +290,7 @@ describe('manager/orchestrator/replicated', () => {
     );
   });
 
-  it('repairs a slot with two tasks', () => {
+  it('repairs a slot that has two tasks', () => {
     const world = service(1);
     world.apply([
       {

@@ -43,7 +43,7 @@ function status(world: World): [string | undefined, string | undefined] {
   return [State, Message];
 }
 
-/** All tasks succeed, except those of `image`, which fail when they start. */
+/** Lets all tasks start successfully, except that tasks with the image `image` fail. */
 function runWithout(world: World, image: string, durationMs: number): World {
   for (let passed = 0; passed < durationMs; passed += 500) {
     for (let step = 0; step < 200; step += 1) {
@@ -75,7 +75,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(world.service('s').UpdateStatus?.CompletedAt, new Date(world.now).toISOString());
   });
 
-  it('updates as many at a time as the parallelism allows, and all for 0', () => {
+  it('updates as many tasks at a time as the parallelism allows, and all tasks at once when the parallelism is 0', () => {
     for (const [Parallelism, expected] of [
       [1, 1],
       [2, 2],
@@ -88,7 +88,7 @@ describe('manager/orchestrator/rolling-update', () => {
     }
   });
 
-  it('waits for the delay between tasks, under a new leader as well', () => {
+  it('waits for the update delay between tasks, even across a change of leader', () => {
     const world = service({ update: { Delay: 10 * second } });
     setImage(world, 'web:2').run();
     const count = () => images(world).filter((image) => image === 'web:2').length;
@@ -101,13 +101,13 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(count(), 2);
   });
 
-  it('start-first: the old task is not stopped for a new one that has failed in the meantime', () => {
+  it('start-first: the old task is not stopped for a new task that has failed in the meantime', () => {
     const world = service({ replicas: 1, update: { Order: 'start-first' } });
     const [old] = world.active('s');
     setImage(world, 'web:2').settle().schedule().settle();
     const next = world.active('s').find((task) => task.ID !== old!.ID)!;
     world.report(next.ID, 'running');
-    // The leader's decision after the new one ran, committed only after it has failed.
+    // The leader decides while the new task runs, but the decision is committed only after that task has failed.
     const late = world.unsettled();
     assert.ok(late.some((change) => change.op === 'merge' && change.id === old!.ID));
     world.report(next.ID, 'failed');
@@ -132,7 +132,7 @@ describe('manager/orchestrator/rolling-update', () => {
     );
   });
 
-  it('start-first: the old task keeps running when the new one fails, and both stay when paused', () => {
+  it('start-first: the old tasks keep running when a new task fails and the update pauses', () => {
     const world = service({ replicas: 2, update: { Order: 'start-first' } });
     setImage(world, 'web:2');
     runWithout(world, 'web:2', 20_000);
@@ -143,7 +143,7 @@ describe('manager/orchestrator/rolling-update', () => {
     );
   });
 
-  it('pauses after a failure, names the task, and does not continue', () => {
+  it('pauses after a failure, names the failed task, and stays paused', () => {
     const world = service();
     setImage(world, 'web:2');
     runWithout(world, 'web:2', 1_000);
@@ -157,7 +157,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(images(world).filter((image) => image === 'web:1').length, 3);
   });
 
-  it('counts an end within the monitoring period as a failure, and no later one', () => {
+  it('counts a task’s exit as a failure only within the monitoring period', () => {
     for (const [ranMs, expected] of [
       [2_000, 'paused'],
       [2_001, 'updating'],
@@ -171,7 +171,7 @@ describe('manager/orchestrator/rolling-update', () => {
     }
   });
 
-  it('tolerates failures up to the ratio', () => {
+  it('tolerates failed tasks up to the maximum failure ratio', () => {
     for (const [MaxFailureRatio, expected] of [
       [0.24, 'paused'],
       [0.25, 'completed'],
@@ -195,7 +195,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.deepEqual(images(world), ['web:2', 'web:2']);
   });
 
-  it('continues in spite of failures when configured', () => {
+  it('continues after failures when the failure action is "continue"', () => {
     const world = service({ update: { FailureAction: 'continue' } });
     setImage(world, 'web:2');
     runWithout(world, 'web:2', 60_000);
@@ -203,7 +203,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'completed');
   });
 
-  it('ends an update that begins while the replacement of a serving task is retried', () => {
+  it('completes an update that begins while the failed replacement of a serving task is being retried', () => {
     const world = service({ replicas: 1, update: { FailureAction: 'continue', Order: 'start-first' } });
     runWithout(setImage(world, 'web:2'), 'web:2', 20_000);
     assert.equal(status(world)[0], 'completed');
@@ -211,7 +211,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'completed');
   });
 
-  it('rolls back to the previous revision after a failure when configured', () => {
+  it('rolls back to the previous revision after a failure when the failure action is "rollback"', () => {
     const world = service({ update: { FailureAction: 'rollback' } });
     setImage(world, 'web:2');
     runWithout(world, 'web:2', 500);
@@ -257,7 +257,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.deepEqual(images(world), ['web:1', 'web:1', 'web:1', 'web:1']);
   });
 
-  it('pauses when there is no previous revision', () => {
+  it('pauses instead of rolling back when there is no previous revision', () => {
     const world = service({ replicas: 1, update: { FailureAction: 'rollback' } });
     setImage(world, 'web:2');
     const { PreviousSpec: _, ...rest } = world.service('s');
@@ -266,7 +266,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'paused');
   });
 
-  it('pauses when an object that the previous spec needs was removed', () => {
+  it('pauses instead of rolling back when an object that the previous spec needs was removed', () => {
     const spec = makeSpec({ Name: 's', Mode: { Replicated: { Replicas: 1 } } });
     const world = service({ replicas: 1, update: { FailureAction: 'rollback' } });
     setImage(world, 'web:2');
@@ -292,7 +292,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'completed');
   });
 
-  it('starts with slots that do not serve', () => {
+  it('updates slots without a serving task first', () => {
     const world = service();
     const idle = world.active('s').find((task) => task.Slot === 3);
     world.report(idle!.ID, 'failed').settle();
@@ -304,7 +304,7 @@ describe('manager/orchestrator/rolling-update', () => {
     );
   });
 
-  it('counts failures though no history is kept', () => {
+  it('counts failures even when no task history is kept', () => {
     const world = service({ update: { MaxFailureRatio: 0.4 } });
     const cluster = world.store.cluster()!;
     const Spec = { ...cluster.Spec, Orchestration: { TaskHistoryRetentionLimit: 0 } };
@@ -315,7 +315,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(images(world).filter((image) => image === 'web:2').length, 2);
   });
 
-  it('continues after a pause with the next update', () => {
+  it('resumes a paused update when the service is updated again', () => {
     const world = service();
     setImage(world, 'web:2');
     runWithout(world, 'web:2', 10_000);
@@ -462,7 +462,7 @@ describe('manager/orchestrator/rolling-update', () => {
 });
 
 describe('rollout: managers whose clocks differ', () => {
-  it('performs a rollback that was requested where the clock is behind', () => {
+  it('a rollback takes place even when it was requested on a manager whose clock is behind', () => {
     const world = service({ replicas: 1, update: { Monitor: 1e6 } });
     setImage(world, 'web:2').run();
     world.pass(10_000).run();
@@ -478,7 +478,7 @@ describe('rollout: managers whose clocks differ', () => {
 });
 
 describe('orchestrator: a drain during a start-first update', () => {
-  it('keeps the new task, not the old one, when both run on the drained node', () => {
+  it('the new task is kept instead of the old task when both run on the drained node', () => {
     const UpdateConfig = { Parallelism: 1, Order: 'start-first' } as const;
     const world = new World(1).createService('web', makeSpec({ UpdateConfig })).run();
     world.updateService('web', (spec) => ({ ...spec, TaskTemplate: { ContainerSpec: { Image: 'web:2' } } }));

@@ -13,7 +13,7 @@ import { World } from '../orchestrator/world/world.ts';
 const second = 1_000;
 const minute = 60_000;
 
-/** A service `web` on three nodes, and the list as a manager keeps it. */
+/** A cluster with the service `web` on three nodes, and the list of problems that a manager keeps for it. */
 class Scene {
   readonly world = new World();
   readonly #list: ProblemList;
@@ -29,7 +29,7 @@ class Scene {
     world.createService('web', { ...makeSpec(over), ...(Mode && { Mode }) }).settle();
   }
 
-  /** Looking only at the services that changed must find the same as looking at all. */
+  /** Returns the problems, and asserts that checking only changed services gives the same list as checking all services. */
   problems(): Problem[] {
     const listed = this.#list.list();
     const { store, now } = this.world;
@@ -56,7 +56,7 @@ class Scene {
     this.world.settle();
   }
 
-  /** Its first task runs for `runMs` and exits with 3, and the restart delay passes. */
+  /** Lets the service's first task run for `runMs` and exit with code 3, and then lets the restart delay pass. */
   crash(runMs: number): void {
     this.world.run().pass(runMs);
     this.end(this.world.running('web')[0]!, 'failed', 'task: non-zero exit (3)');
@@ -77,7 +77,7 @@ const withImage =
   });
 
 describe('the list of problems', () => {
-  it('has no service that runs, is scaled to 0, has just been created, or restarts once', () => {
+  it('omits a service that runs, is scaled to 0, has just been created, or restarts once', () => {
     const scene = new Scene(replicas(3));
     assert.deepEqual(scene.problems(), []);
     scene.crash(minute);
@@ -86,7 +86,7 @@ describe('the list of problems', () => {
     assert.deepEqual(scene.problems(), []);
   });
 
-  it('has replicas that find no node, with the reason and the start, until they run', () => {
+  it('lists unschedulable replicas with the reason and start time, until they run', () => {
     const scene = new Scene({ ...replicas(3), TaskTemplate: nowhere });
     const began = new Date(scene.world.now).toISOString();
     scene.world.runFor(20 * second);
@@ -106,7 +106,7 @@ describe('the list of problems', () => {
   });
 
   for (const runMs of [0, 2 * second, 90 * second]) {
-    it(`has a crash loop of tasks that run ${runMs} ms, from its first failure on, until a task lasts`, () => {
+    it(`lists a crash loop of tasks that each run for ${runMs} ms, from the first failure until a task keeps running`, () => {
       const scene = new Scene();
       const began = new Date(scene.world.now + runMs).toISOString();
       for (let count = 0; count < 12; count += 1) scene.crash(runMs);
@@ -126,13 +126,13 @@ describe('the list of problems', () => {
     });
   }
 
-  it('does not take failures that are far apart for a loop', () => {
+  it('does not treat failures that are far apart as a crash loop', () => {
     const scene = new Scene();
     for (let count = 0; count < 5; count += 1) scene.crash(11 * minute);
     assert.deepEqual(scene.problems(), []);
   });
 
-  it('names the failure of tasks that are rejected, not the restart delay', () => {
+  it('gives the error of rejected tasks as the cause, not the restart delay', () => {
     const scene = new Scene();
     for (let count = 0; count < 8; count += 1) {
       scene.end(scene.world.schedule().active('web')[0]!, 'rejected', 'No such image: web:1');
@@ -150,7 +150,7 @@ describe('the list of problems', () => {
     [{ MaxAttempts: 1 }, 2, 'its restart policy allows 1 attempt'],
     [{ Condition: 'none' }, 1, 'its restart condition is none'],
   ] as const) {
-    it(`says at once that no task will be started because ${because}, and what starts one`, () => {
+    it(`says at once that no task will be started because ${because}, and how to start a task`, () => {
       const scene = new Scene(restart(policy));
       for (let count = 0; count < crashes; count += 1) scene.crash(0);
       const { Kind, Cause, Remedies } = scene.only();
@@ -163,7 +163,7 @@ describe('the list of problems', () => {
     });
   }
 
-  it('takes an exit with 0 as planned only after a short run', () => {
+  it('treats an exit with code 0 as planned only when the task ran for a short time', () => {
     const plannedAfter = (runMs: number) => {
       const scene = new Scene(restart({ Condition: 'on-failure' }));
       scene.end(scene.world.run().pass(runMs).running('web')[0]!, 'complete');
@@ -172,7 +172,7 @@ describe('the list of problems', () => {
     assert.deepEqual([plannedAfter(minute), plannedAfter(60 * minute)], [true, undefined]);
   });
 
-  it('ends the failure of a service that then does its work, at the second attempt', () => {
+  it('stops listing a crash loop when a later attempt completes successfully', () => {
     const scene = new Scene(restart({ Condition: 'on-failure' }));
     for (let count = 0; count < 3; count += 1) scene.crash(0);
     const failure = scene.only();
@@ -181,7 +181,7 @@ describe('the list of problems', () => {
     assert.notEqual(scene.only().ID, failure.ID);
   });
 
-  it('raises no alarm when a slot that was empty for an hour gets a task again', () => {
+  it('lists no problem when a slot that was empty for an hour gets a task again', () => {
     const global = new Scene({}, { Global: {} });
     global.world
       .run()
@@ -199,7 +199,7 @@ describe('the list of problems', () => {
     assert.equal(once.only().IsPlanned, true);
   });
 
-  it('has an update that waits for a dependency for long', () => {
+  it('lists an update that has waited long for a dependency', () => {
     const scene = new Scene();
     const waiting = (spec: ServiceSpec) => ({
       ...withImage('web:2')(spec),
@@ -211,7 +211,7 @@ describe('the list of problems', () => {
     assert.match(scene.only().Cause, /^its update can’t continue: waiting for dependency db/);
   });
 
-  it('has a scheduled job that fails without a history of runs, or never ends', () => {
+  it('lists a scheduled job that never ends, and a failed scheduled job even when no run history is kept', () => {
     const job = (label: string, value: string) => {
       const Labels = { 'shoal.cron': '*/10 * * * *', [label]: value };
       const scene = new Scene({ Labels, ...restart({ Condition: 'none' }) }, { ReplicatedJob: {} });
@@ -226,7 +226,7 @@ describe('the list of problems', () => {
     assert.match(hanging.only().Cause, /it had not ended when the next run began$/);
   });
 
-  it('advises to roll back a config whose new version came with the crash loop', () => {
+  it('advises rolling back a config when the crash loop began with the config’s new version', () => {
     const scene = new Scene();
     for (const ConfigID of ['old', 'new'] as ConfigId[]) {
       const object = { ...newMeta(ConfigID), Spec: { Name: ConfigID, Labels: {}, Data: '' } };
@@ -252,7 +252,7 @@ describe('the list of problems', () => {
     }
   });
 
-  it('has an update that the managers rolled back, for an hour', () => {
+  it('lists an update for an hour after it was rolled back automatically', () => {
     const scene = new Scene({
       UpdateConfig: { Parallelism: 1, Order: 'start-first', FailureAction: 'rollback' },
     });
@@ -267,7 +267,7 @@ describe('the list of problems', () => {
     assert.deepEqual(scene.problems(), []);
   });
 
-  it('has missing replicas without a pause after a clock that was ahead is set right', () => {
+  it('keeps listing missing replicas when a clock that was ahead is corrected', () => {
     const scene = new Scene({ TaskTemplate: nowhere });
     scene.world.run().now -= 29 * second;
     for (let passed = 0; passed < 60; passed += 1) {
@@ -276,7 +276,7 @@ describe('the list of problems', () => {
     }
   });
 
-  it('takes a slow start in an update as planned, for five minutes', () => {
+  it('treats a slow start during an update as planned for five minutes', () => {
     const scene = new Scene({ UpdateConfig: { Parallelism: 1, Order: 'stop-first' } });
     const { world } = scene;
     world.run().updateService('web', withImage('web:2')).settle().schedule();
@@ -288,7 +288,7 @@ describe('the list of problems', () => {
     assert.equal(scene.only().IsPlanned, undefined);
   });
 
-  it('has an update whose new task finds no node while the old one runs', () => {
+  it('lists an update whose new task finds no node while the old task runs', () => {
     const scene = new Scene({ UpdateConfig: { Parallelism: 1, Order: 'start-first' } });
     scene.world
       .run()
@@ -299,7 +299,7 @@ describe('the list of problems', () => {
     assert.match(Remedies[1]!, /shoal service rollback web$/);
   });
 
-  it('has a global service whose task has ended for good, but not one whose node is drained', () => {
+  it('lists a global service whose task has ended permanently, unless the task’s node is drained', () => {
     const scene = new Scene(restart({ Condition: 'none' }), { Global: {} });
     scene.world
       .run()
@@ -310,7 +310,7 @@ describe('the list of problems', () => {
     assert.match(scene.only().Cause, /^1 of 2 replicas runs, and no task will be started/);
   });
 
-  it('has a replica that stays on a node that is down, though no task has changed', () => {
+  it('lists a replica that stays on a node that is down, even though no task has changed', () => {
     const scene = new Scene(restart({ Condition: 'none' }));
     const [task] = scene.world.run().running('web');
     assert.deepEqual(scene.problems(), []);
@@ -319,7 +319,7 @@ describe('the list of problems', () => {
     assert.match(scene.only().Cause, /^0 of 1 replicas run: waiting for node n1 to answer: it is down/);
   });
 
-  it('has a scheduled job from its failed run until one completes', () => {
+  it('lists a scheduled job after a failed run, until a later run completes', () => {
     const spec = { Labels: { 'shoal.cron': '*/10 * * * *' }, ...restart({ Condition: 'none' }) };
     const scene = new Scene(spec, { ReplicatedJob: {} });
     const { world } = scene;
@@ -338,7 +338,7 @@ describe('the list of problems', () => {
     assert.deepEqual(scene.problems(), []);
   });
 
-  it('has a job that has failed, and none that has completed', () => {
+  it('lists a failed job, but not a completed job', () => {
     const failed = new Scene(restart({ Condition: 'none' }), { ReplicatedJob: {} });
     failed.end(failed.world.schedule().active('web')[0]!, 'failed', 'task: non-zero exit (2)');
     assert.match(failed.only().Cause, /^the job has failed, because its restart condition is none/);

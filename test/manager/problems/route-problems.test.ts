@@ -3,7 +3,7 @@ import { routeProblems } from '../../../manager/problems/route-problems.ts';
 import { objectText } from '../../../proto/api/problems.ts';
 import { RoutedCluster, serving } from '../../cli/routes/routed-cluster.ts';
 
-describe('problems of routes', () => {
+describe('the list of route problems', () => {
   let cluster: RoutedCluster;
   const listed = () =>
     routeProblems(cluster.host.store, cluster.host.clock.now()).map(
@@ -18,7 +18,7 @@ describe('problems of routes', () => {
   });
   afterEach(() => cluster.stacks.close());
 
-  it('lists nothing without routes, while a node starts, or for a route without a certificate', async () => {
+  it('is empty when there are no routes, while a node is starting, and when a route merely has no certificate', async () => {
     cluster.host.clock.advance(60_000);
     assert.deepEqual(listed(), []);
     await cluster.service('web', 'a.test=80');
@@ -29,7 +29,7 @@ describe('problems of routes', () => {
     assert.deepEqual(listed(), []);
   });
 
-  it('lists a node that fails, a labelled node that is unable, and that no node serves', async () => {
+  it('lists a failing node, a node that has the route label but can’t serve routes, and a cluster in which no node serves routes', async () => {
     await cluster.service('web', 'a.test=80');
     const Problems = [{ Message: 'port 80 is taken', Since: cluster.at(0) }];
     cluster.node('h1', { RouteServer: { IsServing: false, Problems }, ...labelled('true') });
@@ -40,34 +40,42 @@ describe('problems of routes', () => {
     cluster.node('h1', { RouteServer: serving });
     cluster.host.apply([{ op: 'merge', kind: 'node', id: cluster.host.nodeId, fields: labelled('true') }]);
     assert.deepEqual(listed(), [
-      'm1: it has the label shoal.routes=true, but can’t serve routes: it has no networks between hosts',
+      'm1: it has the label shoal.routes=true, but can’t serve routes: it has no overlay networks',
     ]);
   });
 
-  it('offers only nodes that can serve, and takes only plain words of an agent for a command', async () => {
+  it('suggests only nodes that can serve routes, and offers an agent’s remedy as a command only if it has no shell syntax', async () => {
     await cluster.service('web', 'a.test=80');
-    const commands = (Remedy: string) => {
-      const Problems = [{ Message: 'it fails', Remedy, Since: cluster.at(0) }];
+    const commands = (remedy: { Remedy?: string; Cause?: string; UpdateFlags?: string }) => {
+      const Problems = [{ Message: 'it fails', ...remedy, Since: cluster.at(0) }];
       cluster.node('h1', { RouteServer: { IsServing: false, Problems }, ...labelled('true') });
       return routeProblems(cluster.host.store, cluster.host.clock.now())
         .flatMap(({ Advice }) => Advice)
         .flatMap(({ Command, IsReadOnly }) => (IsReadOnly ? [] : (Command ?? [])));
     };
-    assert.deepEqual(commands('apt-get install haproxy'), ['apt-get install haproxy']);
+    assert.deepEqual(commands({ Cause: 'not-installed' }), ['apt-get install haproxy']);
+    assert.deepEqual(commands({ UpdateFlags: '--publish-rm 80 web' }), [
+      'shoal service update --publish-rm 80 web',
+    ]);
     cluster.node('h2');
-    assert.deepEqual(commands('apt-get install haproxy; reboot'), [
+    assert.deepEqual(commands({ Remedy: 'apt-get install haproxy; reboot', UpdateFlags: 'web; reboot' }), [
       'shoal node update --label-add shoal.routes=true h2',
     ]);
   });
 
-  it('lists a host name that several nodes refuse once', async () => {
+  it('lists a host name only once when several nodes refuse it', async () => {
     await cluster.service('web', 'a.test=80');
-    const Problems = [{ Message: 'the key is too short', Host: 'a.test', Since: cluster.at(0) }];
+    const Problems = [
+      { Message: 'the key is too short', Host: 'a.test', Cause: 'certificate', Since: cluster.at(0) },
+    ];
     for (const name of ['h1', 'h2']) cluster.node(name, { RouteServer: { IsServing: true, Problems } });
     assert.deepEqual(listed(), ['service web: a.test on h1, h2: the key is too short']);
+    assert.deepEqual(routeProblems(cluster.host.store, cluster.host.clock.now())[0]!.Remedies, [
+      'replace the certificate: shoal service update --route-certificate SECRET web',
+    ]);
   });
 
-  it('lists a wrong port with its own service, and gives a program a minute to listen', async () => {
+  it('lists a wrong port under the service that it belongs to, after giving the program a minute to start listening', async () => {
     await cluster.service('web', 'a.test=80');
     await cluster.service('api', 'a.test/api=81');
     const Problems = [{ Message: 'refused', Host: 'a.test', Service: 'api', Since: cluster.at(0) }];
@@ -77,7 +85,7 @@ describe('problems of routes', () => {
     assert.deepEqual(listed(), ['service api: a.test on h1: refused']);
   });
 
-  it('lists the certificates that fail or expire, one problem for each service and cause', async () => {
+  it('lists failing and expiring certificates, with one problem per service and cause', async () => {
     cluster.agree();
     cluster.node('h1', { RouteServer: serving });
     await cluster.service('web', 'a.test=80,b.test=80');
@@ -92,7 +100,7 @@ describe('problems of routes', () => {
       [cluster.failure(2), `service web: ${both} can’t be ordered: no DNS record`],
       [
         { ...cluster.issued(5), ...cluster.failure(1) },
-        `service web: ${both} can’t be renewed; the one in use expires in 5 days: no DNS record`,
+        `service web: ${both} can’t be renewed; the certificate in use expires in 5 days: no DNS record`,
       ],
       [cluster.own(10), 'service web: its own certificate for a.test, b.test expires in 10 days'],
       [cluster.own(-3), 'service web: its own certificate for a.test, b.test expired 3 days ago'],
@@ -102,7 +110,7 @@ describe('problems of routes', () => {
     }
   });
 
-  it('lists a certificate that is no longer renewed, but no failure from before the agreement ended', async () => {
+  it('after the ACME agreement has ended, lists a certificate that is no longer renewed, but not earlier order failures', async () => {
     cluster.node('h1', { RouteServer: serving });
     await cluster.service('web', 'a.test=80,b.test=80');
     cluster.certificate('a.test', cluster.issued(10));
@@ -113,7 +121,7 @@ describe('problems of routes', () => {
     );
   });
 
-  it('lists wrong secrets for the service that names them', async () => {
+  it('lists invalid secrets under the service that refers to them', async () => {
     cluster.node('h1', { RouteServer: serving });
     await cluster.service('web', 'a.test=80');
     await cluster.service('api', 'a.test/api=80');

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { lackingSince, type SlotState } from '../../../manager/problems/slot-states.ts';
 import { makeTask } from '../orchestrator/world/objects.ts';
 
-/** A slot that was empty from `fromMs` until `untilMs`, or still is. */
+/** Returns a slot that was empty from `fromMs` until `untilMs`, or that is still empty without `untilMs`. */
 function gap(fromMs: number, untilMs?: number): SlotState {
   const isFilled = untilMs !== undefined;
   const task = makeTask('t1', 'web', { Private: isFilled ? { RunningSince: untilMs } : {} });
   return { isFilled, task, isFinished: false, failures: undefined, emptySinceMs: fromMs };
 }
 
-describe('manager/problems/slot-states: since when a service lacks replicas', () => {
+describe('manager/problems/slot-states: computing since when a service lacks replicas', () => {
   for (const [what, slots, expected] of [
     ['no time without slots', [], undefined],
     ['no time when all slots are filled', [gap(10, 20), gap(15, 30)], undefined],

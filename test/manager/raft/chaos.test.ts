@@ -1,13 +1,13 @@
 /**
- * A group with all faults at once: crashes with torn writes, disconnections, lost messages, full disks, leadership
- * transfers, added and removed members. Acknowledged entries stay on every member, once and in the same order.
+ * Runs a Raft group with all faults at once: crashes with torn writes, disconnections, lost messages, full disks, leadership
+ * transfers, and added and removed members. Every member must keep each acknowledged entry, once and in the same order.
  */
 import assert from 'node:assert/strict';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { memberOf, RaftCluster } from './raft-cluster.ts';
 
-/** SHOAL_CHAOS_SEEDS=first-last runs other seeds. */
+/** Set SHOAL_CHAOS_SEEDS to a range, such as 13-20, to run other seeds. */
 const [firstSeed = 1, lastSeed = 12] = (process.env.SHOAL_CHAOS_SEEDS ?? '1-12').split('-').map(Number);
 const seeds = Array.from({ length: lastSeed - firstSeed + 1 }, (_, number) => firstSeed + number);
 const steps = 60;
@@ -142,9 +142,9 @@ class Chaos {
   }
 }
 
-describe('a group under chaos', function () {
+describe('a Raft group under random faults', function () {
   this.timeout(60_000);
   for (const seed of seeds) {
-    it(`keeps what it acknowledged (seed ${seed})`, () => new Chaos(seed).run());
+    it(`keeps every acknowledged entry (seed ${seed})`, () => new Chaos(seed).run());
   }
 });

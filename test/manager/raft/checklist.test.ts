@@ -1,4 +1,4 @@
-/** test/conformance/raft/checklist.md against the code: every property of etcd's raft has a test of ours that exists. */
+/** Checks that each etcd raft test in test/conformance/raft/checklist.md is mapped to an existing Shoal test. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -19,7 +19,7 @@ const rows = [...page.matchAll(/^\| (Test\w+) +\| ([a-z-]+): (.*?) +\|$/gm)].map
 );
 
 describe('the checklist of raft properties', () => {
-  it('has a row for each of the 26 and the 118', () => {
+  it('has a row for each of etcd’s 26 tests of the Raft paper and its 118 other tests', () => {
     assert.equal(rows.length, 26 + 118);
     assert.equal(new Set(rows.map(({ property }) => property)).size, rows.length);
   });
@@ -37,7 +37,7 @@ describe('the checklist of raft properties', () => {
 
 describeWithCorpus('the checklist of raft properties', 'checklists', (lists) => {
   for (const name of ['raft_paper_test', 'raft_test']) {
-    it(`has all names of ${name}`, () => {
+    it(`lists every test of etcd's ${name}`, () => {
       const list = readFileSync(join(lists, `raft-checklist-${name}.md`), 'utf8');
       for (const [, property] of list.matchAll(/^- (Test\w+)/gm)) {
         assert.ok(

@@ -1,13 +1,14 @@
 /**
- * Three members in their own processes, on real disks and with TLS, under load. The leader is killed (SIGKILL),
- * another one is elected, and the killed one is restarted: it must never replace that leader, and no acknowledged
- * entry may be missing. Two rounds by default; SHOAL_KILL_ROUNDS sets the number.
+ * Runs three members under load, in their own processes, on real disks and with TLS. The leader is killed (SIGKILL), a new leader
+ * is elected, and the killed member is restarted. It must never depose the new leader, and no acknowledged entry may be missing.
+ * SHOAL_KILL_ROUNDS sets the number of rounds, which is two by default.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import type { Member } from '../../../manager/raft/raft-node.ts';
 import { PutClient, putRequest } from '../../bench/raft/put-protocol.ts';
 import { clusterId, MemberProcess } from '../../bench/raft/raft-member.ts';
@@ -15,6 +16,9 @@ import { waitClosely } from '../../lab/lab.ts';
 import { makeRoot, type TestRoot } from '../../proto/certificates.ts';
 
 const rounds = Number(process.env.SHOAL_KILL_ROUNDS ?? 2);
+/** When SHOAL_KILL_ROUNDS is set, the clients write as fast as they can and use all processors. */
+const pauseMs = process.env.SHOAL_KILL_ROUNDS ? 0 : 20;
+const pause = () => (pauseMs > 0 ? setTimeout(pauseMs) : setImmediate());
 const clients = 8;
 const boundMs = 60_000;
 
@@ -24,7 +28,7 @@ interface Seat {
   clientAddress: string;
 }
 
-describe('a killed leader that comes back under load', function () {
+describe('a Raft leader that is killed and restarted under load', function () {
   this.timeout(rounds * boundMs + boundMs);
   const seats: Seat[] = [];
   let folder: string;
@@ -69,7 +73,7 @@ describe('a killed leader that comes back under load', function () {
     readonly unsure: Set<number>;
   }
 
-  /** Puts through one member after the other, whichever responds. */
+  /** Sends puts through each member in turn, and skips members that don't respond. */
   async function load(number: number): Promise<Told> {
     const told: Told = { lastAcknowledged: 0, unsure: new Set() };
     let count = 0;
@@ -81,19 +85,20 @@ describe('a killed leader that comes back under load', function () {
           await client.put(putRequest(Buffer.from(`client-${number}#${count}`), randomBytes(256)));
           told.lastAcknowledged = count;
           acknowledged += 1;
+          await pause();
         }
       } catch {
         told.unsure.add(count);
-        // The member was killed, or there is no leader: try the next one.
+        // The member was killed or there is no leader, so the client tries the next member.
       } finally {
         client.close();
       }
-      await new Promise((resolve) => setImmediate(resolve));
+      await pause();
     }
     return told;
   }
 
-  /** Every put that was acknowledged must have been applied by the member. */
+  /** Checks that the member has applied every acknowledged put. */
   async function checkNothingIsLost(seat: Seat, clients: readonly Told[]): Promise<void> {
     const counted = await seat.process.counted();
     for (const [number, { lastAcknowledged, unsure }] of clients.entries()) {
@@ -110,7 +115,7 @@ describe('a killed leader that comes back under load', function () {
     return undefined;
   };
 
-  it(`never deposes the healthy leader, and nothing acknowledged is lost, in ${rounds} rounds`, async () => {
+  it(`never deposes the new leader, and no acknowledged entry is lost, in ${rounds} rounds`, async () => {
     const loading = Array.from({ length: clients }, (_, number) => load(number));
     for (let round = 1; round <= rounds; round += 1) {
       const killed = await waitClosely('one to lead', boundMs, leader);

@@ -1,4 +1,4 @@
-/** Snapshots of a large state, created in time slices while the member runs. */
+/** Tests snapshots of a large state, which are created in time slices while the member runs. */
 import assert from 'node:assert/strict';
 import { realClock } from '../../../cli/runtime.ts';
 import { BufferAssembler, runInSlices } from '../../../manager/event-loop/time-slicing.ts';
@@ -9,7 +9,7 @@ import { SimulatedDisk } from '../../simulation/effects/disk.ts';
 import { testSealer } from './log-fixture.ts';
 import { Journal, RaftCluster } from './raft-cluster.ts';
 
-/** A clock that advances by a millisecond with each reading. */
+/** Returns a clock that advances by a millisecond each time it is read. */
 function laborious(clock: Clock): Clock {
   let worked = 0;
   return {
@@ -22,9 +22,9 @@ function laborious(clock: Clock): Clock {
   };
 }
 
-/** A state machine whose snapshot has a piece per line, with the state at the time of the call. */
+/** A state machine whose snapshot has one piece per line, and captures the state at the time when the snapshot begins. */
 class SlowJournal extends Journal implements StateMachine {
-  /** The number of snapshots begun. */
+  /** The number of snapshots that were started. */
   begun = 0;
 
   *#pieces(lines: readonly string[]): Generator<Uint8Array, void> {
@@ -42,7 +42,7 @@ class SlowJournal extends Journal implements StateMachine {
 }
 
 describe('large snapshots', () => {
-  it('are joined with pauses from pieces in order', async () => {
+  it('are assembled from their pieces in order, with pauses for other work', async () => {
     const clock = laborious(realClock);
     const pieces = Array.from({ length: 40 }, (_, at) => Buffer.alloc(at * 10_000, at));
     let turns = 0;
@@ -61,7 +61,7 @@ describe('large snapshots', () => {
     }
   });
 
-  it('are joined completely when they need several buffers', async () => {
+  it('are assembled completely when they need several buffers', async () => {
     const megabyte = 2 ** 20;
     const pieces = [Buffer.of(1), Buffer.alloc(66 * megabyte, 77), Buffer.of(5)];
     const expected = Buffer.concat(pieces);
@@ -85,7 +85,7 @@ describe('large snapshots', () => {
     assert.ok(isDone);
   });
 
-  it('are sealed piece by piece with the same result as at once, and opened the same way', async () => {
+  it('give the same result whether they are encrypted and decrypted in pieces or all at once', async () => {
     const disk = new SimulatedDisk();
     const confState = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
     const data = Buffer.alloc(3.5 * 2 ** 20);
@@ -102,7 +102,7 @@ describe('large snapshots', () => {
     assert.ok(turns > 0, 'others had their turn while it was opened');
   });
 
-  it('contain the state at their start, and a joining member waits for one that contains it', async () => {
+  it('contain the state from when they began, and a joining member waits for a snapshot that lists it as a member', async () => {
     const cluster = new RaftCluster({ snapshotEntries: 40, keepEntries: 5 });
     const slow = (raftId: number) => {
       const journal = new SlowJournal();
@@ -132,7 +132,7 @@ describe('large snapshots', () => {
     await cluster.stop();
   });
 
-  it('are created once for a joining member, however many entries follow meanwhile', async () => {
+  it('are created only once for a joining member, however many entries are appended meanwhile', async () => {
     const cluster = new RaftCluster({ snapshotEntries: 10_000, keepEntries: 5 });
     const journal = new SlowJournal();
     cluster.seat(1).journal = journal;

@@ -1,4 +1,4 @@
-/** Read indexes of a leader that loses its leadership, or that hangs. */
+/** Tests read indexes when the leader loses its leadership or hangs. */
 import assert from 'node:assert/strict';
 import { LinearizableReads } from '../../../manager/raft/linearizable-reads.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -18,8 +18,8 @@ function bed() {
 
 const turns = () => new Promise((resolve) => setImmediate(resolve));
 
-describe('read points', () => {
-  it('callers that come during a request share the next one', async () => {
+describe('read indexes', () => {
+  it('callers that arrive while a request is pending share the next request', async () => {
     const { asked, points } = bed();
     const first = points.get();
     await turns();
@@ -31,7 +31,7 @@ describe('read points', () => {
     assert.deepEqual(await Promise.all([first, second, third]), [7, 9, 9]);
   });
 
-  it('a caller that waits for the next request gets an error when leadership is lost, and later callers don’t wait for it', async () => {
+  it('a caller that waits for the next request gets an error when leadership is lost, and does not block later callers', async () => {
     const { asked, points, state } = bed();
     const [first, second] = [points.get(), turns().then(() => points.get())];
     const outcomes = Promise.allSettled([first, second]);
@@ -51,13 +51,13 @@ describe('read points', () => {
 });
 
 describe('a group whose leader hangs', () => {
-  it('continues its reads with the next leader, including those the next leader requested before its election', async () => {
+  it('completes pending reads under the next leader, including reads that the next leader requested before its election', async () => {
     const cluster = new RaftCluster();
     await cluster.form(3);
     cluster.hung.add(1);
     const asked = [2, 3].map((raftId) => cluster.node(raftId).readBarrier());
     const leader = await cluster.newLeader(1);
-    // Callers that come during a request wait for its end.
+    // Callers that arrive during a request wait until that request ends.
     await cluster.wait(Promise.all([...asked, leader.node!.readBarrier()]));
     await cluster.stop();
   });

@@ -1,4 +1,4 @@
-/** A link to a manager's port without a member, for tests of what the port sends. */
+/** Opens a Raft link to a manager's port without running a member, so that tests can see what the port sends. */
 import { realClock } from '../../../cli/runtime.ts';
 import { decodeFrame, type Frame } from '../../../manager/raft/transport/frame.ts';
 import { type NodeIdentity, openLink } from '../../../proto/rpc/grpc.ts';
@@ -8,7 +8,7 @@ export interface LinkClient {
   readonly link: Link;
   /** The first received frame. */
   readonly heard: Promise<Frame>;
-  /** Why the link was closed, with the other side's reason if it sent one. */
+  /** Resolves with the reason why the link closed, including the peer's reason if the peer sent one. */
   readonly ended: Promise<string>;
 }
 

@@ -1,4 +1,4 @@
-/** Shared by tests of the log: a member, entries, keys, and a log on a simulated disk. */
+/** Fixtures for the tests of the Raft log: a member, entries, keys, and a log on a simulated disk. */
 import type { Entry } from '../../../manager/raft/core/types.ts';
 import type { LogBatch } from '../../../manager/raft/log/log-record.ts';
 import { createSealer, type DataKeys, type Sealer } from '../../../manager/raft/log/sealer.ts';
@@ -7,7 +7,7 @@ import { seededRandom } from '../../simulation/effects/random.ts';
 
 export const self: Member = { raftId: 7, nodeId: 'node-7', address: '10.0.0.7:2377' };
 
-/** Frozen, because all tests of a process share it. */
+/** The keys are frozen, because all tests of a process share them. */
 export const testKeys: DataKeys = Object.freeze({
   current: 0,
   keys: new Map([[0, new Uint8Array(32).fill(9)]]),
@@ -27,7 +27,7 @@ export function batchOf(...entries: readonly Entry[]): LogBatch {
   return { hardState, mark: undefined, entries };
 }
 
-/** Entries in a comparable form. */
+/** Returns the entries as strings, so that tests can compare them. */
 export function texts(entries: readonly Entry[]): string[] {
   return entries.map((one) => `${one.term}/${one.index} ${Buffer.from(one.data).toString()}`);
 }

@@ -17,13 +17,13 @@ function linesOf(raftId: number): readonly string[] {
   return cluster.seat(raftId).journal.lines;
 }
 
-describe('one manager alone', () => {
+describe('a single manager', () => {
   beforeEach(() => {
     cluster = new RaftCluster();
   });
   afterEach(() => cluster.stop());
 
-  it('leads at once and applies proposals, with one flush for each', async () => {
+  it('becomes the leader at once, and applies each proposal after one flush', async () => {
     cluster.quickShare = 0;
     await cluster.form(1);
     const { disk } = cluster.seat(1);
@@ -37,7 +37,7 @@ describe('one manager alone', () => {
     assert.equal(cluster.clock.monotonicMs() - startMs, 0.25);
   });
 
-  it('combines proposals that arrive during a flush into the next one', async () => {
+  it('combines proposals that arrive during a flush into the next flush', async () => {
     await cluster.form(1);
     const { disk } = cluster.seat(1);
     const flushes = disk.flushes;
@@ -50,7 +50,7 @@ describe('one manager alone', () => {
     assert.equal(linesOf(1).length, 101);
   });
 
-  it('measures commits', async () => {
+  it('reports the latency of each commit', async () => {
     const latencies: number[] = [];
     cluster = new RaftCluster({ onCommit: (latencyMs) => latencies.push(latencyMs) });
     cluster.quickShare = 0;
@@ -61,7 +61,7 @@ describe('one manager alone', () => {
     assert.equal(latencies[1], 0.25);
   });
 
-  it('restarts after kill -9 with everything acknowledged', async () => {
+  it('keeps every acknowledged entry after kill -9', async () => {
     await cluster.form(1);
     for (let number = 0; number < 20; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
     const unanswered = cluster.propose(1, 'never flushed').catch(() => {});
@@ -75,7 +75,7 @@ describe('one manager alone', () => {
     );
   });
 
-  it('starts from its snapshot without the log before it', async () => {
+  it('starts from its snapshot when the log before the snapshot is gone', async () => {
     cluster = new RaftCluster({ snapshotEntries: 10, keepEntries: 2, segmentBytes: 2_000 });
     await cluster.form(1);
     for (let number = 0; number < 100; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
@@ -90,7 +90,7 @@ describe('one manager alone', () => {
     assert.equal(cluster.seat(1).journal.restores, 1);
   });
 
-  it('starts from the previous snapshot when the last is damaged, and refuses to start without an intact one', async () => {
+  it('starts from the previous snapshot when the last is damaged, and refuses to start without an intact snapshot', async () => {
     cluster = new RaftCluster({ snapshotEntries: 10, keepEntries: 2, segmentBytes: 2_000 });
     await cluster.form(1);
     for (let number = 0; number < 100; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
@@ -115,7 +115,7 @@ describe('one manager alone', () => {
     await fails(cluster.restart(1), 'corrupted', /log-0000000001, byte \d+/);
   });
 
-  it('stops and reports it when its disk fails for another reason', async () => {
+  it('stops and reports the error when its disk fails for a reason other than being full', async () => {
     await cluster.form(1);
     const seat = cluster.seat(1);
     const proposal = cluster.propose(1, 'lost');
@@ -128,7 +128,7 @@ describe('one manager alone', () => {
     assert.equal(cluster.node(1).status().role, 'follower');
   });
 
-  it('refuses to bootstrap over a log, and to restart without one', async () => {
+  it('refuses to bootstrap over an existing log, and to restart without a log', async () => {
     await fails(cluster.start(1, { kind: 'restart' }), 'failed-precondition', /no Raft log/);
     await cluster.form(1);
     cluster.kill(1);
@@ -136,7 +136,7 @@ describe('one manager alone', () => {
     await fails(again, 'failed-precondition', /already has a Raft log/);
   });
 
-  it('reports a full disk, and continues when there is space', async () => {
+  it('reports a full disk, and continues when space is available again', async () => {
     await cluster.form(1);
     const { disk } = cluster.seat(1);
     await cluster.wait(cluster.propose(1, 'before'));
@@ -193,14 +193,14 @@ describe('three managers', () => {
     );
   });
 
-  it('commit within one flush and one round trip', async () => {
+  it('commit an entry within one flush and one round trip', async () => {
     const startMs = cluster.clock.monotonicMs();
     await cluster.wait(cluster.propose(1, 'quick'));
     const tookMs = cluster.clock.monotonicMs() - startMs;
     assert.ok(tookMs <= 0.25 + 0.4 + 0.001, `${tookMs} ms`);
   });
 
-  it('accept proposals on any member, which has applied them when it responds', async () => {
+  it('any member accepts a proposal, and has applied the proposal by the time it responds', async () => {
     for (const raftId of [1, 2, 3]) {
       const { result } = await cluster.wait(cluster.propose(raftId, `from ${raftId}`));
       assert.equal(linesOf(raftId).at(-1), `from ${raftId}`);
@@ -210,7 +210,7 @@ describe('three managers', () => {
     for (const raftId of [1, 2, 3]) assert.deepEqual(linesOf(raftId), ['from 1', 'from 2', 'from 3']);
   });
 
-  it('read everything acknowledged before, on any member', async () => {
+  it('a read on any member sees every entry that was acknowledged before', async () => {
     await cluster.wait(cluster.propose(1, 'written'));
     for (const raftId of [2, 3, 1]) {
       await cluster.wait(
@@ -220,13 +220,13 @@ describe('three managers', () => {
     }
   });
 
-  it('do not read from a disconnected leader', async () => {
+  it('a disconnected leader serves no reads', async () => {
     cluster.cut.add(1);
     await cluster.newLeader(1);
     await fails(cluster.node(1).readBarrier(), 'no-quorum', /1 of 3 reachable/);
   });
 
-  it('elect another leader within 3 s of a kill, and lose nothing acknowledged', async () => {
+  it('elect another leader within 3 s after the leader is killed, and lose no acknowledged entry', async () => {
     for (let number = 0; number < 10; number += 1) {
       await cluster.wait(cluster.propose((number % 3) + 1, `line ${number}`));
     }
@@ -249,7 +249,7 @@ describe('three managers', () => {
     assert.equal(linesOf(3).length, 10);
   });
 
-  it('name the missing managers when there is no quorum', async () => {
+  it('the error names the missing managers when there is no quorum', async () => {
     cluster.kill(1);
     cluster.kill(2);
     await cluster.clock.run(3_000);
@@ -260,7 +260,7 @@ describe('three managers', () => {
     );
   });
 
-  it('report an unknown outcome when the leader is disconnected with a proposal', async () => {
+  it('a proposal’s outcome is reported as unknown when the leader is disconnected while the proposal is pending', async () => {
     cluster.cut.add(1);
     const lost = cluster.propose(1, 'lost').then(
       () => undefined,
@@ -276,7 +276,7 @@ describe('three managers', () => {
     assert.deepEqual(linesOf(1), ['other']);
   });
 
-  it('repeat proposals automatically that were certainly overwritten in the log', async () => {
+  it('automatically retry proposals that are known to have been overwritten in the log', async () => {
     cluster.cut.add(1);
     const proposal = cluster.propose(1, 'kept');
     const leader = await cluster.newLeader(1);
@@ -301,7 +301,7 @@ describe('three managers', () => {
     assert.equal(seen.length, count);
   });
 
-  it('continue without a leader whose disk is full, which returns when it has space', async () => {
+  it('replace a leader whose disk is full, and the former leader rejoins when it has space again', async () => {
     const { disk } = cluster.seat(1);
     disk.limit(disk.usedBytes + 10);
     const startMs = cluster.clock.monotonicMs();
@@ -316,11 +316,11 @@ describe('three managers', () => {
     assert.equal(cluster.seat(1).failure, undefined);
   });
 
-  it('continue with a follower whose disk is full, which loses nothing', async () => {
+  it('keep working while a follower’s disk is full, and that follower loses no entry', async () => {
     const { disk } = cluster.seat(3);
     disk.limit(disk.usedBytes + 10);
     for (let number = 0; number < 5; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
-    // What a majority has is sent to the others a moment later.
+    // Entries that a majority has are sent to the remaining members a moment later.
     await cluster.clock.run(50);
     assert.ok(linesOf(3).length < 5);
     await fails(cluster.propose(3, 'refused'), 'disk-full', /no space left/);
@@ -330,13 +330,13 @@ describe('three managers', () => {
   });
 });
 
-describe('managers that are added, removed and restarted', () => {
+describe('adding, removing and restarting managers', () => {
   beforeEach(() => {
     cluster = new RaftCluster({ snapshotEntries: 20, keepEntries: 5 });
   });
   afterEach(() => cluster.stop());
 
-  it('catch up from a snapshot after a long absence', async () => {
+  it('a manager catches up from a snapshot after a long absence', async () => {
     await cluster.form(3);
     cluster.kill(3);
     for (let number = 0; number < 70; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
@@ -350,7 +350,7 @@ describe('managers that are added, removed and restarted', () => {
     assert.equal(linesOf(3).length, 70);
   });
 
-  it('join a group with a long history', async () => {
+  it('a manager can join a group that has a long history', async () => {
     await cluster.form(1);
     for (let number = 0; number < 50; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
     await cluster.join(2, 1);
@@ -360,7 +360,7 @@ describe('managers that are added, removed and restarted', () => {
     await cluster.wait(cluster.propose(2, 'still a member'));
   });
 
-  it('are added and removed one at a time, whatever the order of requests', async () => {
+  it('members are added and removed one at a time, whatever the order of requests', async () => {
     await cluster.form(3);
     const members = [1, 2, 3].map(memberOf);
     for (const raftId of [4, 5])
@@ -380,7 +380,7 @@ describe('managers that are added, removed and restarted', () => {
     );
   });
 
-  it('are notified of their removal, at once or when they return', async () => {
+  it('a removed manager is notified at once, or when it returns', async () => {
     await cluster.form(5);
     await cluster.wait(cluster.node(1).removeMember('node-2'));
     await cluster.until(() => cluster.node(2).status().role === 'removed', 'member 2 knows');
@@ -393,7 +393,7 @@ describe('managers that are added, removed and restarted', () => {
     await cluster.wait(cluster.propose(1, 'goes on'));
   });
 
-  it('may remove the leader, which steps down', async () => {
+  it('the leader can be removed, and then steps down', async () => {
     await cluster.form(3);
     await cluster.wait(cluster.node(1).removeMember('node-1'));
     assert.equal(cluster.node(1).status().role, 'removed');
@@ -401,7 +401,7 @@ describe('managers that are added, removed and restarted', () => {
     await cluster.wait(cluster.propose(leader.member.raftId, 'goes on'));
   });
 
-  it('refuse a removal that would lose the quorum, unless forced', async () => {
+  it('a removal that would lose the quorum is refused unless it is forced', async () => {
     await cluster.form(3);
     cluster.kill(3);
     await cluster.clock.run(3_000);
@@ -412,24 +412,24 @@ describe('managers that are added, removed and restarted', () => {
     );
     await cluster.wait(cluster.node(1).removeMember('node-3'));
     await cluster.wait(cluster.node(1).removeMember('node-2'));
-    await fails(cluster.node(1).removeMember('node-1'), 'failed-precondition', /is the last one/);
+    await fails(cluster.node(1).removeMember('node-1'), 'failed-precondition', /is the last manager:/);
     await fails(cluster.node(1).removeMember('node-9'), 'not-found', /node-9/);
   });
 
-  it('change the members only through the leader', async () => {
+  it('only the leader changes the membership', async () => {
     await cluster.form(2);
     await fails(cluster.node(2).addMember(memberOf(3)), 'not-leader', /10\.0\.0\.1:2377/);
     await fails(cluster.node(2).removeMember('node-1'), 'not-leader', /10\.0\.0\.1:2377/);
   });
 
-  it('use a member’s new address', async () => {
+  it('the group uses a member’s new address', async () => {
     await cluster.form(2);
     await cluster.wait(cluster.node(1).addMember({ ...memberOf(2), address: '10.9.9.9:2377' }));
     assert.equal(cluster.node(1).status().members[1]?.address, '10.9.9.9:2377');
     assert.equal(cluster.node(1).status().members[1]?.isLearner, false);
   });
 
-  it('start a new cluster with force from the only member left, with its whole state', async () => {
+  it('the only remaining member can force a new cluster, and keeps its whole state', async () => {
     await cluster.form(3);
     for (let number = 0; number < 30; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
     await cluster.wait(cluster.node(3).readBarrier());
@@ -438,7 +438,7 @@ describe('managers that are added, removed and restarted', () => {
     const self = { ...memberOf(3), address: '10.8.8.8:2377' };
     await cluster.start(3, { kind: 'force-new-cluster', self });
     await cluster.until(() => cluster.node(3).status().role === 'leader', 'it leads alone');
-    // In the term after `term` the others may have elected one of theirs.
+    // The new cluster skips `term + 1`, in which the other members may have elected a leader.
     assert.ok(cluster.node(3).status().term > term + 1);
     assert.equal(linesOf(3).length, 30);
     await cluster.wait(cluster.propose(3, 'new life'));
@@ -455,12 +455,12 @@ describe('managers that are added, removed and restarted', () => {
     assert.equal(linesOf(3).length, 32);
     await cluster.join(4, 3);
     assert.equal(linesOf(4).length, 32);
-    // One of the old group comes back: it is told, and does no harm.
+    // A member of the old group comes back. It is notified of its removal and does no harm.
     await cluster.restart(2);
     await cluster.until(() => cluster.node(2).status().role === 'removed', 'member 2 knows');
   });
 
-  it('ignore removal notices from a member of a forced new cluster while the majority runs', async () => {
+  it('the old group ignores removal notices from a forced new cluster while the old group still has a majority', async () => {
     await cluster.form(3);
     cluster.kill(3);
     await cluster.start(3, { kind: 'force-new-cluster', self: memberOf(3) });

@@ -1,4 +1,4 @@
-/** A group whose disks flush inline, in the background, or both: the results must be the same. */
+/** Tests that a group gives the same results whether its disks flush inline, in the background, or both. */
 import assert from 'node:assert/strict';
 import { RaftCluster } from './raft-cluster.ts';
 
@@ -12,7 +12,7 @@ describe('raft: inline flushes', () => {
   afterEach(() => cluster.stop());
 
   for (const share of [0, 0.5, 1]) {
-    it(`keep everything acknowledged through a loss of power of all (${share} of them)`, async () => {
+    it(`no acknowledged entry is lost when all members lose power (share of inline flushes: ${share})`, async () => {
       cluster.quickShare = share;
       await cluster.form(3);
       const lines = Array.from({ length: 30 }, (_, number) => `line ${number}`);
@@ -26,7 +26,7 @@ describe('raft: inline flushes', () => {
     });
   }
 
-  it('take no time with a single member', async () => {
+  it('a single-member group commits without delay', async () => {
     cluster.quickShare = 1;
     await cluster.form(1);
     await cluster.wait(cluster.propose(1, 'zero'));
@@ -35,7 +35,7 @@ describe('raft: inline flushes', () => {
     assert.equal(cluster.clock.monotonicMs(), startMs);
   });
 
-  it('are acknowledged only by a majority, not by the leader alone', async () => {
+  it('an entry is acknowledged only once a majority has it, not after the leader’s flush alone', async () => {
     cluster.quickShare = 1;
     await cluster.form(3);
     cluster.loses = ({ type, from }) => type === 'MsgAppResp' && from !== 1;
@@ -52,14 +52,14 @@ describe('raft: inline flushes', () => {
     cluster.loses = undefined;
   });
 
-  it('do not delay responses to a follower’s own clients', async () => {
+  it('a follower responds to its own clients without extra delay', async () => {
     cluster.quickShare = 1;
     await cluster.form(3);
     const follower = 1 + (cluster.leader()!.member.raftId % 3);
     for (let number = 0; number < 5; number += 1) {
       const startMs = cluster.clock.monotonicMs();
       await cluster.wait(cluster.propose(follower, `asked ${number}`));
-      // The round trip to the leader, and the messages between leader and followers.
+      // The time covers the round trip to the leader, and the messages between leader and followers.
       const tookMs = cluster.clock.monotonicMs() - startMs;
       assert.ok(tookMs < 1.5, `${tookMs} ms`);
     }

@@ -1,9 +1,9 @@
-/** A member keeps its votes, responses and promotions over power cuts and lost messages. */
+/** Tests that a member's votes, responses and promotions survive power cuts and lost messages. */
 import assert from 'node:assert/strict';
 import type { Message } from '../../../manager/raft/core/types.ts';
 import { memberOf, RaftCluster } from './raft-cluster.ts';
 
-describe('a member', () => {
+describe('a Raft member', () => {
   let cluster: RaftCluster;
 
   beforeEach(async () => {
@@ -39,8 +39,8 @@ describe('a member', () => {
     assert.notEqual((await ask(3)).reject, true, 'the same one is told the same');
   });
 
-  it('responds to a forwarded proposal once it has applied it itself', async () => {
-    // It learns of commits only with heartbeats, long after the leader's response.
+  it('responds to a forwarded proposal only after it has applied the entry itself', async () => {
+    // Member 2 learns of commits only from heartbeats, long after the leader's response.
     cluster.loses = ({ type, to, entries = [] }) => to === 2 && type === 'MsgApp' && entries.length === 0;
     for (let number = 0; number < 5; number += 1) {
       await cluster.wait(cluster.propose(2, `passed on ${number}`));
@@ -48,10 +48,10 @@ describe('a member', () => {
     }
   });
 
-  it('votes only once it has caught up, however long that takes', async () => {
+  it('becomes a voter only once it has caught up, however long that takes', async () => {
     for (let number = 0; number < 100; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
     const members = cluster.node(1).status().members;
-    // The leader gets its messages, but it gets none.
+    // The leader receives the messages of member 4, but member 4 receives no entries.
     cluster.loses = ({ type, to }) => to === 4 && (type === 'MsgApp' || type === 'MsgSnap');
     await cluster.start(4, { kind: 'join', self: memberOf(4), members });
     await cluster.wait(cluster.node(1).addMember(memberOf(4)));
@@ -67,8 +67,8 @@ describe('a member', () => {
     assert.equal(cluster.seat(4).journal.lines.length, 100);
   });
 
-  it('that was removed has a Raft id that is never used again', async () => {
+  it('never has its Raft id reused after its removal', async () => {
     await cluster.wait(cluster.node(1).removeMember('node-3'));
-    await assert.rejects(cluster.wait(cluster.node(1).addMember(memberOf(3))), /never used again/);
+    await assert.rejects(cluster.wait(cluster.node(1).addMember(memberOf(3))), /can't be reused/);
   });
 });

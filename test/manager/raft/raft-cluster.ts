@@ -1,4 +1,4 @@
-/** Several members in one process, with virtual time, simulated disks and a network that can be disconnected. */
+/** Runs several Raft members in one process, with virtual time, simulated disks and a network that can be partitioned. */
 import type { MemberId, Message } from '../../../manager/raft/core/types.ts';
 import { createRaftNode } from '../../../manager/raft/node-factory.ts';
 import type {
@@ -48,7 +48,7 @@ export interface Seat {
   journal: Journal;
   node: RaftNode | undefined;
   failure: unknown;
-  /** How often it was killed: messages of earlier processes are dropped. */
+  /** How often the member was killed. Messages from its earlier processes are dropped. */
   kills: number;
 }
 
@@ -62,7 +62,7 @@ export class RaftCluster {
   readonly seats = new Map<MemberId, Seat>();
   /** Disconnected members. */
   readonly cut = new Set<MemberId>();
-  /** Hanging members: they neither receive nor send, but stay connected. */
+  /** Members that hang: they stay connected, but neither receive nor send. */
   readonly hung = new Set<MemberId>();
   /** The share of appends that are flushed inline. */
   quickShare = 0.5;
@@ -102,7 +102,7 @@ export class RaftCluster {
     return node;
   }
 
-  /** Waits, in virtual time. */
+  /** Advances virtual time until `promise` settles. */
   wait<T>(promise: Promise<T>, boundMs = 20_000): Promise<T> {
     return this.clock.runFor(promise, boundMs);
   }
@@ -171,7 +171,7 @@ export class RaftCluster {
     return [...this.seats.values()].filter((seat) => seat.node !== undefined);
   }
 
-  /** The running, connected member that is the leader. */
+  /** Returns the leader among the members that are running and connected. */
   leader(): Seat | undefined {
     return this.running().find(
       ({ node, member: { raftId } }) =>

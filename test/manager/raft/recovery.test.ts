@@ -1,13 +1,13 @@
-/** Starts of a member from a disk with inconsistent files. */
+/** Tests how a member starts from a disk with inconsistent files. */
 import assert from 'node:assert/strict';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { RaftCluster } from './raft-cluster.ts';
 
-describe('a member that starts again', () => {
+describe('a restarted member', () => {
   let cluster: RaftCluster;
   afterEach(() => cluster.stop());
 
-  it('refuses a log that does not continue its snapshot', async () => {
+  it('refuses to start when its log does not continue from its snapshot', async () => {
     cluster = new RaftCluster({ segmentBytes: 2_000 });
     await cluster.form(1);
     for (let number = 0; number < 100; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));

@@ -1,4 +1,4 @@
-/** A member that is removed while it waits for the leader's response: no request waits forever. */
+/** Tests that no request waits forever when a member is removed while it waits for the leader's response. */
 import assert from 'node:assert/strict';
 import { removalNotice } from '../../../manager/raft/membership/removal-notice.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
@@ -20,7 +20,7 @@ describe('a member that is removed while it waits for the leader', () => {
 
   it('refuses a read whose response arrives after the removal', async () => {
     const read = cluster.node(3).readBarrier();
-    // The request was sent, and its response takes longer than the notice.
+    // The request was sent, and its response arrives after the removal notice.
     await cluster.clock.run(0.1);
     remove();
     await assert.rejects(cluster.wait(read), (error) => isShoalError(error, 'not-a-manager'));

@@ -1,7 +1,4 @@
-/**
- * A learner that is removed while it is disconnected: it sends no messages by itself, and must be notified all the
- * same.
- */
+/** Tests a learner that is removed while disconnected. A learner never sends messages unprompted, but must still be notified. */
 import assert from 'node:assert/strict';
 import { isRemovalNotice } from '../../../manager/raft/membership/removal-notice.ts';
 import { memberOf, RaftCluster } from './raft-cluster.ts';
@@ -12,24 +9,24 @@ describe('a learner that was removed while it was disconnected', () => {
   beforeEach(async () => {
     cluster = new RaftCluster();
     await cluster.form(3);
-    // It gets the leader's messages, but the leader gets none from it, so it is not promoted.
+    // The learner receives the leader's messages, but its responses are lost, so it is not promoted.
     cluster.loses = ({ from }) => from === 4;
     await cluster.start(4, { kind: 'join', self: memberOf(4), members: [1, 2, 3].map(memberOf) });
     await cluster.wait(cluster.node(1).addMember(memberOf(4)));
     await cluster.until(() => cluster.node(4).status().leader?.raftId === 1, 'member 4 knows its leader');
     cluster.loses = ({ from, to }) => from === 4 || to === 4;
     await cluster.wait(cluster.node(1).removeMember('node-4'));
-    // The notice was sent and lost.
+    // The removal notice was sent and lost.
     await cluster.clock.run(100);
   });
   afterEach(() => cluster.stop());
 
-  it('is notified when it can be reached again', async () => {
+  it('is notified of the removal when it can be reached again', async () => {
     cluster.loses = undefined;
     await cluster.until(() => cluster.node(4).status().role === 'removed', 'member 4 is told');
   });
 
-  it('is notified by another member when its leader has stopped', async () => {
+  it('is notified of the removal by another member when the leader has stopped', async () => {
     cluster.kill(1);
     cluster.loses = undefined;
     await cluster.until(() => cluster.node(4).status().role === 'removed', 'member 4 is told');
@@ -43,7 +40,7 @@ describe('a learner with an active leader', () => {
     let asked = 0;
     cluster.loses = (message) => {
       if (message.from === 3 && message.to === 2) asked += 1;
-      // Without an answer it is never promoted.
+      // The learner's responses are lost, so it is never promoted.
       return message.from === 3 || isRemovalNotice(message);
     };
     await cluster.start(3, { kind: 'join', self: memberOf(3), members: [1, 2].map(memberOf) });

@@ -1,13 +1,12 @@
-/** A learner that replaces a voter in one joint change. */
+/** Tests a learner that replaces a voter in one joint change. */
 import assert from 'node:assert/strict';
 import type { MemberId } from '../../../manager/raft/core/types.ts';
 import { memberOf, RaftCluster } from './raft-cluster.ts';
 
-describe('a member that replaces another one', () => {
+describe('a member that replaces another member', () => {
   let cluster: RaftCluster;
   let replaced: MemberId;
 
-  /** The leader's voters after each change. */
   async function formed(count: number, leaving: MemberId): Promise<void> {
     replaced = leaving;
     cluster = new RaftCluster({
@@ -35,7 +34,7 @@ describe('a member that replaces another one', () => {
   const isAmong = (raftId: MemberId, ...voters: MemberId[]) =>
     cluster.until(() => String(votersAt(raftId)) === String(voters), `the voters are ${voters}`);
 
-  it('becomes a voter in the same change that removes the other: never fewer voters, and no additional one afterwards', async () => {
+  it('becomes a voter in the joint change that removes the old member, so that the number of voters never drops and ends the same', async () => {
     await formed(3, 2);
     const seen: string[] = [];
     cluster.node(1).onChange(() => seen.push(String(votersAt(1))));
@@ -47,7 +46,7 @@ describe('a member that replaces another one', () => {
     await cluster.wait(cluster.propose(4, 'after'));
   });
 
-  it('does so with another manager stopped, as the leaving one votes until it has left', async () => {
+  it('the replacement succeeds while a third manager is stopped, because the leaving member votes until it has left', async () => {
     await formed(3, 2);
     cluster.kill(3);
     await join(4);
@@ -58,7 +57,7 @@ describe('a member that replaces another one', () => {
     await cluster.wait(cluster.propose(3, 'after'));
   });
 
-  it('replaces a stopped member, which is notified when it returns', async () => {
+  it('can replace a stopped member, and that member is notified of its removal when it returns', async () => {
     await formed(3, 2);
     cluster.kill(2);
     await join(4);
@@ -67,9 +66,9 @@ describe('a member that replaces another one', () => {
     await cluster.until(() => cluster.node(2).status().role === 'removed', 'member 2 is told');
   });
 
-  it('completes the change after its leader stopped in the middle of it', async () => {
+  it('the replacement completes even when the leader stops in the middle of the joint change', async () => {
     await formed(3, 2);
-    // The joint change is in every log; the entry that ends it reaches no one.
+    // The joint change is in every log, but the entry that leaves the joint configuration reaches no member.
     let isLost = false;
     cluster.node(1).onChange(() => {
       if (votersAt(1).length === 4) isLost = true;
@@ -85,7 +84,7 @@ describe('a member that replaces another one', () => {
     await cluster.wait(cluster.propose(4, 'after'));
   });
 
-  it('lets a leaving leader transfer its leadership first', async () => {
+  it('a leader that is being replaced transfers its leadership first', async () => {
     await formed(3, 1);
     await join(4);
     await isAmong(4, 2, 3, 4);
@@ -93,12 +92,12 @@ describe('a member that replaces another one', () => {
     assert.ok([2, 3, 4].includes(cluster.leader()!.member.raftId));
   });
 
-  it('becomes a voter beside the only one, which has no one to transfer its leadership to', async () => {
+  it('becomes a second voter first when it replaces the only voter, so that leadership can be transferred', async () => {
     await formed(1, 1);
     await join(2);
     await isAmong(2, 1, 2);
     await cluster.until(() => cluster.node(2).status().role === 'follower', 'member 2 knows that it votes');
-    // The promotion is still being written there.
+    // The new member is still writing its promotion.
     await cluster.clock.run(5);
     await cluster.wait(cluster.node(1).transferLeadership());
     await cluster.newLeader(1);

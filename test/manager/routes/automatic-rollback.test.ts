@@ -18,7 +18,7 @@ describe('an automatic rollback', () => {
     ],
   ];
   for (const [what, taken, reason] of cases) {
-    it(`pauses when another service has got a ${what} of the previous spec`, () => {
+    it(`pauses when another service now uses a ${what} that the previous spec needs`, () => {
       const spec = makeSpec({ UpdateConfig: { Parallelism: 1, FailureAction: 'rollback' } });
       const world = new World(1).createService('s', spec).run();
       world.updateService('s', (one) => ({ ...one, TaskTemplate: { ContainerSpec: { Image: 'broken' } } }));

@@ -1,4 +1,4 @@
-/** The leader's records of certificates, and what it sends to nodes. */
+/** Tests the leader's certificate records, and what the leader sends to nodes. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
@@ -22,7 +22,7 @@ const dayMs = 24 * 3_600_000;
 const directory = 'https://ca.lab.test/dir';
 const host = asId<CertificateId>('a.example.com');
 
-/** A store with the reconcilers and the publisher of a leader, and the nodes n1 and n2. */
+/** A store with the nodes n1 and n2, and a leader's route reconcilers and route publisher. */
 class Bed {
   readonly host = new TestHost();
   readonly store = this.host.store;
@@ -32,7 +32,7 @@ class Bed {
     log: silentLog,
     propose: async (changes) => this.host.apply(changes),
   });
-  /** The keys that the reconcilers asked for after changes, or for a later time. */
+  /** The keys that are due for reconciliation, because of a change or a requested wake-up time. */
   readonly #due = new Map(
     [certificateRecords, routeStatusExpiry].map((one) => [one, new Map<string, number>()]),
   );
@@ -122,7 +122,7 @@ const order = {
   Challenge: { Token: 't', KeyAuthorization: 't.k' },
 };
 
-describe('routes on the leader', () => {
+describe('the leader’s route publisher', () => {
   let bed: Bed;
   beforeEach(() => {
     bed = new Bed();
@@ -136,7 +136,7 @@ describe('routes on the leader', () => {
     });
   };
 
-  it('has a record to order for only after the agreement, and keeps a certificate without a route until it expires', async () => {
+  it('creates certificate records only after the ACME terms are accepted, and keeps an unused certificate until it expires', async () => {
     await bed.apply(...bed.service('web', `${host}=80,b.example.com=80`));
     assert.equal(bed.store.count('certificate'), 0);
     await bed.apply(agree());
@@ -155,7 +155,7 @@ describe('routes on the leader', () => {
     assert.equal(bed.store.count('certificate'), 0);
   });
 
-  it('sends keys only to the nodes that serve, and only what has changed', async () => {
+  it('sends private keys only to nodes that serve routes, and sends only changes', async () => {
     await bed.apply(agree(), ...bed.service('web', `${host}=80`));
     await bed.apply(issue('CHAIN'));
     const [n1, n2, stock] = [bed.watch('n1'), bed.watch('n2'), bed.watch(bed.host.nodeId)];
@@ -175,7 +175,7 @@ describe('routes on the leader', () => {
     assert.deepEqual([n1.last().serves, n2.last().serves], [false, true]);
   });
 
-  it('tells which nodes answer a challenge', async () => {
+  it('reports which nodes answer an ACME challenge', async () => {
     await bed.apply(agree(), ...bed.service('web', `${host}=80`));
     const [n1, n2] = [bed.watch('n1'), bed.watch('n2')];
     const progress = () =>
@@ -191,7 +191,7 @@ describe('routes on the leader', () => {
     assert.deepEqual(progress(), ['n1', '', 'n2']);
   });
 
-  it('stores what a node reports for as long as it is to serve', async () => {
+  it('stores a node’s report for as long as the node should serve routes', async () => {
     await bed.apply(...bed.service('web', `${host}=80`));
     const status = () => bed.store.get('node', asId<NodeId>('n1'))?.RouteServer;
     const node = bed.watch('n1');
@@ -210,7 +210,7 @@ describe('routes on the leader', () => {
     assert.equal(status(), undefined);
   });
 
-  it('sends an own certificate once for all hosts that it covers, in an order that OpenSSL accepts', async () => {
+  it('sends a user’s certificate once for all hosts that it covers, with its parts in an order that OpenSSL accepts', async () => {
     const { chain, key } = certificateFor(['*.example.com']);
     const [leaf, issuer] = chain.split(/(?=-----BEGIN)/);
     const routes = `${host}=80,b.example.com=80,example.com=80`;
@@ -228,7 +228,7 @@ describe('routes on the leader', () => {
     );
   });
 
-  it('replaces an own certificate in one update, also when the old secret is gone first', async () => {
+  it('replaces a user’s certificate in one update, even when the old secret is removed first', async () => {
     const [first, second] = [certificateFor([host]), certificateFor([host])];
     await bed.apply(bed.secret('tls', first.chain + first.key), ...bed.service('web', `${host}=80`, 'tls'));
     const node = bed.watch('n1');
@@ -247,7 +247,7 @@ describe('routes on the leader', () => {
     );
   });
 
-  it('takes the certificate that lasts longest when the services of a host bring several, and records a useless one', async () => {
+  it('chooses the certificate that expires last when a host’s services supply several, and records an unusable certificate', async () => {
     const [short, long] = [certificateFor([host], 10), certificateFor([host], 20)];
     await bed.apply(bed.secret('short', short.chain + short.key), bed.secret('long', long.chain + long.key));
     await bed.apply(

@@ -1,8 +1,8 @@
-/** What the API accepts as routes, and from whom. */
+/** Tests which routes the API accepts, and from which users. */
 
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
-import { serviceStateOf } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { buildServiceState } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import { whyCannotServeRoutes } from '../../../manager/model/routes/route-servers.ts';
 import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
 import { asId } from '../../../proto/objects/ids.ts';
@@ -99,7 +99,7 @@ describe('api: routes of services', () => {
     it(`refuses ${what}`, () => refused(create(spec), message));
   }
 
-  it('refuses routes while a manager of 0.2.0 may become the leader', async () => {
+  it('refuses routes while a manager that runs Shoal 0.2.0 may become the leader', async () => {
     const { store } = cluster.host;
     cluster.host.apply([
       { op: 'update', kind: 'cluster', object: { ...store.cluster()!, FeatureVersion: 1 } },
@@ -107,9 +107,9 @@ describe('api: routes of services', () => {
     await refused(create(web), /until all managers run Shoal 0\.3\.0/);
   });
 
-  it('warns when no node can serve, and about a label on the containers', async () => {
+  it('warns when no node can serve routes, and when the route label is set on the containers instead of the service', async () => {
     assert.deepEqual((await create(web)).json.Warnings, [
-      "service web: no node serves its routes; node m1 can't, because it has no networks between hosts",
+      "service web: no node serves its routes; node m1 can't, because it has no overlay networks",
     ]);
     addServer();
     assert.equal((await create(routed('api', 'b.example.com=80'))).json.Warnings, undefined);
@@ -117,7 +117,7 @@ describe('api: routes of services', () => {
     assert.match((await create(misplaced)).json.Warnings[0], /put it under deploy\.labels/);
   });
 
-  it('gives a host and path to one of two services that ask at once, and to the next when it is released', async () => {
+  it('when two services request the same host and path concurrently, only one gets the route until it releases the route', async () => {
     const names = ['one', 'two'];
     const answers = await Promise.all(names.map((name) => create(routed(name, 'A.example.com/api=80'))));
     const winner = answers.findIndex(({ status }) => status === 201);
@@ -137,7 +137,7 @@ describe('api: routes of services', () => {
     );
   });
 
-  it('lets one deploy move a route between services, but not give it to two', async () => {
+  it('one deploy can move a route between services, but can’t give the same route to two services', async () => {
     const of = (name: string, route?: string) => routed(`blog_${name}`, route, { stack: 'blog' });
     await succeeds(deploy('blog', [of('a', 'a.example.com=80'), of('b')]));
     await succeeds(deploy('blog', [of('b', 'a.example.com=80'), of('a')]));
@@ -148,7 +148,7 @@ describe('api: routes of services', () => {
     );
   });
 
-  it('keeps ports 80 and 443 for routes, unless a service had them first', async () => {
+  it('reserves ports 80 and 443 for routes, unless a service published them first', async () => {
     const proxy = (...ports: number[]) => ({
       ...routed('proxy', undefined),
       EndpointSpec: { Ports: ports.map((port) => ({ TargetPort: port, PublishedPort: port })) },
@@ -159,7 +159,7 @@ describe('api: routes of services', () => {
     await refused(update(proxy(80, 443)), /can't publish port 443, because the nodes serve routes on it/);
   });
 
-  it('leaves these ports to a task in host mode, on nodes that are excluded or that it had first', async () => {
+  it('a host-mode task may use ports 80 and 443 on nodes that are excluded from routes, or where the task ran first', async () => {
     const { store } = cluster.host;
     const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' }] };
     const proxy = (name: string, stack?: string) => ({
@@ -186,13 +186,13 @@ describe('api: routes of services', () => {
     );
   });
 
-  it('keeps the host names in a node’s report out of the node’s response', async () => {
+  it('the API’s response about a node omits the host names that the node reported', async () => {
     const RouteServer = { IsServing: true, Problems: [{ Message: '', Host: 'bank.example.com', Since: '' }] };
     cluster.host.apply([{ op: 'merge', kind: 'node', id: addServer().ID, fields: { RouteServer } }]);
     assert.doesNotMatch((await succeeds(api.get('/nodes'))).text, /bank\.example/);
   });
 
-  it('replaces tasks for the first route only, and keeps their port while they wait for an update', async () => {
+  it('only a service’s first route replaces its tasks, and tasks that wait for an update keep their old port', async () => {
     const { store } = cluster.host;
     const NodeID = addServer().ID;
     await succeeds(create(routed('web', undefined)));
@@ -204,7 +204,7 @@ describe('api: routes of services', () => {
     ];
     const task = testTask(cluster.host, ID, { NodeID, NetworksAttachments });
     cluster.host.apply([{ op: 'create', kind: 'task', object: task }]);
-    const ports = () => serviceStateOf(store, ID)?.endpoints?.[0]?.route_ports;
+    const ports = () => buildServiceState(store, ID)?.endpoints?.[0]?.route_ports;
     await succeeds(update(routed('web', 'a.example.com=81,b.example.com=81')));
     assert.deepEqual([plain, task].map(dirtyTest(store, cluster.service('web'))), [true, false]);
     assert.equal(ports(), undefined);
@@ -214,7 +214,7 @@ describe('api: routes of services', () => {
     assert.deepEqual(ports(), { 'a.example.com': 81 });
   });
 
-  it('says why secrets give no certificate, without their content', async () => {
+  it('explains why the given secrets are not a valid certificate, without showing their content', async () => {
     const locked = createPrivateKey(shop.key).export({
       type: 'pkcs8',
       format: 'pem',
@@ -238,13 +238,16 @@ describe('api: routes of services', () => {
     }
   });
 
-  it('protects the secrets of a certificate from removal and from wrong versions', async () => {
+  it('protects a certificate’s secrets from removal and from invalid new versions', async () => {
     const inBlog = (Name: string, text: string) => ({ Name, Labels: labelsOf('blog'), Data: base64(text) });
     const blog = routed('blog_web', 'a.example.com=80', { stack: 'blog', secrets: 'chain,key' });
     const deployWith = ({ chain, key }: PemFiles) =>
       deploy('blog', [blog], [inBlog('blog_chain', chain), inBlog('blog_key', key)]);
     await succeeds(deployWith(shop));
-    await refused(api.delete('/secrets/blog_key'), /has the certificate for the routes of service blog_web/);
+    await refused(
+      api.delete('/secrets/blog_key'),
+      /contains the certificate for the routes of service blog_web/,
+    );
     await refused(
       api.post('/secrets/blog_key/versions', { Data: base64(other.key) }),
       /belongs to another certificate/,
@@ -256,7 +259,7 @@ describe('api: routes of services', () => {
     await succeeds(api.delete('/stacks/blog'));
   });
 
-  it('needs a grant for the domain from a user who is limited to stacks', async () => {
+  it('a user who is limited to stacks needs a grant for a route’s domain', async () => {
     const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:shop.example.com'] });
     const own = (route: string) => routed('shop_api', route, { stack: 'shop' });
     await refused(
@@ -267,7 +270,7 @@ describe('api: routes of services', () => {
     await refused(update(own('example.com=80'), user), /--grant-add domain:example\.com$/);
   });
 
-  it('keeps such a user from the hosts and certificates of others', async () => {
+  it('a user who is limited to stacks can’t use the host names or certificates of other stacks', async () => {
     const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:example.com'] });
     const own = (route: string, secrets = '') => routed('shop_api', route, { stack: 'shop', secrets });
     await succeeds(create(routed('bank_site', 'bank.example.com=80', { stack: 'bank' })));
@@ -279,6 +282,6 @@ describe('api: routes of services', () => {
     await refused(create(own('a.example.com=80', 'tls'), user), /--grant-add secret:tls$/);
     const ownSecret = { Name: 'shop_tls', Labels: labelsOf('shop'), Data: base64(shop.chain + shop.key) };
     await succeeds(deploy('shop', [own('a.example.com=80', 'tls')], [ownSecret], user));
-    await refused(user.delete('/secrets/shop_tls'), /has the certificate/);
+    await refused(user.delete('/secrets/shop_tls'), /contains the certificate/);
   });
 });

@@ -1,11 +1,11 @@
-/** Certificates for host names, made by openssl as users make them. */
+/** Creates test certificates for host names with openssl, as users would. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 export interface PemFiles {
-  /** The leaf, and then its issuer. */
+  /** The leaf certificate, followed by its issuer. */
   readonly chain: string;
   readonly key: string;
 }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { portAddresses } from '../../../manager/scheduler/address-filter.ts';
+import { portAddresses } from '../../../manager/scheduler/network-filters.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
@@ -22,7 +22,7 @@ const withRules: NodeOver = {
   ],
 };
 
-describe('scheduler: a port in host mode with an address', () => {
+describe('scheduler: a task whose host-mode port is bound to one address', () => {
   const rows: [what: string, node: NodeOver, address: string, obstacle?: RegExp][] = [
     ['a stock engine', {}, '127.0.0.1', /only on 127\.0\.0\.1, and 1 node has Docker's own agent/],
     ['an agent of 0.2.0', agent('28.5.2', 'vxlan', 'privileges'), '127.0.0.1', /an older shoald/],
@@ -48,7 +48,7 @@ describe('scheduler: a port in host mode with an address', () => {
     });
   }
 
-  it('searches the nodes for an address once, and again when a node has changed', () => {
+  it('the nodes are searched for the address only once, and again when a node has changed', () => {
     const world = new World().node('n1', agent('28.5.2', 'proxy')).service('db', {
       Labels: { [portAddressesLabel]: '192.0.2.1:81:80' },
       EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 81, PublishMode: 'host' }] },

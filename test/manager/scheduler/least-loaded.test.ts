@@ -13,7 +13,7 @@ function run(world: World): void {
 }
 
 describe('scheduler: few tasks on many nodes', () => {
-  it('chooses the least loaded nodes without the service, and the first among equals', () => {
+  it('chooses the least loaded nodes that don’t run the service, and the first node in a tie', () => {
     const load = fc.integer({ min: 0, max: 3 });
     const nodes = fc.array(fc.record({ others: load, own: fc.boolean() }), { minLength: 16, maxLength: 40 });
     fc.assert(
@@ -42,7 +42,7 @@ describe('scheduler: few tasks on many nodes', () => {
     );
   });
 
-  it('places tasks that stop on isolation on nodes whose agents support it', () => {
+  it('places stop-on-isolation tasks only on nodes whose agents support that option', () => {
     const older = { Description: { Engine: { Labels: { [engineIdLabel]: 'e0' } } } };
     const Labels = { [engineIdLabel]: 'e1', [capabilitiesLabel]: 'stop-on-isolation' };
     const world = new World().node('stock').node('older', older);

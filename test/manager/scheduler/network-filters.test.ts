@@ -17,10 +17,10 @@ function run(world: World): void {
   world.apply(schedule(world.store, pending, NodeTable.build(world.store), now, newId));
 }
 
-/** A stock engine, which has Docker's overlay. */
+/** A node that is a stock Docker Engine, with Docker's overlay driver. */
 const stock: NodeOver = { Description: { Engine: { Plugins: [{ Type: 'Network', Name: 'overlay' }] } } };
 
-/** Shoal's agent on an engine without a data plane. */
+/** Returns the fields of a node that runs Shoal's agent without a data plane. */
 function ours(id: string, labels: Record<string, string> = {}): NodeOver {
   const Plugins = [{ Type: 'Network', Name: 'overlay' }];
   return { Description: { Engine: { Labels: { [engineIdLabel]: id, ...labels }, Plugins } } };
@@ -42,7 +42,7 @@ function places(world: World, service: string): string[] {
   return Object.values(world.placements(service)).map((place) => place ?? '');
 }
 
-/** d1, d2: stock engines; s1, s2: ours without a data plane; v1, v2, v3: ours with one. */
+/** Returns a cluster of stock engines (d1, d2) and Shoal agents without a data plane (s1, s2) and with one (v1 to v3). */
 function mixed(): World {
   return new World()
     .node('d1', stock)
@@ -56,7 +56,7 @@ function mixed(): World {
 }
 
 describe('scheduler: data planes', () => {
-  it('a new network uses the data plane with most nodes, and keeps it', () => {
+  it('a new network uses the data plane that the most nodes have, and does not switch later', () => {
     const world = mixed().service('web', on('app'));
     world.waiting('web', 6, attached('app'));
     run(world);
@@ -66,7 +66,7 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'db').sort(), ['v1', 'v2', 'v3']);
   });
 
-  it('a constraint decides which, and later tasks get the reason', () => {
+  it('a task’s constraint decides the network’s data plane, and later tasks that can’t use that data plane wait with a reason', () => {
     const on2 = on('app');
     const world = mixed().service('first', {
       TaskTemplate: { ...on2.TaskTemplate, Placement: { Constraints: ['node.hostname==d1'] } },
@@ -86,11 +86,11 @@ describe('scheduler: data planes', () => {
     run(world);
     const reason = world.task('far.1').Status.Err ?? '';
     const home = 'network app is on the overlay of Docker engines, which is not reachable from';
-    assert.ok(reason.includes(`${home} 2 nodes (an engine of its own)`), reason);
+    assert.ok(reason.includes(`${home} 2 nodes (local networks only)`), reason);
     assert.ok(reason.includes(`${home} 3 nodes (on the overlay of Shoal agents)`), reason);
   });
 
-  it('a port published in ingress mode needs a routing mesh, or the reason is reported', () => {
+  it('a task with an ingress port needs a node with a routing mesh, and otherwise waits with a reason', () => {
     const publish: SpecOver = { EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 8080 }] } };
     const world = new World().node('s1', ours('s1')).node('s2', ours('s2')).service('web', publish);
     world.waiting('web', 1, attached('ingress'));
@@ -121,7 +121,7 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'web'), ['d1', 'd1']);
   });
 
-  it('tasks of a service with routes run only where HAProxy can reach them, or the reason is reported', () => {
+  it('tasks of a service with routes run only where HAProxy can reach them, and otherwise wait with a reason', () => {
     const proxy = vxlan('p1', { [dataPlaneLabel]: 'proxy', [dataPlaneMissingLabel]: 'no vxlan' });
     const world = new World()
       .node('d1', stock)
@@ -133,12 +133,12 @@ describe('scheduler: data planes', () => {
     run(world);
     const reason = world.task('web.1').Status.Err ?? '';
     assert.match(reason, /has routes \(label shoal\.route\), and 1 node has no shoald/);
-    assert.match(reason, /and 1 node has no networks between hosts \(no vxlan\)/);
+    assert.match(reason, /and 1 node has no overlay networks \(no vxlan\)/);
     run(world.node('v1', vxlan('v1')));
     assert.deepEqual(places(world, 'web'), ['v1', 'v1']);
   });
 
-  it('nodes with a proxy run published services when no node has a mesh or with ingress=local; never UDP', () => {
+  it('nodes with a proxy run services with published ports when no node has a mesh or with ingress=local, but never for UDP ports', () => {
     const published = (PublishedPort: number) => [{ TargetPort: 80, PublishedPort }];
     const words = 'shoald runs with --data-plane proxy';
     const proxy = (id: string) => vxlan(id, { [dataPlaneLabel]: 'proxy', [dataPlaneMissingLabel]: words });
@@ -198,7 +198,7 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'web'), ['v1']);
   });
 
-  it('tasks that publish SCTP in ingress mode need stock engines, and in mode=host any engine', () => {
+  it('a task that publishes an SCTP port needs a stock Docker Engine in ingress mode, but runs on any engine in host mode', () => {
     const world = new World().node('v1', vxlan('v1')).network('ingress', 'overlay', { Ingress: true });
     const port = { TargetPort: 80, PublishedPort: 8080, Protocol: 'sctp' as const };
     world.service('web', { EndpointSpec: { Ports: [port] } }).waiting('web', 1, attached('ingress'));
@@ -227,7 +227,7 @@ describe('scheduler: data planes', () => {
     assert.match(reason, /network app is on the engine of node s\d, which is not reachable/);
   });
 
-  it('host ports and the engines’ own networks work on any node', () => {
+  it('host-mode ports and an engine’s predefined networks work on any node', () => {
     const Ports = [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' as const }];
     const world = new World().node('s1', ours('s1')).node('d1', stock).node('v1', vxlan('v1'));
     world.service('web', { EndpointSpec: { Ports }, ...on('host') }).waiting('web', 3);
@@ -235,7 +235,7 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'web').sort(), ['d1', 's1', 'v1']);
   });
 
-  it('an encrypted network is placed only where it is encrypted', () => {
+  it('tasks of an encrypted network are placed only on nodes that can encrypt it', () => {
     const options = { DriverConfiguration: { Name: 'overlay', Options: { encrypted: '' } } };
     const world = new World()
       .node('v1', vxlan('v1'))

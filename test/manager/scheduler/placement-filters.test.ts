@@ -1,4 +1,4 @@
-/** Requirements of tasks for a node's engine, and the resources that they get by name or number. */
+/** Tests what tasks require of a node's engine, and how tasks get named or counted generic resources. */
 import assert from 'node:assert/strict';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
@@ -22,7 +22,7 @@ function reason(world: World, over: SpecOver): string | undefined {
 }
 
 describe('scheduler: requirements for engines', () => {
-  it('drivers', () => {
+  it('places a task only on nodes that have the drivers that the task needs', () => {
     const plugins = (name: string) => ({
       Description: { Engine: { Plugins: [{ Type: 'Volume', Name: name }] } },
     });
@@ -40,7 +40,7 @@ describe('scheduler: requirements for engines', () => {
     assert.equal(reason(world, over('ceph')), 'no suitable node (missing volume driver "ceph" on 2 nodes)');
   });
 
-  it('an image that the cluster keeps, which only agents with that capability can pull', () => {
+  it('places a task whose image the cluster stores only on agents that can pull such images', () => {
     const world = new World().node('a');
     const Image = `shoal.internal/app:1@sha256:${'ab'.repeat(32)}`;
     assert.match(
@@ -52,7 +52,7 @@ describe('scheduler: requirements for engines', () => {
     assert.equal(world.task('web.1').NodeID, 'b');
   });
 
-  it('log drivers, which nodes that list none are assumed to have', () => {
+  it('checks a task’s log driver, and assumes that a node that lists no log drivers supports any driver', () => {
     const logs = (...names: string[]) => ({
       Description: { Engine: { Plugins: names.map((Name) => ({ Type: 'Log', Name })) } },
     });
@@ -84,7 +84,7 @@ describe('scheduler: generic resources', () => {
     },
   };
 
-  it('assigns instances by name and amounts by number', () => {
+  it('assigns named resources by name, and counted resources by amount', () => {
     const world = new World().node('h1', gpus);
     const ask = (Kind: string, Value: number) => ({ DiscreteResourceSpec: { Kind, Value } });
     world.service('train', {

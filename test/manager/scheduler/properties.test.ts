@@ -1,4 +1,4 @@
-/** Properties of every schedule, for any cluster. */
+/** Tests properties that every scheduling result must have, in any cluster. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { type NodeEntry, NodeTable } from '../../../manager/scheduler/node-table.ts';
@@ -69,7 +69,7 @@ function countBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string
   return counts;
 }
 
-/** The contents of a table in a comparable form. */
+/** Returns the contents of a node table in a form that tests can compare. */
 function contents(table: NodeTable) {
   const plain = (entry: NodeEntry) => ({
     ...entry,
@@ -82,7 +82,7 @@ function contents(table: NodeTable) {
 }
 
 describe('scheduler: properties', () => {
-  it('never exceeds capacity, uses host ports once per engine, respects the limit of replicas, and avoids drained nodes', () => {
+  it('placement never exceeds capacity or the per-node replica limit, never reuses a host port on an engine, and avoids drained nodes', () => {
     fc.assert(
       fc.property(shapes, (shape) => {
         const world = build(shape);
@@ -107,7 +107,7 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('a task waits with a reason or is placed without one, and scheduling again changes nothing', () => {
+  it('each task is either placed or waits with a reason, and scheduling again changes nothing', () => {
     fc.assert(
       fc.property(shapes, (shape) => {
         const world = build(shape);
@@ -125,7 +125,7 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('batches of any size have the same result', () => {
+  it('the result is the same for any batch size', () => {
     fc.assert(
       fc.property(shapes, fc.integer({ min: 1, max: 9 }), (shape, most) => {
         const [whole, pieces] = [build(shape), build(shape)];
@@ -153,7 +153,7 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('a task that was stopped between two batches is not placed by the next', () => {
+  it('a task that is stopped between two batches is not placed by the second batch', () => {
     const world = new World().node('h0').service('s');
     const [first, second] = world.waiting('s', 2);
     const pass = new SchedulingPass(world.store, [first!, second!], NodeTable.build(world.store), newId);
@@ -163,7 +163,7 @@ describe('scheduler: properties', () => {
     assert.ok(pass.isOver);
   });
 
-  it('on equal nodes the numbers of replicas differ by at most one', () => {
+  it('replica counts on identical nodes differ by at most one', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 8 }),
@@ -189,7 +189,7 @@ describe('scheduler: properties', () => {
     );
   });
 
-  it('the table after every event equals a new one', () => {
+  it('the incrementally updated node table equals a rebuilt table after every event', () => {
     const states: TaskState[] = ['running', 'failed', 'shutdown', 'rejected'];
     const step = fc.record({ what: fc.nat(7), which: fc.nat(30), state: fc.constantFrom(...states) });
     fc.assert(
@@ -221,7 +221,7 @@ describe('scheduler: properties', () => {
           else if (what === 7 && !node) world.node(id);
           else if (what === 6 && task) world.apply([{ op: 'remove', kind: 'task', id: task.ID }]);
         }
-        // Failures of removed tasks remain in the updated table; the new one can't have them.
+        // Failures of removed tasks remain in the updated table, but a rebuilt table can't know them.
         const withoutFailures = (from: NodeTable) =>
           contents(from).map((entry) => ({ ...entry, failures: [] }));
         assert.deepEqual(withoutFailures(table), withoutFailures(NodeTable.build(world.store)));

@@ -24,14 +24,14 @@ describe('rebalancing', () => {
     assert.equal(moves(world, 'web', 1).length, 1);
   });
 
-  it('counts all tasks when the service’s own are distributed evenly', () => {
+  it('balances the tasks of all services once the service’s own tasks are distributed evenly', () => {
     const world = new World().node('h1').service('web', replicas(1)).service('db', replicas(2));
     world.running('web', 'h1').running('db', 'h1').running('db', 'h1').node('h2');
     assert.deepEqual(moves(world), ['h1>h2']);
     assert.deepEqual(moves(world, 'db'), ['h1>h2']);
   });
 
-  it('balances preferences before nodes', () => {
+  it('balances across spread preferences before it balances across nodes', () => {
     const world = new World()
       .node('a1', { Spec: { Labels: { zone: 'a' } } })
       .node('a2', { Spec: { Labels: { zone: 'a' } } });
@@ -42,14 +42,14 @@ describe('rebalancing', () => {
     assert.equal(moves(world).filter((move) => move.endsWith('>b1')).length, 2);
   });
 
-  it('ignores nodes that can run none', () => {
+  it('ignores nodes that can’t run any of the tasks', () => {
     const world = new World().node('h1').service('web', replicas(4));
     for (let each = 0; each < 4; each += 1) world.running('web', 'h1');
     world.node('h2', { Spec: { Availability: 'pause' } }).node('h3', { Status: { State: 'down' } });
     assert.deepEqual(moves(world), []);
   });
 
-  it('runs automatically for services with the option, within the limit, step by step', () => {
+  it('runs automatically for services with shoal.rebalance, and moves no more tasks at a time than the label allows', () => {
     const world = new World().node('h1').service('web', replicas(6, { Labels: { 'shoal.rebalance': '2' } }));
     world.service('db', replicas(6));
     for (let each = 0; each < 6; each += 1) world.running('web', 'h1').running('db', 'h1');
@@ -62,7 +62,7 @@ describe('rebalancing', () => {
     assert.deepEqual(reconciler.reconcile(world.store, 'web', now, noIds).changes, []);
   });
 
-  it('decides the same with an updated table as with a new one', () => {
+  it('decides the same with an incrementally updated node table as with a rebuilt table', () => {
     const label = { Labels: { 'shoal.rebalance': '2' } };
     const world = new World().node('h1').node('h2').service('web', replicas(8, label));
     const following = rebalancer();
@@ -84,7 +84,7 @@ describe('rebalancing', () => {
     assert.equal(decided(), 2);
   });
 
-  it('ends for any distribution of tasks', () => {
+  it('terminates for any distribution of tasks', () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 6 }), { minLength: 2, maxLength: 6 }), (counts) => {
         const total = counts.reduce((sum, count) => sum + count, 0);

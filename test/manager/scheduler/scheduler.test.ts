@@ -39,7 +39,7 @@ function nodesOf(world: World, service: string): string[] {
 }
 
 describe('scheduler', () => {
-  it('assigns with a message, and spreads over nodes', () => {
+  it('assigns tasks with a status message, and spreads them over nodes', () => {
     const world = three().service('web');
     world.waiting('web', 3);
     run(world);
@@ -53,7 +53,7 @@ describe('scheduler', () => {
     });
   });
 
-  it("counts this service's tasks before all tasks", () => {
+  it('prefers the node with the fewest tasks of the service, and then the node with the fewest tasks overall', () => {
     const world = three().service('web').service('db');
     for (let i = 0; i < 4; i += 1) world.running('db', 'h1');
     world.running('db', 'h2').running('web', 'h2').running('web', 'h3');
@@ -65,7 +65,7 @@ describe('scheduler', () => {
     assert.equal(world.task('db.6').NodeID, 'h3');
   });
 
-  it('does not count stopping tasks as replicas, but their ports and memory', () => {
+  it('does not count stopping tasks as replicas, but counts their ports and memory', () => {
     const world = new World().node('h1').node('h2').service('web', publish(80));
     world.running('web', 'h1', { DesiredState: 'shutdown' });
     world.waiting('web', 2);
@@ -76,7 +76,7 @@ describe('scheduler', () => {
     ]);
   });
 
-  it('spreads over nested preferences', () => {
+  it('spreads tasks according to nested placement preferences', () => {
     const world = new World();
     const zones = ['east', 'east', 'east', 'west'];
     zones.forEach((zone, index) => {
@@ -121,7 +121,7 @@ describe('scheduler', () => {
     assert.equal(world.task('web.8').NodeID, 'h1');
   });
 
-  it('adds tasks to nested preferences where they are fewest, from the outside in', () => {
+  it('adds tasks to the branch of nested preferences with the fewest tasks, starting with the outermost preference', () => {
     const world = new World();
     const places = [
       ['h1', 'east', '1'],
@@ -137,11 +137,11 @@ describe('scheduler', () => {
     run(world);
     const counts = new Map<string, number>();
     for (const node of nodesOf(world, 'web')) counts.set(node, (counts.get(node) ?? 0) + 1);
-    // East had three and west one: first the zones are balanced, then the racks as far as the existing tasks allow.
+    // East had three tasks and west had one. The zones are balanced first, and then the racks as far as the existing tasks allow.
     assert.deepEqual(Object.fromEntries([...counts].sort()), { h1: 3, h2: 1, h3: 2, h4: 2 });
   });
 
-  it('frees the resources of ended tasks, and places waiting ones', () => {
+  it('frees the resources of ended tasks, and places waiting tasks', () => {
     const world = new World().node('h1', { Description: { Resources: { MemoryBytes: 1024 * mebibyte } } });
     world.service('web', reserve(800 * mebibyte));
     world.running('web', 'h1', { Status: { State: 'failed', Message: 'started' }, DesiredState: 'shutdown' });
@@ -156,7 +156,7 @@ describe('scheduler', () => {
     assert.equal(world.task('web.3').NodeID, 'h1');
   });
 
-  it('checks tasks of global services against their node only', () => {
+  it('checks a task of a global service only against the node that the task is meant for', () => {
     const world = three().service('agent', reserve(512 * mebibyte));
     world.apply([
       {
@@ -181,7 +181,7 @@ describe('scheduler', () => {
     assert.equal(world.task('agent.3').Status.Err, 'its node gone is not in the cluster any more');
   });
 
-  it('ignores tasks that are not to be scheduled', () => {
+  it('ignores tasks that don’t need scheduling', () => {
     const world = three()
       .network('n1')
       .service('web')
@@ -198,7 +198,7 @@ describe('scheduler', () => {
     assert.equal(world.task('net.2').Status.State, 'assigned');
   });
 
-  it('fills a node to the last byte', () => {
+  it('can reserve a node’s memory to the last byte', () => {
     const world = new World().node('h1', { Description: { Resources: { MemoryBytes: 4 * mebibyte } } });
     world.service('web', reserve(2 * mebibyte)).waiting('web', 3);
     run(world);
@@ -209,7 +209,7 @@ describe('scheduler', () => {
     ]);
   });
 
-  it('stores a reason once, and again only when it changes', () => {
+  it('stores a waiting task’s reason once, and again only when the reason changes', () => {
     const world = new World().node('h1', { Spec: { Availability: 'drain' } }).service('web');
     world.waiting('web', 2);
     assert.equal(run(world).length, 2);
@@ -224,7 +224,7 @@ describe('scheduler', () => {
   });
 });
 
-describe('scheduler: reasons', () => {
+describe('scheduler: explaining why a task waits', () => {
   it('a node whose engine does not respond gets no tasks', () => {
     const Engine = { EngineVersion: '', Labels: { [engineUnavailableLabel]: 'refused' }, Plugins: [] };
     const world = new World().node('h1', { Description: { Engine } }).service('web');
@@ -247,11 +247,11 @@ describe('scheduler: reasons', () => {
     return world.task('web.1').Status.Err;
   }
 
-  it('no node', () => {
+  it('says so when the cluster has no node', () => {
     assert.equal(reason(new World(), {}), 'no suitable node (the cluster has no nodes)');
   });
 
-  it('drained nodes and too little memory', () => {
+  it('names drained nodes and insufficient memory', () => {
     const world = new World().node('a', drained).node('b', drained).node('c', drained);
     world.node('d', big).node('e', big);
     assert.equal(
@@ -260,7 +260,7 @@ describe('scheduler: reasons', () => {
     );
   });
 
-  it('processors', () => {
+  it('names insufficient CPUs', () => {
     const world = new World().node('a', big).node('b');
     assert.equal(
       reason(world, { TaskTemplate: { Resources: { Reservations: { NanoCPUs: 8.5e9 } } } }),
@@ -268,7 +268,7 @@ describe('scheduler: reasons', () => {
     );
   });
 
-  it('constraints', () => {
+  it('names unmet constraints', () => {
     const world = three();
     assert.equal(
       reason(world, place({ Constraints: ['node.role==manager'] })),
@@ -280,18 +280,18 @@ describe('scheduler: reasons', () => {
     );
   });
 
-  it('an invalid constraint', () => {
+  it('names an invalid constraint', () => {
     assert.match(reason(three(), place({ Constraints: ['node=foo'] })) ?? '', /invalid placement constraint/);
   });
 
-  it('platforms', () => {
+  it('names an unsupported platform', () => {
     assert.equal(
       reason(three(), place({ Platforms: [{ OS: 'linux', Architecture: 'aarch64' }] })),
       'no suitable node (unsupported platform on 3 nodes: linux/arm64 requested, linux/amd64 available)',
     );
   });
 
-  it('replicas per node', () => {
+  it('names the per-node replica limit', () => {
     const world = new World()
       .node('a')
       .node('b')
@@ -305,7 +305,7 @@ describe('scheduler: reasons', () => {
     ]);
   });
 
-  it('host ports, which nodes on one engine share', () => {
+  it('names a host port that is in use, even when another node on the same engine uses the port', () => {
     const shared = { Description: { Engine: { Labels: { [engineIdLabel]: 'e1' } } } };
     const world = new World().node('a', shared).node('b', shared).node('c').service('web', publish(8080));
     world.waiting('web', 3);
@@ -317,7 +317,7 @@ describe('scheduler: reasons', () => {
     ]);
   });
 
-  it('networks on a single engine', () => {
+  it('names a network that is limited to a single engine', () => {
     const on = (engine: string) => ({ Description: { Engine: { Labels: { [engineIdLabel]: engine } } } });
     const world = new World().node('h1', on('e1')).node('h1b', on('e1')).node('h2', on('e2'));
     const joined: SpecOver = { TaskTemplate: { Networks: [{ Target: 'app_default' }] } };
@@ -338,11 +338,11 @@ describe('scheduler: reasons', () => {
     run(world);
     assert.match(
       world.task('db.1').Status.Err ?? '',
-      /; network app_default is on the engine of node h1, which is not reachable from node h2 \(an engine of its own\)\)$/,
+      /; network app_default is on the engine of node h1, which is not reachable from node h2 \(local networks only\)\)$/,
     );
   });
 
-  it('a network is placed on the engine on which most of its tasks fit', () => {
+  it('a single-engine network is placed on the engine where most of its tasks fit', () => {
     const size = (MemoryBytes: number) => ({ Description: { Resources: { MemoryBytes } } });
     const joined = (memory: number): SpecOver => ({
       TaskTemplate: { ...reserve(memory).TaskTemplate, Networks: [{ Target: 'app_default' }] },
@@ -371,7 +371,7 @@ describe('scheduler: reasons', () => {
     assert.deepEqual(placed(1, 1), ['no suitable node', 'no suitable node', 'no suitable node']);
   });
 
-  it('a network moves when the node of its tasks is lost or drained, but not when it is paused', () => {
+  it('a single-engine network moves when its tasks’ node is lost or drained, but not when that node is paused', () => {
     const joined: SpecOver = { TaskTemplate: { Networks: [{ Target: 'app_default' }] } };
     const attached = {
       NetworksAttachments: [{ NetworkID: 'app_default' as NetworkId, Addresses: ['10.0.0.2/24'] }],
@@ -391,7 +391,7 @@ describe('scheduler: reasons', () => {
     );
   });
 
-  it('the service with the fewest suitable nodes decides the engine of a network', () => {
+  it('the service with the fewest suitable nodes decides where a single-engine network is placed', () => {
     const world = three()
       .network('app_default')
       .service('web', {
@@ -414,7 +414,7 @@ describe('scheduler: reasons', () => {
 });
 
 describe('scheduler: as a reconciler', () => {
-  /** A scheduler that gets each commit; `keys`: those that each one woke. */
+  /** Returns a scheduler that receives each commit, and `keys`, the list of reconciler keys that the commits woke. */
   function following(world: World) {
     const scheduler = schedulerReconciler();
     const keys: string[][] = [];
@@ -441,7 +441,7 @@ describe('scheduler: as a reconciler', () => {
     assert.match(world.task('web.2').Status.Err ?? '', /host port 80/);
   });
 
-  it('follows the store’s events, and wakes only for relevant ones', () => {
+  it('follows the store’s events, and wakes only for relevant events', () => {
     const world = new World().node('h1').service('web', publish(80));
     const { scheduler, keys, reconcile } = following(world);
     world.waiting('web', 2);
@@ -464,7 +464,7 @@ describe('scheduler: as a reconciler', () => {
     assert.equal(scheduler.reconcile(world.store, 'pending', now, noIds).changes.length, 0);
   });
 
-  it('explains in batches to very many tasks why they wait', () => {
+  it('stores the reasons of very many waiting tasks in batches', () => {
     const world = new World().node('h1').service('web', publish(80)).running('web', 'h1');
     world.waiting('web', tasksAtATime + 500);
     const { scheduler } = following(world);
@@ -479,7 +479,7 @@ describe('scheduler: as a reconciler', () => {
     assert.ok(pending.every((task) => /host port 80/.test(task.Status.Err ?? '')));
   });
 
-  it('wakes for a task that is stopping, and again when it has stopped and its ports and memory are free', () => {
+  it('wakes when a task starts to stop, and again when the task has stopped and its ports and memory are free', () => {
     const world = new World().node('h1').service('web', publish(80)).running('web', 'h1');
     world.waiting('web');
     const { keys, reconcile } = following(world);

@@ -22,7 +22,7 @@ function nodesOf(world: World, service: string): string[] {
   return Object.values(world.placements(service)).map((place) => place ?? '');
 }
 
-describe('scheduler: a task that starts when the one that it replaces has stopped', () => {
+describe('scheduler: a replacement task that starts after the old task has stopped', () => {
   const next = (world: World, ...tasks: string[]): void => {
     for (const task of tasks) {
       const TakesOver = world.task(task).ID;
@@ -31,7 +31,7 @@ describe('scheduler: a task that starts when the one that it replaces has stoppe
     run(world);
   };
 
-  it('uses its resources and its port, which no other task gets', () => {
+  it('reuses the old task’s resources and port, and no other task can take them', () => {
     const spec = {
       ...reserve(700 * mebibyte),
       EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' as const }] },
@@ -46,7 +46,7 @@ describe('scheduler: a task that starts when the one that it replaces has stoppe
     assert.match(nodesOf(world, 'db')[0]!, /insufficient memory/);
   });
 
-  it('is scheduled with others of its revision when it can’t use the same resources', () => {
+  it('is scheduled like other tasks of its revision when it can’t reuse the old task’s resources', () => {
     const groupsOf = (spec: SpecOver): number => {
       const world = new World().node('h1').service('web', spec).running('web', 'h1').running('web', 'h1');
       for (const task of ['web.1', 'web.2'])
@@ -57,14 +57,14 @@ describe('scheduler: a task that starts when the one that it replaces has stoppe
     assert.deepEqual([groupsOf({}), groupsOf(reserve(mebibyte))], [1, 2]);
   });
 
-  it('is placed where the service has fewer tasks, without counting the replaced one', () => {
+  it('is placed on the node with the fewest tasks of the service, not counting the old task', () => {
     const world = new World().node('h1').node('h2').service('web');
     world.running('web', 'h1').running('web', 'h1');
     next(world, 'web.1');
     assert.deepEqual(nodesOf(world, 'web').slice(2), ['h2']);
   });
 
-  it('is counted in its place when it has started, also by an updated table', () => {
+  it('is counted instead of the old task once it has started, also in an incrementally updated node table', () => {
     const world = new World().node('h1').service('web').running('web', 'h1');
     const table = NodeTable.build(world.store);
     world.store.onCommit((commit) => {
@@ -80,7 +80,7 @@ describe('scheduler: a task that starts when the one that it replaces has stoppe
     world.apply([{ op: 'remove', kind: 'task', id }]);
     assert.equal(replicas(), 1);
   });
-  it('is said to wait for the other task of its slot when it is to start before that one stops', () => {
+  it('gets a reason that names the old task when the replacement must start before the old task stops', () => {
     const spec = {
       ...reserve(700 * mebibyte),
       EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' as const }] },
@@ -88,18 +88,18 @@ describe('scheduler: a task that starts when the one that it replaces has stoppe
     const node = { Description: { Resources: { MemoryBytes: 1024 * mebibyte } } };
     const world = new World().node('h1', node).service('web', spec).running('web', 'h1', { Slot: 1 });
     world.waiting('web', 1, { Slot: 1 });
-    // A further replica finds no node either, but stopping another replica is no way out.
+    // A second replica finds no node either, but its reason must not suggest stopping another replica.
     world.waiting('web', 1, { Slot: 2 });
     run(world);
     const [, next, further] = nodesOf(world, 'web');
-    assert.match(next!, /insufficient memory.*; the task that it replaces holds .*update order stop-first$/);
+    assert.match(next!, /insufficient memory.*; the old task holds .*update order stop-first$/);
     assert.match(further!, /insufficient memory[^;]*$/);
     const blocked = () => world.store.list('task').filter(isBlockedByReplaced);
     assert.deepEqual(
       blocked().map(({ Status }) => Status.Err),
       [next],
     );
-    // A leader of 0.2.0 wrote only the text.
+    // A 0.2.0 leader stored the reason only as text.
     const [
       {
         ID: id,

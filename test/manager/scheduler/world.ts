@@ -1,4 +1,4 @@
-/** A store with nodes, services and tasks to schedule on. */
+/** A store with nodes, services and tasks for the scheduler's tests. */
 import assert from 'node:assert/strict';
 import type { Change } from '../../../manager/model/change.ts';
 import { Store } from '../../../manager/store/store.ts';
@@ -13,12 +13,12 @@ export type SpecOver = NonNullable<Parameters<typeof makeSpec>[0]>;
 export type NodeOver = NonNullable<Parameters<typeof makeNode>[1]>;
 export type TaskOver = NonNullable<Parameters<typeof makeTask>[2]>;
 
-/** For functions that create no objects. */
+/** An id generator for functions that must not create objects. */
 export const noIds: NewId = () => {
   throw new Error('no identifier was to be made');
 };
 
-/** A service with its stored endpoint, as far as that follows from its spec. */
+/** Returns a service with the parts of its stored endpoint that can be derived from the spec. */
 export function servedService(id: string, spec: ServiceSpec): Service {
   const service = makeService(id, spec);
   return { ...service, Endpoint: endpointOf(service) };
@@ -37,7 +37,7 @@ export class World {
     return this;
   }
 
-  /** A service `id` with revision `${id}-1`, without tasks. */
+  /** Adds the service `id` with the revision `${id}-1` and no tasks. */
   service(id: string, over: SpecOver = {}): this {
     const spec: ServiceSpec = makeSpec({ Name: id, ...over });
     this.apply([
@@ -47,7 +47,7 @@ export class World {
     return this;
   }
 
-  /** `count` waiting tasks of a service, in slots from 1, in one entry. */
+  /** Creates `count` waiting tasks of a service in one log entry, with slot numbers starting at 1. */
   waiting(service: string, count = 1, over: TaskOver = {}): Task[] {
     const first = this.store.find('task', 'service', service).length + 1;
     const tasks = Array.from({ length: count }, (_, index) => {
@@ -64,7 +64,7 @@ export class World {
     return tasks;
   }
 
-  /** The task with an address of its own on each network that it is attached to. */
+  /** Returns the task with a unique address on each of its networks. */
   #addressed(task: Task): Task {
     if (!task.NetworksAttachments) return task;
     const NetworksAttachments = task.NetworksAttachments.map((one) => {
@@ -74,7 +74,7 @@ export class World {
     return { ...task, NetworksAttachments };
   }
 
-  /** A task of a service on a node. */
+  /** Adds a running task of `service` on `node`. */
   running(service: string, node: string, over: TaskOver = {}): this {
     this.waiting(service, 1, {
       Status: { State: 'running', Message: 'started' },
@@ -103,7 +103,7 @@ export class World {
     return task;
   }
 
-  /** The placement of a service's tasks: task → node, or the reason why it waits. */
+  /** Maps each task of a service to its node, or to the reason why it waits. */
   placements(service: string): Record<string, string | undefined> {
     const tasks = this.store.find('task', 'service', service);
     return Object.fromEntries(

@@ -1,4 +1,4 @@
-/** A stack, from its compose file to assigned tasks, through the leader's loop. */
+/** Tests a stack from its compose file to assigned tasks, through the leader's loop. */
 import assert from 'node:assert/strict';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import { ReconcileLoop } from '../../../manager/leader/reconcile-loop.ts';
@@ -12,7 +12,7 @@ import { type Id, type NewId, newId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { delay, silentLog } from '../../../proto/runtime/runtime.ts';
-import { compile, web } from '../../proto/compose/files.ts';
+import { compile, web } from '../../cli/compose/compiler/files.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeCluster, makeNode } from '../orchestrator/world/objects.ts';
@@ -104,7 +104,7 @@ describe('stack: from the compose file to running tasks', () => {
     assert.ok(cluster.proposals <= 6, `${cluster.proposals} proposals`);
   });
 
-  it('a failed task is replaced by one with another address, and no other task changes', async () => {
+  it('a failed task is replaced by a task with another address, and no other task changes', async () => {
     cluster = new Cluster(['h1', 'h2'], 'shared');
     cluster.deploy(web('deploy: {replicas: 2, restart_policy: {delay: 0s}}'));
     await cluster.rest();
@@ -122,13 +122,13 @@ describe('stack: from the compose file to running tasks', () => {
     assert.equal(next?.Status.State, 'assigned');
     assert.deepEqual(
       [failed, other, next].map((task) => task?.NetworksAttachments?.[0]?.Addresses[0]),
-      // The service has the first one, the two nodes those in between.
+      // The service has the first address, and the two nodes have the addresses that are missing from this list.
       ['10.57.0.3/24', '10.57.0.4/24', '10.57.0.7/24'],
     );
     assert.equal(cluster.store.get('task', other!.ID)?.Version.Index, other!.Version.Index);
   });
 
-  it('without a data plane the tasks of a network stay on one engine, and move together when it is lost', async () => {
+  it('without a data plane, the tasks of a network stay on one engine, and move together when that engine is lost', async () => {
     cluster = new Cluster(['h1', 'h2']);
     cluster.deploy(`${web('deploy: {replicas: 3}')}\n  db: {image: d}`);
     await cluster.rest();

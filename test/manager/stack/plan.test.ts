@@ -4,11 +4,10 @@ import { createServiceChanges } from '../../../manager/model/services/service-ch
 import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
 import { Store } from '../../../manager/store/store.ts';
-import type { StackObjectName } from '../../../proto/api/stacks.ts';
-import type { CompiledStack } from '../../../proto/compose/compose.ts';
+import type { CompiledStack, StackObjectName } from '../../../proto/api/stacks.ts';
 import { type Id, type NewId, newId } from '../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { compile, complaints, web } from '../../proto/compose/files.ts';
+import { compile, complaints, web } from '../../cli/compose/compiler/files.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 
@@ -57,7 +56,7 @@ function told(objects: readonly StackObjectName[]): string[] {
 }
 
 describe('stack: deploy', () => {
-  it('creates everything in one entry, names resolved to ids', () => {
+  it('creates all objects in one log entry, and resolves names to ids', () => {
     const cluster = new Cluster();
     const done = cluster.deploy(compile(full, files));
     assert.deepEqual(told(done.created), [
@@ -81,7 +80,7 @@ describe('stack: deploy', () => {
     assert.ok(stack.Source.includes('postgres') && !stack.Source.includes('secret one'));
   });
 
-  it('leaves a service alone whose mounts, hosts and capabilities have another order', () => {
+  it('does not update a service when only the order of its mounts, hosts and capabilities differs', () => {
     const cluster = new Cluster();
     const file = (mounts: string, hosts: string, capabilities: string) =>
       compile(web(`volumes: [${mounts}]`, `extra_hosts: [${hosts}]`, `cap_add: [${capabilities}]`));
@@ -90,7 +89,7 @@ describe('stack: deploy', () => {
     assert.ok(told(unchanged).includes('service app_web'));
   });
 
-  it('of the same files changes nothing', () => {
+  it('changes nothing when the files are the same', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     const again = cluster.deploy(compile(full, files), { prune: true });
@@ -98,7 +97,7 @@ describe('stack: deploy', () => {
     assert.equal(again.unchanged.length, 6);
   });
 
-  it('updates only what differs, with a new revision and the previous spec', () => {
+  it('updates only the services that differ, giving each a new revision and keeping its previous spec', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     const before = cluster.store.list('service')[0]!;
@@ -113,7 +112,7 @@ describe('stack: deploy', () => {
     assert.ok(stack!.Source.includes('replicas: 4') && stack!.History[0]!.Source.includes('replicas: 3'));
   });
 
-  it('keeps ten earlier sources', () => {
+  it('keeps the source files of ten earlier deploys', () => {
     const cluster = new Cluster();
     for (let replicas = 1; replicas <= 13; replicas += 1) {
       cluster.deploy(compile(web(`deploy: {replicas: ${replicas}}`)));
@@ -135,7 +134,7 @@ describe('stack: deploy', () => {
     assert.deepEqual(cluster.names('service'), ['app_web']);
   });
 
-  it('keeps the digest that an image was resolved to, and the count of forced updates', () => {
+  it('keeps a service’s resolved image digest and its ForceUpdate counter', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(web()));
     const service = cluster.store.list('service')[0]!;
@@ -151,7 +150,7 @@ describe('stack: deploy', () => {
     assert.deepEqual([after.ContainerSpec.Image, after.ForceUpdate], ['nginx:2', 2]);
   });
 
-  it('warns when no later update can start its new task first, because the old one holds the host port', () => {
+  it('warns when start-first updates can never work, because the old task holds the host port', () => {
     const warningsFor = (deploy: string) =>
       new Cluster().deploy(
         compile(
@@ -180,14 +179,14 @@ describe('stack: deploy', () => {
     );
   });
 
-  describe('changed data of a secret or config is a new version', () => {
+  describe('a new version of a secret or config with changed data', () => {
     const changed = full.replace('hello', 'bye');
     const motd = (cluster: Cluster, name = 'app_web') =>
       cluster.store.find('service', 'name', name)[0]!.Spec.TaskTemplate.ContainerSpec.Configs?.[0]?.ConfigID;
     const present = (cluster: Cluster, kind: 'secret' | 'config', name: string) =>
       cluster.store.find(kind, 'name', name)[0]!;
 
-    it('which the services that use it get in the same entry', () => {
+    it('is applied to the services that use it, in the same log entry', () => {
       const cluster = new Cluster();
       cluster.deploy(compile(full, files));
       const before = present(cluster, 'config', 'app_motd');
@@ -206,7 +205,7 @@ describe('stack: deploy', () => {
       assert.ok(!JSON.stringify(stack).includes('secret two'));
     });
 
-    it('which they get by a signal when configured, without an update', () => {
+    it('is delivered with a signal instead of a service update when the service is configured that way', () => {
       const signalled = (text: string) =>
         text.replace('{replicas: 3}', '{replicas: 3, labels: {shoal.rotate: "signal:SIGHUP"}}');
       const cluster = new Cluster();
@@ -224,7 +223,7 @@ describe('stack: deploy', () => {
       assert.notEqual(after.Private.RevisionID, service.Private.RevisionID);
     });
 
-    it('which a service with the label rotate=none does not get, with a warning', () => {
+    it('is not applied to a service with the label rotate=none, and causes a warning', () => {
       const kept = (text: string) =>
         text.replace('{replicas: 3}', '{replicas: 3, labels: {shoal.rotate: none}}');
       const cluster = new Cluster();
@@ -236,7 +235,7 @@ describe('stack: deploy', () => {
       assert.match(done.warnings.join(), /service app_web keeps the versions that it has/);
     });
 
-    it('which a service gets together with its other changes, in one update', () => {
+    it('is applied to a service in the same update as the service’s other changes', () => {
       const cluster = new Cluster();
       cluster.deploy(compile(full, files));
       cluster.deploy(compile(changed.replace('nginx', 'nginx:2'), files));
@@ -246,7 +245,7 @@ describe('stack: deploy', () => {
       assert.equal(cluster.store.get('revision', after.Private.RevisionID)?.Number, 2);
     });
 
-    it('which services outside of the stack get, too', () => {
+    it('is also applied to services outside the stack', () => {
       const cluster = new Cluster();
       cluster.deploy(compile(full, files));
       const guest = compile(
@@ -264,7 +263,7 @@ describe('stack: deploy', () => {
     });
   });
 
-  it('uses external objects and the engines’ own networks', () => {
+  it('can use external objects and an engine’s predefined networks', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     const guest = compile(
@@ -285,7 +284,7 @@ describe('stack: deploy', () => {
   });
 });
 
-describe('stack: conflicts are reported with their line, and nothing is changed', () => {
+describe('stack: a deploy with conflicts', () => {
   function refusals(
     compiled: CompiledStack,
     prepare?: (cluster: Cluster) => void,
@@ -296,7 +295,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
     return complaints(() => cluster.plan(compiled, over));
   }
 
-  it('ports that another service publishes', () => {
+  it('is refused when another service publishes one of its ports', () => {
     const Ports = [{ TargetPort: 80, PublishedPort: 8080 }];
     const other = makeSpec({ Name: 'other', EndpointSpec: { Ports } });
     const [message] = refusals(compile(web('ports: ["8080:80"]')), (cluster) =>
@@ -308,7 +307,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
     );
   });
 
-  it('external objects that do not exist', () => {
+  it('is refused when an external object does not exist', () => {
     const compiled = compile(
       [
         web('networks: [there]', 'secrets: [key]', 'configs: [motd]'),
@@ -326,7 +325,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
     ]);
   });
 
-  it('secrets and configs with another driver', () => {
+  it('is refused when a secret or config already exists with another driver', () => {
     const prepare = (cluster: Cluster) => void cluster.deploy(compile(full, files));
     const changed = compile(
       full.replace('{content: hello}', '{content: bye, template_driver: golang}'),
@@ -337,7 +336,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
     ]);
   });
 
-  it('names of other owners', () => {
+  it('is refused when a name is already used outside the stack', () => {
     const prepare = (cluster: Cluster) => {
       const theirs = compile(`${web('networks: [n]')}\nnetworks: {n: {name: shared}}`);
       const labels = { 'com.docker.stack.namespace': 'other' };
@@ -353,7 +352,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
     ]);
   });
 
-  it('overlapping subnets, changed modes, and errors of additional checks', () => {
+  it('is refused for overlapping subnets, a changed service mode, or a spec that fails an additional check', () => {
     const subnet = (range: string) => `${web()}\nnetworks: {default: {ipam: {config: [{subnet: ${range}}]}}}`;
     const prepare = (cluster: Cluster) => {
       cluster.deploy(
@@ -384,7 +383,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
 });
 
 describe('stack: removal', () => {
-  it('removes everything of the stack in one entry, and nothing else', () => {
+  it('removes all of the stack’s objects in one log entry, and nothing else', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     cluster.apply([
@@ -412,7 +411,7 @@ describe('stack: removal', () => {
     });
   });
 
-  it('finds stacks that a stock client deployed, by their labels', () => {
+  it('finds a stack that the docker CLI deployed by its labels', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     cluster.apply(
@@ -422,7 +421,7 @@ describe('stack: removal', () => {
     assert.deepEqual(cluster.names('service'), []);
   });
 
-  it('is refused while a service outside of the stack uses one of its objects', () => {
+  it('is refused while a service outside the stack uses one of the stack’s objects', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     const service = cluster.store.list('service')[0]!;
@@ -431,13 +430,13 @@ describe('stack: removal', () => {
     assert.throws(() => removeStack(cluster.store, 'app'), {
       code: 'in-use',
       message:
-        /^secret app_key is in use by guest, outside of stack app: remove or update that first\nconfig app_motd/,
+        /^secret app_key is in use by guest, outside of stack app: remove or update those services first\nconfig app_motd/,
     });
   });
 });
 
-describe('stack: a file that says the same again', () => {
-  it('changes nothing, however images and mounts are written', () => {
+describe('stack: redeploying an equivalent file', () => {
+  it('changes nothing when images and mounts are only spelled differently', () => {
     const cluster = new Cluster();
     const image = `nginx:latest@sha256:${'b'.repeat(64)}`;
     const asked = web('volumes: ["/srv/pg:/data"]');
@@ -452,7 +451,7 @@ describe('stack: a file that says the same again', () => {
     assert.equal(cluster.store.list('service')[0]!.Spec.TaskTemplate.ContainerSpec.Image, image);
   });
 
-  it('leaves a number of replicas that it does not have', () => {
+  it('keeps the current number of replicas when the file sets none', () => {
     const cluster = new Cluster();
     const replicas = () => cluster.store.list('service')[0]!.Spec.Mode.Replicated?.Replicas;
     cluster.deploy(compile(web()));

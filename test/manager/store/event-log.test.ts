@@ -1,4 +1,4 @@
-/** Swarm events in the store: the same on every manager, limited in number, and kept over a restart. */
+/** Tests that the store's Swarm events are the same on every manager, are limited in number, and survive a restart. */
 import assert from 'node:assert/strict';
 import { newMeta } from '../../../manager/model/change.ts';
 import { keptEvents } from '../../../manager/store/event-log.ts';
@@ -22,7 +22,7 @@ function storeWith(count: number): Store {
 }
 
 describe('store: the event log', () => {
-  it('are kept in order, up to a limit', () => {
+  it('keeps events in order, up to a limit', () => {
     for (const count of [3, keptEvents, keptEvents + 1, 2 * keptEvents + 5]) {
       const events = storeWith(count).recentEvents();
       assert.equal(events.length, Math.min(count, keptEvents));
@@ -31,7 +31,7 @@ describe('store: the event log', () => {
     }
   });
 
-  it('are part of the snapshot: a manager that starts from one reports the same', () => {
+  it('is part of the snapshot, so a manager that starts from a snapshot reports the same events', () => {
     const store = storeWith(7);
     const restored = new Store();
     restored.restore(7, store.snapshot());
@@ -47,7 +47,7 @@ describe('store: the event log', () => {
     });
   });
 
-  it('a refused entry has no events', () => {
+  it('has no events for a log entry that the store refused', () => {
     const store = storeWith(1);
     store.applyEntry(2, { now: 2, changes: [{ op: 'create', kind: 'config', object: config('c1') }] });
     assert.equal(store.recentEvents().length, 1);

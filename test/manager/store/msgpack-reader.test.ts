@@ -5,7 +5,7 @@ import { MsgpackReader } from '../../../manager/store/msgpack-reader.ts';
 
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
-/** Any value of an object, with lengths on both sides of each limit of the format. */
+/** Generates any value that an object may contain, with lengths on both sides of each size limit of the format. */
 const values = fc.letrec((tie) => ({
   value: fc.oneof(
     { maxDepth: 3 },
@@ -22,7 +22,7 @@ const values = fc.letrec((tie) => ({
 })).value;
 
 describe('manager/store/msgpack-reader', () => {
-  it('reads packed values one after the other', () => {
+  it('reads consecutive MessagePack values', () => {
     fc.assert(
       fc.property(fc.array(values, { minLength: 1, maxLength: 12 }), fc.nat(4), (list, atOnce) => {
         const reader = new MsgpackReader(

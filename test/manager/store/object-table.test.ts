@@ -8,12 +8,12 @@ import {
   Selection,
 } from '../../../manager/store/object-table.ts';
 
-/** More entries than a single table gets. */
+/** This many entries don't fit in a single table. */
 const many = 9_000;
 
 const idOf = (at: number): string => `id-${at}`;
 
-/** Adds encoded numbers from `from` on; `onRead` is called each time they are decoded. */
+/** Adds `count` encoded numbers, starting at `from`. Calls `onRead` each time the numbers are decoded. */
 function addLying(objects: ObjectTable<number>, from: number, count: number, onRead = () => {}): number {
   const numbers = Array.from({ length: count }, (_, at) => from + at);
   const batch = { ids: numbers.map(idOf), objects: numbers };
@@ -29,7 +29,7 @@ describe('manager/store/object-table', () => {
   const steps = fc.array(
     fc.record({
       op: fc.constantFrom('set', 'set', 'delete', 'look'),
-      // Old ones, the run that is open, and new ones.
+      // Picks old objects, objects in the page that is being filled, and new objects.
       at: fc.oneof(fc.nat(2_000), fc.integer({ min: many - 50, max: many + 1_500 })),
       value: fc.nat(),
     }),
@@ -39,9 +39,9 @@ describe('manager/store/object-table', () => {
   for (const [size, filled, lying] of [
     ['few', 0, 0],
     ['many', many, 0],
-    ['many, most of them still where they are read from,', many, many - 100],
+    ['many, mostly still encoded', many, many - 100],
   ] as const) {
-    it(`keeps ${size} as a map of Node’s does, and what was looked at stays as it was`, () => {
+    it(`behaves like a Map, and leaves earlier snapshots unchanged (objects: ${size})`, () => {
       fc.assert(
         fc.property(steps, (list) => {
           const [objects, expected] = [new ObjectTable<number>(), new Map<string, number>()];
@@ -95,7 +95,7 @@ describe('manager/store/object-table', () => {
     assert.throws(() => addLying(objects, 77, 2), /id-77 is there twice/);
   });
 
-  it('adds batches larger than a page', () => {
+  it('can add a batch of objects that is larger than a page', () => {
     const objects = new ObjectTable<number>();
     const first = addLying(objects, 0, 200, () => assert.fail('they do not lie'));
     assert.deepEqual(
@@ -105,7 +105,7 @@ describe('manager/store/object-table', () => {
     assert.equal(objects.get(idOf(150)), 150);
   });
 
-  it('keeps the encoded form of a page until one of its objects changes, decoded or not', () => {
+  it('keeps a page’s encoded form until one of its objects changes, whether or not the page has been decoded', () => {
     const objects = new ObjectTable<number>();
     addLying(objects, 0, 64);
     addLying(objects, 64, 64);
@@ -116,7 +116,7 @@ describe('manager/store/object-table', () => {
       before.map(({ encoded }) => encoded),
       [undefined, texts[1]],
     );
-    // Elsewhere from now on: what lies is read from there.
+    // The page gets a new encoded form. Objects that are not decoded yet are then read from the new form.
     for (const run of before) run.keepEncoded(Buffer.from('[77]'));
     assert.deepEqual(
       objects.snapshot().map(({ encoded }) => encoded),
@@ -134,7 +134,7 @@ describe('manager/store/object-table', () => {
     assert.equal(objects.size, 10);
   });
 
-  it('returns older objects first, in whatever order they were added', () => {
+  it('a selection returns objects in the order of their creation, in whatever order they were added to it', () => {
     const [objects, selection] = [new ObjectTable<number>(), new Selection()];
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const placeOf = (at: number) => objects.row(idOf(at))!;
@@ -147,7 +147,7 @@ describe('manager/store/object-table', () => {
     assert.equal(selection.isEmpty, true);
   });
 
-  it('finds all objects of a key, whatever was added and removed', () => {
+  it('an index finds all objects with a key after any additions and removals', () => {
     const objects = new ObjectTable<number>();
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const keys = ['a', 'b', 'c'];
@@ -174,7 +174,7 @@ describe('manager/store/object-table', () => {
     );
   });
 
-  it('keeps very many in order, in whatever order they are added and removed', () => {
+  it('keeps very many objects in order, in whatever order they are added and removed', () => {
     const [objects, selection] = [new ObjectTable<number>(), new Selection()];
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const mixed = Array.from({ length: many }, (_, at) => (at * 7_919) % many);
@@ -191,7 +191,7 @@ describe('manager/store/object-table', () => {
     assert.equal(selection.isEmpty, true);
   });
 
-  it('behaves the same with many and with few', () => {
+  it('behaves the same with many objects as with few', () => {
     const objects = new ObjectTable<number>();
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const steps = fc.array(

@@ -1,4 +1,4 @@
-/** The contents of a snapshot, regardless of its pieces: equal for equal stores, whose bytes may differ. */
+/** Reads a snapshot's contents, however it is split into pieces. Equal stores have equal contents, even if their bytes differ. */
 
 import { createHash } from 'node:crypto';
 import { Unpackr } from 'msgpackr';
@@ -10,7 +10,7 @@ import type { Store } from '../../../manager/store/store.ts';
 const unpackr = new Unpackr({ useRecords: false });
 
 export interface SnapshotContents {
-  /** In order of creation. */
+  /** The objects of each kind, in order of creation. */
   readonly objects: Readonly<Record<Kind, readonly AnyObject[]>>;
   readonly rest: SnapshotPart | undefined;
 }
@@ -23,18 +23,18 @@ export function contentsOf(snapshot: Uint8Array): SnapshotContents {
   return { objects: objects as Record<Kind, AnyObject[]>, rest: parts.at(-1) };
 }
 
-/** A digest that is equal for snapshots with equal contents, and quick to compute. */
+/** Returns a cheap digest that is the same for snapshots with equal contents. */
 export function digestOf(snapshot: Uint8Array): string {
   const hash = createHash('sha1');
   unpackr.unpackMultiple(snapshot, (value: unknown) => {
-    // A piece is a JSON array, wherever it was cut.
+    // Each piece is a JSON array. Dropping its brackets makes the digest independent of where the pieces were split.
     if (value instanceof Uint8Array) hash.update(value.subarray(1, -1)).update(',');
     else hash.update(JSON.stringify(value));
   });
   return hash.digest('hex');
 }
 
-/** A snapshot encoded from the objects in `store`, without stored encoded forms. */
+/** Encodes a snapshot from the objects in `store`, without using their cached encodings. */
 export function writtenAnew(store: Store): Uint8Array {
   const { rest } = contentsOf(store.snapshot());
   if (rest?.part !== 'rest' || !rest.claims) throw new Error('the snapshot has no end');

@@ -28,13 +28,13 @@ function storeOf(secrets: readonly Secret[]): Store {
 
 const many = Array.from({ length: 500 }, (_, at) => secret(`s${at}`));
 
-/** Every object, and the snapshot that is made of them. */
+/** Returns all objects of the store, and the store's snapshot. */
 function contents(store: Store): unknown {
   return [kinds.map((kind) => store.list(kind) as AnyObject[]), contentsOf(store.snapshot())];
 }
 
-describe('manager/store/snapshot-format', () => {
-  it('reads snapshots of 0.1.0, with and without events', () => {
+describe('manager/store: a snapshot', () => {
+  it('can be read in the format of release 0.1.0, with and without events', () => {
     const store = storeOf(many);
     const packr = new Packr({ useRecords: false, moreTypes: false });
     const tables = { node: store.list('node'), secret: store.list('secret'), task: [] };
@@ -52,7 +52,7 @@ describe('manager/store/snapshot-format', () => {
     }
   });
 
-  it('is the same for a store that was restored from one, also after a field was removed', () => {
+  it('is the same for a restored store as for the original, even after a field was removed', () => {
     const store = storeOf([]);
     const merge = (ManagerStatus: ClusterNode['ManagerStatus']): Entry => ({
       now,
@@ -87,7 +87,7 @@ describe('manager/store/snapshot-format', () => {
     );
   });
 
-  it('consists of pieces, and is refused without any of them', () => {
+  it('consists of pieces, and is refused when any piece is missing', () => {
     const pieces = [...storeOf(many).snapshotPieces()];
     assert.ok(pieces.length > 5);
     for (let at = 0; at < pieces.length; at += 1) {
@@ -100,20 +100,20 @@ describe('manager/store/snapshot-format', () => {
     }
   });
 
-  it('contains the state at its start, even if the objects being read change between two pieces', () => {
+  it('contains the state from when it began, even if objects change between two pieces', () => {
     const store = storeOf(Array.from({ length: 900 }, (_, at) => secret(`s${at}`)));
     const before = contents(store);
     const taken: Uint8Array[] = [];
     let changed = 0;
     for (const piece of store.snapshotPieces()) {
       taken.push(piece);
-      // Not before the first of them is read: from then on it would be a copy that is read.
+      // The changes start only after the first secret was read, because only then does the snapshot depend on its own copy.
       if (changed === 0 && !Buffer.from(piece).includes('"s10"')) continue;
       changed += 1;
       const secrets = store.list('secret');
       const [removed, updated] = [secrets.at(-3 * changed)!, secrets.at(-5 * changed)!];
       const Spec = { ...updated.Spec, Labels: { changed: String(changed) } };
-      // The one that comes first in the next piece, of those that are being read.
+      // Finds the secret that comes first in the next piece.
       const last = [
         ...Buffer.from(piece)
           .toString()
@@ -134,7 +134,7 @@ describe('manager/store/snapshot-format', () => {
     assert.deepEqual(contents(copy), before);
   });
 
-  it('is restored while it arrives, in either format, and completed only after its last byte', () => {
+  it('is restored incrementally in both formats, and the restore completes only after the last byte', () => {
     const store = storeOf([...many, secret('long', { text: 'x'.repeat(100_000) })]);
     const tables = { node: store.list('node'), secret: store.list('secret') };
     const packr = new Packr({ useRecords: false, moreTypes: false });
@@ -161,7 +161,7 @@ describe('manager/store/snapshot-format', () => {
     }
   });
 
-  it('copies unchanged pages from the previous one, and nothing else', () => {
+  it('reuses only unchanged pages of the previous snapshot', () => {
     const step = fc.record({
       op: fc.constantFrom('change', 'remove', 'create', 'keep', 'restore'),
       at: fc.nat(210),
@@ -198,7 +198,7 @@ describe('manager/store/snapshot-format', () => {
     );
   });
 
-  it('is encoded again only where something changed', () => {
+  it('is encoded again only in the parts that changed', () => {
     const store = storeOf(many);
     const first = store.snapshotPieces();
     const whole = Buffer.concat([...first]);
@@ -211,7 +211,7 @@ describe('manager/store/snapshot-format', () => {
     assert.equal(anew.filter(isSecrets).length, 1);
   });
 
-  it('is refused when it has an object twice', () => {
+  it('is refused when it contains an object twice', () => {
     const store = storeOf(many);
     const before = contents(store);
     const runs = [{ size: 2, encoded: undefined, values: () => [many[7]!, many[7]!], keepEncoded: () => {} }];
@@ -224,7 +224,7 @@ describe('manager/store/snapshot-format', () => {
     assert.deepEqual(contents(store), before);
   });
 
-  it('is the same after changes that left gaps between objects', () => {
+  it('restores the same objects when removals have left gaps in the tables', () => {
     const [store, other] = [storeOf(many), storeOf(many.slice(400))];
     const changes = many.slice(0, 400).map(({ ID }) => ({ op: 'remove', kind: 'secret', id: ID }) as const);
     store.applyEntry(1, { now, changes });

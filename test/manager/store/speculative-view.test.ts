@@ -43,7 +43,7 @@ const change: fc.Arbitrary<Change> = fc.oneof(
 );
 const entries = fc.array(fc.array(change, { minLength: 1, maxLength: 3 }), { maxLength: 15 });
 
-/** Everything that can be read, in no order. */
+/** Returns everything that can be read from the view, ignoring order. */
 function contents(view: SpeculativeView | Store): unknown {
   const ids = (objects: readonly AnyObject[]) => objects.map(({ ID }) => ID as string).sort();
   return kinds.map((kind) => {
@@ -61,7 +61,7 @@ function contents(view: SpeculativeView | Store): unknown {
 }
 
 describe('manager/store/speculative-view', () => {
-  it('shows what the store would be, including refusals and claims, and leaves it unchanged', () => {
+  it('predicts the store’s state after changes, including refusals and claims, without changing the store', () => {
     fc.assert(
       fc.property(entries, entries, (past, trial) => {
         const store = new Store();

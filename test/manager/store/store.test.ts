@@ -47,7 +47,7 @@ function indexesOf(kind: Kind): [string, (object: AnyObject) => readonly string[
   return Object.entries(tables[kind].indexes).map(([name, { keysOf }]) => [name, keysOf as never]);
 }
 
-/** Everything that can be read of a store: tables in order, and indexes. */
+/** Returns everything that can be read from a store: its tables in order, and its indexes. */
 function contents(store: Store): unknown {
   return kinds.map((kind) => {
     const list = store.list(kind) as AnyObject[];
@@ -66,7 +66,7 @@ function contents(store: Store): unknown {
   });
 }
 
-/** Compares every index with a look at every object. */
+/** Compares every index with a scan of all objects. */
 function checkIndexes(store: Store): void {
   const unordered = (objects: readonly AnyObject[]) => objects.map((object) => object.ID as string).sort();
   for (const kind of kinds) {
@@ -137,7 +137,7 @@ const change: fc.Arbitrary<Change> = fc.oneof(
 const entries = fc.array(fc.array(change, { minLength: 1, maxLength: 5 }), { maxLength: 40 });
 
 describe('manager/store', () => {
-  it('creates with the index and time of the entry', () => {
+  it('gives a new object the index and time of the log entry that creates it', () => {
     const store = new Store();
     create(store, 'secret', secret('a'));
     const stored = store.get('secret', 'a' as SecretId);
@@ -156,7 +156,7 @@ describe('manager/store', () => {
     assert.match(sameName.message, /^name conflicts with an existing object: secret one/);
   });
 
-  it('allows a released name in the same entry, and not twice in one entry', () => {
+  it('lets a log entry reuse a name that the same entry releases, but not use one name twice', () => {
     const store = new Store();
     create(store, 'secret', secret('a', 'one'));
     const swapped = apply(store, [
@@ -176,7 +176,7 @@ describe('manager/store', () => {
     assert.ok(!twice.ok && twice.code === 'already-exists');
   });
 
-  it('updates only the version that the writer has read', () => {
+  it('refuses an update when the object has changed since the writer read it', () => {
     const store = new Store();
     create(store, 'secret', secret('a'));
     assert.ok(apply(store, [{ op: 'update', kind: 'secret', object: secret('a', 'b', 1) }], now + 1_000).ok);
@@ -200,7 +200,7 @@ describe('manager/store', () => {
     assert.equal(store.index, 2);
   });
 
-  it('never moves a task backwards by a merge', () => {
+  it('never lets a merge move a task to an earlier state', () => {
     const status = (State: TaskState) => ({ Timestamp: '', State, Message: State });
     const store = new Store();
     create(store, 'task', makeTask('t', 's', { Status: { State: 'starting' } }));
@@ -214,7 +214,7 @@ describe('manager/store', () => {
     assert.ok(mayBecomeDesired('ready', 'running') && !mayBecomeDesired('remove', 'shutdown'));
   });
 
-  it('records when a task first ran, ended and was no longer desired', () => {
+  it('records when a task first ran, when it ended, and when it was told to stop', () => {
     const store = new Store();
     const report = (State: TaskState, at: number) =>
       merge(store, 't', { Status: { Timestamp: '', State, Message: '' } }, at);
@@ -229,7 +229,7 @@ describe('manager/store', () => {
     assert.deepEqual([RunningSince, EndedAt, RetiredAt], [now + 1, now + 3, now + 4]);
   });
 
-  it('records since when a node is down, until it returns', () => {
+  it('records the time at which a node went down, and clears that time when the node returns', () => {
     const store = new Store();
     const set = (State: 'down' | 'ready', at: number) =>
       apply(
@@ -247,7 +247,7 @@ describe('manager/store', () => {
     assert.equal(store.get('node', 'n' as NodeId)?.Private.DownSince, now + 4);
   });
 
-  it('refuses an entry completely: not even an order changes', () => {
+  it('leaves everything unchanged, including the order of objects, when it refuses a log entry', () => {
     const store = new Store();
     for (const one of ['a', 'b', 'c']) create(store, 'secret', secret(one));
     create(store, 'task', makeTask('t', 's', { Slot: 1, Status: { State: 'pending' } }));
@@ -289,7 +289,7 @@ describe('manager/store', () => {
     );
   });
 
-  it('is the same on every manager, by entries or by snapshot', () => {
+  it('is the same on every manager, whether built from entries or from a snapshot', () => {
     fc.assert(
       fc.property(entries, fc.nat(40), (list, at) => {
         const [one, other, late] = [new Store(), new Store(), new Store()];
@@ -363,7 +363,7 @@ describe('manager/store', () => {
     }
   });
 
-  it('reads long entries of mixed shapes back as they were written, in either form', () => {
+  it('decodes long log entries with mixed changes unchanged, whether its own encoder or plain MessagePack wrote them', () => {
     const plain = new Packr({ useRecords: false, moreTypes: false });
     const key = fc.string().filter((name) => name !== '__proto__');
     const labels = fc.dictionary(key, fc.string(), { maxKeys: 5, noNullPrototype: true });
@@ -481,7 +481,7 @@ describe('manager/store/watch-queue', () => {
     watch.close();
   });
 
-  it('ends for a reader that falls too far behind, and costs nothing from then on', async () => {
+  it('ends the watch of a reader that falls too far behind, and queues nothing for that reader afterwards', async () => {
     const store = new Store();
     const watch = store.watch(3);
     for (const one of ['a', 'b', 'c', 'd', 'e']) create(store, 'secret', secret(one));
@@ -493,7 +493,7 @@ describe('manager/store/watch-queue', () => {
     );
   });
 
-  it('stops when its reader leaves', async () => {
+  it('stops when its reader stops iterating', async () => {
     const store = new Store();
     const watch = store.watch(1);
     create(store, 'secret', secret('a'));

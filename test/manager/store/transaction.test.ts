@@ -1,4 +1,4 @@
-/** Entries that are refused, and changes without effect, the same on every manager. */
+/** Tests refused entries and changes without effect, which must have the same result on every manager. */
 import assert from 'node:assert/strict';
 import { type Change, encodeEntry } from '../../../manager/model/change.ts';
 import { Store } from '../../../manager/store/store.ts';
@@ -8,7 +8,7 @@ import { makeNode, makeService, makeSpec, makeTask } from '../orchestrator/world
 
 const now = Date.UTC(2026, 10, 22);
 
-describe('manager/store: an entry', () => {
+describe('manager/store: applying a log entry', () => {
   let store: Store;
   beforeEach(() => {
     store = new Store();
@@ -37,7 +37,7 @@ describe('manager/store: an entry', () => {
     assert.match(result.message, words);
   };
 
-  it('does not assign a task’s address to another one until it ends, in one entry or in several', () => {
+  it('a task’s address can’t be given to another task until the first task ends, whether in one entry or in several', () => {
     assert.deepEqual(apply(taskAt('t1', '10.0.0.5/24')), { ok: true });
     isTaken(apply(taskAt('t2', '10.0.0.5/24')), 'taken', /address 10\.0\.0\.5 of network net .* task/);
     isTaken(apply(taskAt('t3', '10.0.0.6/24'), taskAt('t4', '10.0.0.6/24')), 'taken', /10\.0\.0\.6/);
@@ -49,7 +49,7 @@ describe('manager/store: an entry', () => {
     isTaken(apply(taskAt('t5', '10.0.0.5/24')), 'taken', /address 10\.0\.0\.5/);
   });
 
-  it('takes no claim from its holder by an object that it creates and removes again', () => {
+  it('an address stays claimed when one entry creates and removes another task with the same address', () => {
     apply(taskAt('t1', '10.0.0.5/24'));
     const passing: Change = { op: 'remove', kind: 'task', id: 't2' as TaskId };
     assert.deepEqual(apply(taskAt('t2', '10.0.0.5/24'), passing), { ok: true });
@@ -61,7 +61,7 @@ describe('manager/store: an entry', () => {
     }
   });
 
-  it('does not assign it after a restart from a snapshot, either', () => {
+  it('a task’s address stays claimed after a restart from a snapshot', () => {
     apply(taskAt('t1', '10.0.0.5/24'));
     const other = new Store();
     other.restore(store.index, store.snapshot());
@@ -69,7 +69,7 @@ describe('manager/store: an entry', () => {
     isTaken(apply(taskAt('t2', '10.0.0.5/24')), 'taken', /address 10\.0\.0\.5/);
   });
 
-  it('is refused by name for a port that was asked for', () => {
+  it('an entry is refused when a requested port is in use, and the error names the service that has the port', () => {
     assert.deepEqual(apply(serviceOn('web', 8080)), { ok: true });
     isTaken(
       apply(serviceOn('api', 8080)),
@@ -79,7 +79,7 @@ describe('manager/store: an entry', () => {
     assert.deepEqual(apply(serviceOn('api', 8081)), { ok: true });
   });
 
-  it('changes an object on behalf of a task only while that serves', () => {
+  it('a change with the condition whileServes is applied only while the named task is serving', () => {
     const wanted = (change: Partial<Task>, node: 'ready' | 'down') => {
       store = new Store();
       apply({ op: 'create', kind: 'node', object: makeNode('n', { Status: { State: node } }) });

@@ -31,7 +31,7 @@ describe('usage: the leader’s collector', () => {
   const put = (id: string, Name: string, Labels: Record<string, string>) =>
     bed.commit({ op: 'create', kind: 'service', object: makeService(id, makeSpec({ Name, Labels })) });
 
-  it('tells agents what to measure, and again when that changes', () => {
+  it('tells agents what to measure, and tells them again when the list changes', () => {
     put('s1', 'plain', {});
     collector.watch(asId<NodeId>('node1'), sink);
     assert.deepEqual(sink.messages.at(-1)?.services, []);
@@ -55,7 +55,7 @@ describe('usage: the leader’s collector', () => {
     assert.deepEqual(late.messages.at(-1)?.services, []);
   });
 
-  it('sends nothing when one of several autoscaled services is updated', () => {
+  it('sends agents nothing when one of several autoscaled services is updated', () => {
     put('s1', 'one', scaled);
     put('s2', 'two', scaled);
     collector.watch(asId<NodeId>('node1'), sink);
@@ -63,7 +63,7 @@ describe('usage: the leader’s collector', () => {
     assert.equal(sink.messages.length, 1);
   });
 
-  it('keeps the newest sample of a task, from its own node only, until the task is removed', () => {
+  it('keeps a task’s newest sample until the task is removed, and accepts samples only from the task’s node', () => {
     bed.commit({ op: 'create', kind: 'task', object: makeTask('a', 'node1') });
     const own = collector.watch(asId<NodeId>('node1'), sink);
     const other = collector.watch(asId<NodeId>('node2'), new TestSink());
@@ -84,7 +84,7 @@ describe('usage: the leader’s collector', () => {
     assert.equal(collector.usageOf(asId<TaskId>('a')), undefined);
   });
 
-  it('adds up totals of assigned services only, and asks for them more often while they are read', () => {
+  it('counts a node’s totals only for services with tasks on that node, and requests totals more often while clients read them', () => {
     const task = makeTask('a', 'node1');
     bed.commit({ op: 'create', kind: 'task', object: task });
     const own = collector.watch(asId<NodeId>('node1'), sink);

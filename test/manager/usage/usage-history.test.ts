@@ -5,7 +5,7 @@ const minute = 60_000;
 const total = (id: string, amount: number) => ({ id, nano_cpus: amount, memory_bytes: 10 * amount });
 
 describe('usage: the history', () => {
-  it('adds up by service and by node, and keeps an hour', () => {
+  it('sums usage by service and by node, and keeps an hour of samples', () => {
     const history = new UsageHistory();
     for (let at = 0; at <= 90; at++) {
       history.report('n1', [total('web', at), total('db', 100)], at * minute, minute);

@@ -1,4 +1,4 @@
-/** Directories that Compose projects use in place: their records, their services, drains, warnings and access. */
+/** Tests directories that Compose projects use in place: their records, services, drains, warnings and access rules. */
 
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../manager/api/api-host.ts';
@@ -16,7 +16,7 @@ import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts'
 import { directoryName, hostPathLabel, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { NodeReport } from '../../../proto/volumes/host-paths.ts';
 import { waitFor } from '../../agent/wait.ts';
-import { runProgram } from '../../cli/clusters/daemon.ts';
+import { runShoal } from '../../cli/clusters/daemon.ts';
 import { labelsOf, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../api/host.ts';
@@ -30,7 +30,7 @@ const ofProject = { [stackLabel]: 'shop', [projectServiceLabel]: 'app' };
 const sticky = { 'shoal.volume.sticky': 'true' };
 const on = (node: string) => ({ Placement: { Constraints: [`node.id==${node}`] } });
 
-/** As `compose up` mounts a relative path. */
+/** Returns the mount that `compose up` creates for a relative path. */
 function inPlace(Source: string, device: string, file?: string): Mount {
   const Labels = { [hostPathLabel]: file ? `${device}/${file}` : device };
   const DriverConfig = { Name: 'local', Options: { type: 'none', o: 'rbind', device } };
@@ -50,9 +50,9 @@ const found = (world: VolumeWorld, Name = name) => world.has('n1', { Name, Path 
 const stays = (world: VolumeWorld, volume: string) =>
   reasonToStay(world.store, volumesMovedWith(world.store, world.volume(volume)!)) ?? '';
 
-describe('directories that are used in place', () => {
+describe('host directories that a Compose project mounts in place', () => {
   for (const [form, given] of Object.entries({ absolute: bind(Path), relative: inPlace(name, Path) }))
-    it(`records a running service's ${form} path without a restart, once all managers know directories`, () => {
+    it(`a running service's ${form} path is recorded without a restart, once all managers support directories`, () => {
       const world = found(worldWith([given], sticky, 2));
       const [task] = world.running('app');
       assert.equal(world.volume(name), undefined);
@@ -61,7 +61,7 @@ describe('directories that are used in place', () => {
       assert.deepEqual(world.running('app'), [task]);
     });
 
-  it('replaces the pin of a service with the record of its directory, and keeps the pin of a single file', () => {
+  it('a directory’s record replaces its service’s node pin, but a service that mounts a single file stays pinned', () => {
     const world = worldWith([bind(Path)], sticky, 2);
     world.add('cron', [bind('/srv/app.db')], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') });
     const names = () =>
@@ -75,7 +75,7 @@ describe('directories that are used in place', () => {
     assert.deepEqual([names(), world.nodes('app')], [[name, 'slot:cron.1'], ['n1']]);
   });
 
-  it('lets the service and its companions follow the directory, whichever node their specs name', () => {
+  it('a service and those that share its data run on the directory’s node, whichever node their specs name', () => {
     const world = worldWith([bind(Path), mount('shop_jobs')], {});
     world.add('worker', [mount('shop_jobs')], { Labels: ofProject, TaskTemplate: on('n1') });
     world.add('cron', [bind(Path)], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') }).run();
@@ -86,7 +86,7 @@ describe('directories that are used in place', () => {
     );
     const ids = () => world.running('app').map(({ ID }) => ID);
     const before = ids();
-    // A deploy, and its rollback.
+    // The loop simulates a deploy and its rollback.
     for (const node of ['n2', 'n1'])
       world
         .updateService('app', (spec) => ({ ...spec, TaskTemplate: { ...spec.TaskTemplate, ...on(node) } }))
@@ -94,7 +94,7 @@ describe('directories that are used in place', () => {
     assert.deepEqual(ids(), before);
   });
 
-  it('leaves the bind mounts of other services, and those that run anywhere, as they are', () => {
+  it('no directory is recorded for bind mounts of services outside a project, or of services with sticky=false', () => {
     assert.equal(found(worldWith([bind(Path)], { 'shoal.volume.sticky': 'false' })).volume(name), undefined);
     const world = new VolumeWorld(3).add('app', [bind(Path)], {
       Labels: labelsOf('shop'),
@@ -103,7 +103,7 @@ describe('directories that are used in place', () => {
     assert.equal(found(world.run()).volume(name), undefined);
   });
 
-  it('keeps the volumes that are mounted with a path out of a drain, with and without a record', () => {
+  it('a drain does not move a volume whose service also mounts a host path, whether or not that path is recorded', () => {
     const world = worldWith([bind(Path), mount('shop_db')], {})
       .add('other', [mount('own')], { TaskTemplate: on('n1') })
       .run();
@@ -112,7 +112,7 @@ describe('directories that are used in place', () => {
     assert.equal(stays(world, 'own'), '');
   });
 
-  it('refuses to move a directory away from a file of its service, or from a directory around it', () => {
+  it('a directory can’t be moved away from a file that the same service mounts, or from an enclosing directory', () => {
     const refusal = (world: VolumeWorld, node: string) =>
       refusalOfNewDirectories(world.store, [world.volume(name)!], node as NodeId) ?? '';
     const withFile = found(worldWith([bind(Path), bind('/srv/app.db')]));
@@ -135,7 +135,7 @@ describe('directories that are used in place', () => {
       return unsavedData(world.store, service!, now).map(({ Message }) => Message.replace(/, so it.*/, ''));
     }
 
-    it('save a directory unless it is excluded', () => {
+    it('a schedule backs up a directory unless the directory is excluded', () => {
       const world = found(worldWith([bind(Path)], daily));
       assert.deepEqual(
         [unsaved(world), backupServiceOf(world.store, world.volume(name)!)?.Spec.Name],
@@ -145,7 +145,7 @@ describe('directories that are used in place', () => {
       assert.deepEqual([unsaved(other), backupServiceOf(other.store, other.volume(name)!)], [[], undefined]);
     });
 
-    it('name each place that they leave out', () => {
+    it('each mount that a schedule does not back up is reported', () => {
       const nfs = mount('share', {
         VolumeOptions: { DriverConfig: { Name: 'local', Options: { type: 'nfs' } } },
       });
@@ -159,14 +159,14 @@ describe('directories that are used in place', () => {
       const world = worldWith(mounts, daily);
       const known = [
         '/srv/app.db is a single file',
-        'volume share has a driver or a network server',
+        'volume share uses a volume driver or a network server',
         'the volume at /cache has no name',
       ];
       assert.deepEqual(unsaved(world), known);
       assert.match(unsaved(world, world.now + 60_000)[3]!, /^\/srv\/log is a single file, or/);
     });
 
-    it('name a directory that an older manager or node keeps them from saving', () => {
+    it('a directory is reported when it can’t be backed up because a manager or node runs too old a release', () => {
       assert.match(
         unsaved(worldWith([bind(Path)], daily, 2)).join(),
         /a manager runs a release before 0.4.0/,
@@ -184,12 +184,12 @@ describe('directories that are used in place', () => {
     });
     afterEach(() => cluster.api.close());
 
-    it('names the shell command for the old copy of a directory, unless the directory is missing', async () => {
+    it('`volume ls` suggests the shell command that deletes a directory’s old copy, unless the current directory is missing', async () => {
       cluster.record(name, 'h1', 'shop');
       cluster.changeVolume(name, { Path: '/my shop/data' });
       cluster.report('h1', 'shop_old.at-00000001', { Path: '/my shop/data.old-20260131-093000' });
       const list = async () =>
-        (await runProgram('shoal', ['-H', `unix://${cluster.api.socketPath}`, 'volume', 'ls'])).stderr;
+        (await runShoal(['-H', `unix://${cluster.api.socketPath}`, 'volume', 'ls'])).stderr;
       assert.match(
         await list(),
         /old copy of a directory +rm -rf '\/my shop\/data.old-20260131-093000' # on node h1/,
@@ -203,7 +203,7 @@ describe('directories that are used in place', () => {
       );
     });
 
-    it('tells a deploy of a volume that was removed while another node was down', async () => {
+    it('a deploy is told that a volume was removed while another node was down', async () => {
       const asked = { Project: 'shop', Paths: [], Volumes: ['shop_db', 'shop_new'] };
       cluster.record('shop_db', 'h1', 'shop');
       cluster.markDown('h2');
@@ -217,7 +217,7 @@ describe('directories that are used in place', () => {
     });
   });
 
-  it('replaces the tasks that still have a missing directory when it is assigned again', () => {
+  it('tasks that still mount a missing directory are replaced when the directory is assigned again', () => {
     const world = found(worldWith([bind(Path)]));
     const evictions = () => evictionsFromMissing(world.store, name);
     const [before] = world.running('app');
@@ -229,7 +229,7 @@ describe('directories that are used in place', () => {
     assert.deepEqual(found(world).nodes('app'), ['n1']);
   });
 
-  it('drains a node without the pin of a removed project, and moves that pin only by force', async () => {
+  it('a drain does not move the pinned slot of a removed project, and moving that slot needs force', async () => {
     const cluster = await TransferCluster.start();
     try {
       const { world } = cluster;
@@ -251,7 +251,7 @@ describe('directories that are used in place', () => {
     }
   });
 
-  it('warns in a deploy of the places that a schedule leaves out, also of those that only the image declares', async () => {
+  it('a deploy warns about mounts that a backup schedule omits, including volumes that only the image declares', async () => {
     const stacks = await TwoStacks.start();
     const api = stacks.local;
     try {
@@ -266,7 +266,7 @@ describe('directories that are used in place', () => {
       const flags =
         '--backup @daily --backup-exclude /cache --mount src=db,dst=/db --mount type=bind,src=/srv/a,dst=/a';
       const create = `service create -d --no-resolve-image --name db ${flags} db:1`.split(' ');
-      const { stderr } = await runProgram('shoal', ['-H', `unix://${api.socketPath}`, ...create]);
+      const { stderr } = await runShoal(['-H', `unix://${api.socketPath}`, ...create]);
       assert.deepEqual(stderr.match(/(?<=backup schedule, but ).*?(?=, so it)/g), [
         '/srv/a is a bind mount that "shoal compose up" did not deploy',
         'the VOLUME /logs of its image has no name',
@@ -276,7 +276,7 @@ describe('directories that are used in place', () => {
     }
   });
 
-  it('needs the grant bind-mounts and the name of each directory', async () => {
+  it('a user needs the grant bind-mounts and must name each directory', async () => {
     const stacks = await TwoStacks.start();
     try {
       const cluster = new TestVolumes(stacks.local);

@@ -1,8 +1,8 @@
-/** Orchestrator, scheduler and the records of volumes together: where tasks with volumes run. */
+/** Tests where tasks with volumes run, using the orchestrator, the scheduler and the volume records together. */
 
 import assert from 'node:assert/strict';
 import { stackObjectChecks } from '../../../manager/api/validation/stack-object-checks.ts';
-import { reasonOf } from '../../../manager/model/task-reason.ts';
+import { explainTask } from '../../../manager/model/task-reason.ts';
 import { volumesWithProblems } from '../../../manager/model/volume-descriptions.ts';
 import { liveTasksOf } from '../../../manager/model/volumes/users.ts';
 import { planImport } from '../../../manager/stack/cluster-import.ts';
@@ -22,7 +22,7 @@ const ready = { Status: { State: 'ready' as const } };
 describe('manager/volumes/ownership', () => {
   let world: VolumeWorld;
 
-  /** A database on n1, which the scheduler would not choose again. */
+  /** Places a database on n1, and makes n1 a node that the scheduler would not choose again. */
   function database(over: Parameters<VolumeWorld['add']>[2] = {}): VolumeWorld {
     world.add('db', [mount('data')], over).run();
     assert.deepEqual(world.nodes('db'), ['n1']);
@@ -35,7 +35,7 @@ describe('manager/volumes/ownership', () => {
 
   afterEach('events have triggered every decision', () => assert.deepEqual(world.settle().unsettled(), []));
 
-  describe('a task returns to the node of its volume', () => {
+  describe('a task whose volume is on one node', () => {
     const events: Record<string, () => unknown> = {
       'an update': () => world.force('db'),
       'a crash': () => world.report(world.running('db')[0]!.ID, 'failed'),
@@ -57,7 +57,7 @@ describe('manager/volumes/ownership', () => {
           .setNode('n1', ready),
     };
     for (const [event, cause] of Object.entries(events)) {
-      it(`after ${event}`, () => {
+      it(`returns to that node after ${event}`, () => {
         const before = database().running('db')[0]!.ID;
         cause();
         world.runFor(20_000);
@@ -67,7 +67,7 @@ describe('manager/volumes/ownership', () => {
     }
   });
 
-  it('keeps the task of a node that is down, and says what ends the wait', () => {
+  it('does not replace a task whose volume is on a node that is down, and says how to end the wait', () => {
     const [task] = database().running('db');
     world.setNode('n1', down).runFor(3_600_000, 600_000);
     assert.deepEqual(
@@ -75,13 +75,13 @@ describe('manager/volumes/ownership', () => {
       [task!.ID],
     );
     const expected =
-      /volume data is on node n1, which is down.*"shoal volume inspect --pretty data" shows the ways/;
+      /volume data is on node n1, which is down.*"shoal volume inspect --pretty data" shows how to continue/;
     assert.match(world.wait('db'), expected);
-    assert.match(reasonOf(world.store, world.task(task!.ID), world.now), expected);
+    assert.match(explainTask(world.store, world.task(task!.ID), world.now), expected);
     assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
   });
 
-  it('keeps the record of a removed node, until its machine joins again', () => {
+  it('keeps a volume’s record after its node is removed, until the same machine joins again', () => {
     database().has('n1', world.marked('data')).run();
     const copy = world.marked('data');
     world.removeNode('n1').runFor(10_000);
@@ -90,7 +90,7 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual(world.has('n3', copy).run().nodes('db'), ['n3']);
   });
 
-  it('waits for the Swarm host of an imported volume, and starts when that host has joined', () => {
+  it('a task waits for the Docker Swarm host that has its imported volume, and starts when that host has joined', () => {
     const spec = makeSpec({ Name: 'db', TaskTemplate: { ContainerSpec: { Mounts: [mount('data')] } } });
     const tasks = [{ Service: 'db', Slot: 2, Hostname: 'n4' }];
     const { changes, summary } = planImport(
@@ -114,12 +114,12 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual(world.has('n4', { Name: 'data' }).run().nodes(ID), ['n4']);
   });
 
-  it('follows a newer generation, which a restored backup of the cluster does not know', () => {
+  it('runs a task on the node with a newer generation of its volume than a restored cluster backup recorded', () => {
     database().has('n2', world.marked('data', 1)).runFor(1_000);
     assert.deepEqual([world.nodes('db'), world.volume('data')?.Generation], [['n2'], 2]);
   });
 
-  it('names the commands for a drained or unsuitable owner', () => {
+  it('suggests commands when the volume’s node is drained or unsuitable', () => {
     database().force('db', on('n2')).runFor(1_000);
     assert.match(
       world.wait('db'),
@@ -134,7 +134,7 @@ describe('manager/volumes/ownership', () => {
     ['missing', [], /volume data is missing on node n1/],
     ['replaced', [{ Name: 'data' }], /volume data on node n1 is not the one that had the data/],
   ] as const) {
-    it(`waits for the user when the volume is ${damage}`, () => {
+    it(`a task waits for the user’s decision when its volume is ${damage}`, () => {
       database().has('n1', world.marked('data')).run().scale('db', 0).run();
       world
         .has('n1', ...copies)
@@ -155,7 +155,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.nodes('db'), ['n3']);
     });
 
-    it('waits for a choice when several nodes have it', () => {
+    it('makes the task wait for the user’s choice when several nodes have a copy', () => {
       world
         .has('n2', { Name: 'data' })
         .has('n3', { Name: 'data' })
@@ -168,7 +168,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
     });
 
-    it('stays with its slot until all managers are upgraded, and is then adopted without a restart', () => {
+    it('keeps its task on the same node until all managers are upgraded, and is then recorded without a restart', () => {
       world = new VolumeWorld(1);
       database().force('db').runFor(10_000).has('n2', { Name: 'data' });
       const running = world.running('db');
@@ -177,7 +177,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual([world.running('db'), world.volume('data')?.NodeID], [running, 'n1']);
     });
 
-    it('is recorded when the only node that has it is removed, and waits for that machine', () => {
+    it('is recorded when the only node that has it is removed, and its task then waits for that machine', () => {
       world
         .has('n1', { Name: 'data' })
         .removeNode('n1')
@@ -188,7 +188,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.run().nodes('db'), ['n3']);
     });
 
-    it('is a problem after the removal of its node only when a service mounts it', () => {
+    it('is listed as a problem after its node’s removal only when a service mounts the volume', () => {
       const names = () => volumesWithProblems(world.store).map(({ name }) => name);
       world.has('n1', { Name: 'data' }).removeNode('n1').run();
       assert.deepEqual(names(), []);
@@ -213,7 +213,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.removeNode('n1').store.list('volume'), []);
     });
 
-    it('lets its node be removed before all managers are upgraded', () => {
+    it('does not block the removal of its node before all managers are upgraded', () => {
       world = new VolumeWorld(1).has('n1', { Name: 'data' }).removeNode('n1');
       assert.equal(world.store.list('node').length, 2);
     });
@@ -222,7 +222,7 @@ describe('manager/volumes/ownership', () => {
       ['loses shoal.volume.sticky=false', sticky(false)],
       ['is scaled to one replica', replicas(2)],
     ] as const) {
-      it(`is not left by a task that is being assigned while its service ${what}`, () => {
+      it(`a task stays on its node when its service ${what} while the task is being assigned`, () => {
         world
           .has('n3', { Name: 'data' })
           .load('n3')
@@ -235,7 +235,7 @@ describe('manager/volumes/ownership', () => {
       });
     }
 
-    it('is not taken to be where a task has only read it', () => {
+    it('is not tied to a node where a task has only read it', () => {
       const on = (node: string) => ({
         TaskTemplate: { Placement: { Constraints: [`node.hostname==${node}`] } },
       });
@@ -249,7 +249,7 @@ describe('manager/volumes/ownership', () => {
       assert.match(world.wait('writer'), /volume up exists on nodes n1, n3/);
     });
 
-    it('keeps running tasks on their own copies until the user chooses one', () => {
+    it('running tasks keep using their own copies until the user chooses one copy', () => {
       world
         .add('web', [mount('up')], replicas(2))
         .run()
@@ -262,8 +262,8 @@ describe('manager/volumes/ownership', () => {
     });
   });
 
-  describe('records that are out of step with tasks and nodes', () => {
-    it('adopts the remaining slot after scaling down, while another slot is on a node that is down', () => {
+  describe('records that disagree with tasks and nodes', () => {
+    it('after scaling down, the remaining slot’s volume is recorded even while another slot’s node is down', () => {
       world.add('web', [mount('up')], replicas(2)).run();
       world
         .setNode('n2', { Status: { State: 'down' } })
@@ -272,13 +272,13 @@ describe('manager/volumes/ownership', () => {
       assert.equal(world.volume('up')?.NodeID, 'n1');
     });
 
-    it('keeps a deleted volume missing when the agent has created a new one for a task', () => {
+    it('a deleted volume is still reported as missing when the agent has created a new volume for a task', () => {
       world.add('web', [mount('up')]).run();
       world.has('n1', world.marked('up')).run().has('n1', world.marked('up', -1)).run();
       assert.equal(world.volume('up')?.Seen, 'marker');
     });
 
-    it('does not release a reservation that a user has assigned meanwhile', () => {
+    it('an unused record is not released when a user has assigned the volume concurrently', () => {
       world
         .add('web', [mount('up')])
         .settle()
@@ -295,7 +295,7 @@ describe('manager/volumes/ownership', () => {
       ['rejected', 'No such image'],
       ['failed', 'starting container failed: no such file'],
     ] as const) {
-      it(`claims nothing when it is ${state}`, () => {
+      it(`claims no volume when the task is ${state}`, () => {
         world
           .add('db', [mount('data')])
           .settle()
@@ -306,7 +306,7 @@ describe('manager/volumes/ownership', () => {
       });
     }
 
-    it('leaves no record when its service is removed', () => {
+    it('leaves no volume record when its service is removed', () => {
       world
         .add('db', [mount('data')])
         .settle()
@@ -316,7 +316,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.store.list('volume'), []);
     });
 
-    it('is not assumed when the node was lost after the order to start', () => {
+    it('counts as possibly started when its node is lost after the task was told to start', () => {
       world
         .add('db', [mount('data')])
         .settle()
@@ -331,7 +331,7 @@ describe('manager/volumes/ownership', () => {
   });
 
   describe('services that share a volume', () => {
-    it('run together, also several replicas and readers', () => {
+    it('run on the same node, even with several replicas or read-only mounts', () => {
       world
         .add('web', [mount('up', { ReadOnly: true })], replicas(2))
         .add('worker', [mount('up')])
@@ -339,7 +339,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual([...world.nodes('web'), ...world.nodes('worker')], ['n1', 'n1', 'n1']);
     });
 
-    it('run on a node that suits all of them, also through other volumes', () => {
+    it('run on a node that suits all of them, including services linked through other volumes', () => {
       world.add('a', [mount('x')]).add('b', [mount('y')]);
       world.add('c', [mount('x'), mount('y')], { TaskTemplate: on('n3') }).run();
       assert.deepEqual(
@@ -348,7 +348,7 @@ describe('manager/volumes/ownership', () => {
       );
     });
 
-    it('say how to bring volumes of different nodes together', () => {
+    it('a task whose volumes are on different nodes waits, and its status says how to bring the volumes together', () => {
       world
         .add('a', [mount('x')])
         .add('b', [mount('y')])
@@ -362,7 +362,7 @@ describe('manager/volumes/ownership', () => {
     });
   });
 
-  it('records a volume for the stack that its name belongs to, whoever mounts it first', () => {
+  it('records a volume for the stack that the volume’s name belongs to, whichever service mounts it first', () => {
     const inStack = (name: string) => ({ Labels: { [stackLabel]: name } });
     world
       .add('shop_web', [], inStack('shop'))
@@ -371,7 +371,7 @@ describe('manager/volumes/ownership', () => {
     assert.equal(world.volume('shop_db')?.Spec.Labels[stackLabel], 'shop');
   });
 
-  it('records a local volume with a quota', () => {
+  it('records a local volume that has a size quota', () => {
     const VolumeOptions = { DriverConfig: { Name: 'local', Options: { size: '10G' } } };
     assert.equal(
       world
@@ -382,7 +382,7 @@ describe('manager/volumes/ownership', () => {
     );
   });
 
-  it('keeps the owner when the service scales up', () => {
+  it('keeps a volume on its node when the service scales up', () => {
     assert.deepEqual(database().scale('db', 3).run().nodes('db'), ['n1', 'n1', 'n1']);
   });
 
@@ -401,7 +401,7 @@ describe('manager/volumes/ownership', () => {
     });
   }
 
-  it('gives further slots of a sticky service their own copies', () => {
+  it('gives each additional slot of a sticky service its own copy of the volume', () => {
     assert.deepEqual(database(sticky(true)).scale('db', 3).run().nodes('db'), ['n1', 'n2', 'n3']);
   });
 
@@ -430,7 +430,7 @@ describe('manager/volumes/ownership', () => {
     });
   }
 
-  it('frees a waiting task as soon as its service gets shoal.volume.sticky=false', () => {
+  it('schedules a waiting task as soon as its service gets shoal.volume.sticky=false', () => {
     database()
       .setNode('n1', { Spec: { Availability: 'drain' } })
       .runFor(20_000);
@@ -438,7 +438,7 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual([world.nodes('db'), world.volume('data')], [['n2'], undefined]);
   });
 
-  it('prefers the previous node for one replica with a writable bind mount', () => {
+  it('prefers the previous node for a single replica with a writable bind mount', () => {
     world
       .add('db', [mount('/srv', { Type: 'bind' })])
       .run()
@@ -446,7 +446,7 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual(world.force('db').runFor(10_000).nodes('db'), ['n1']);
   });
 
-  describe('one writer', () => {
+  describe('a volume with a single writer', () => {
     const startFirst = { UpdateConfig: { Order: 'start-first' as const, Parallelism: 1 } };
     const desired = () =>
       world
@@ -455,17 +455,17 @@ describe('manager/volumes/ownership', () => {
         .active('db')
         .map(({ DesiredState }) => DesiredState);
 
-    it('updates with stop-first although the service asks for start-first', () => {
+    it('its service is updated stop-first even when the spec asks for start-first', () => {
       database(startFirst);
       assert.deepEqual(desired(), ['running', 'ready']);
     });
 
-    it('starts first when the label allows the overlap', () => {
+    it('its service is updated start-first when a label allows two tasks to overlap', () => {
       database({ ...startFirst, Labels: { 'shoal.volume.overlap': 'true' } });
       assert.deepEqual(desired(), ['running', 'running']);
     });
 
-    it('waits for the task of a removed service', () => {
+    it('a new task waits until the task of a removed service has stopped', () => {
       const [old] = database().running('db');
       world
         .removeService('db')
@@ -479,7 +479,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.run().nodes('next'), ['n1']);
     });
 
-    it('stops a task once when two of its volumes are held together', () => {
+    it('a task is stopped only once when one operation holds two of the task’s volumes', () => {
       world.add('both', [mount('one'), mount('two')]).run();
       const Operation = {
         ID: 'o',
@@ -493,7 +493,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.run().nodes('both'), []);
     });
 
-    it('stops the users for an operation and starts them afterwards, whatever their restart policy', () => {
+    it('its tasks are stopped for an operation and started again afterwards, whatever their restart policy', () => {
       database({ TaskTemplate: { RestartPolicy: { Condition: 'none' } } });
       const set = (object: Volume) => world.apply([{ op: 'update', kind: 'volume', object }]);
       const Operation = {
@@ -506,6 +506,7 @@ describe('manager/volumes/ownership', () => {
       set({ ...world.volume('data')!, Operation });
       assert.deepEqual(liveTasksOf(world.run().store, world.volume('data')!), []);
       assert.equal(world.wait('db'), 'volume data is being moved');
+      assert.equal(world.active('db').at(-1)!.Status.AwaitedVolume, 'data');
       const { Operation: _, ...finished } = world.volume('data')!;
       set(finished);
       assert.deepEqual(world.run().nodes('db'), ['n1']);

@@ -21,7 +21,7 @@ describe('removal of a volume', () => {
     return cluster.api.close();
   });
 
-  /** Replaces the leader by one whose requests to nodes end with `answer`. */
+  /** Starts a new leader. The function `answer` supplies the result of each request that the leader sends to a node. */
   function lead(answer: (kind: string) => Promise<unknown>): void {
     leader?.stop();
     const { host } = cluster;
@@ -44,7 +44,7 @@ describe('removal of a volume', () => {
     };
   }
 
-  it('keeps the data when a service was deployed before the leader began', async () => {
+  it('keeps the data when a service was deployed before the leader began the removal', async () => {
     await cluster.create('db', ['data']);
     lead((kind) => assert.fail(`the node was asked to ${kind}`));
     assert.match(
@@ -54,7 +54,7 @@ describe('removal of a volume', () => {
     assert.equal(cluster.volume('data').Operation, undefined);
   });
 
-  it('is finished by the next leader once the data may be gone, although a service was deployed since', async () => {
+  it('is completed by the next leader if the data may already be deleted, even when a service was deployed meanwhile', async () => {
     await new Promise((asked) => lead(() => new Promise(asked)));
     await cluster.create('db', ['data']);
     lead(async () => ({ existed: false }));
@@ -62,7 +62,7 @@ describe('removal of a volume', () => {
     assert.equal(cluster.volume('data'), undefined);
   });
 
-  it("keeps the record and reports the node's reason when a container holds the volume", async () => {
+  it("keeps the record and reports the node's error when a container uses the volume", async () => {
     lead(() => Promise.reject(new ShoalError('in-use', 'container backup uses it')));
     assert.match((await removing).json.message, /not removed: on node h1: container backup uses it/);
     assert.equal(cluster.volume('data').Operation, undefined);

@@ -1,4 +1,4 @@
-/** Scheduler and records together: no task starts on the data of a volume that the user has removed. */
+/** Tests, with the scheduler and the records together, that no task starts on the data of a volume that the user has removed. */
 import assert from 'node:assert/strict';
 import { newRemovedVolume } from '../../../manager/model/volumes/records.ts';
 import type { NodeId, RemovedVolumeId } from '../../../proto/objects/ids.ts';
@@ -12,7 +12,7 @@ describe('copies of a removed volume', () => {
   let world: VolumeWorld;
   let marked: VolumeCopy;
 
-  /** As `shoal volume rm --force` while these nodes have a copy. */
+  /** Simulates `shoal volume rm --force` while these nodes have a copy. */
   function remove(...holders: string[]): void {
     const { ID } = world.volume('data')!;
     const nodes = holders.map((id) => world.store.get('node', id as NodeId)!);
@@ -30,7 +30,7 @@ describe('copies of a removed volume', () => {
     remove('n1', 'n2');
   });
 
-  it('starts a new service on a node without a copy, also when the copy has no marker', () => {
+  it('a new service starts on a node without a copy, even when the copy has no marker', () => {
     world
       .load('n3')
       .add('db', [mount('data')])
@@ -38,7 +38,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.nodes('db'), ['n3']);
   });
 
-  it('lets a task wait for the only suitable node until its copy is gone', () => {
+  it('a task waits until the copy is gone when the only suitable node has a copy', () => {
     world.add('db', [mount('data')], on('n1')).run();
     assert.match(
       world.wait('db'),
@@ -47,12 +47,12 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.has('n1').run().nodes('db'), ['n1']);
   });
 
-  it('uses a copy again after assign', () => {
+  it('a copy is used again after `volume assign` names its node', () => {
     world.add('db', [mount('data')], on('n2')).run();
     assert.deepEqual(world.assign('data', 'n2').run().nodes('db'), ['n2']);
   });
 
-  it('knows a copy by its marker on a machine that has joined since', () => {
+  it('a copy is recognized by its marker on a machine that joined after the removal', () => {
     world.has('n1').has('n2').run().has('n3', marked);
     world
       .load('n1')
@@ -62,7 +62,7 @@ describe('copies of a removed volume', () => {
     assert.match(world.nodes('db').join(), /^n[12]$/);
   });
 
-  /** The machine of n2 leaves the cluster, and joins as node n4. */
+  /** Makes the machine of n2 leave the cluster and join again as node n4. */
   function rejoin(...copies: VolumeCopy[]): VolumeWorld {
     const { Description } = world.store.get('node', 'n2' as NodeId)!;
     world.removeNode('n2').runFor(1_000);
@@ -73,7 +73,7 @@ describe('copies of a removed volume', () => {
       .run();
   }
 
-  it('knows a copy without a marker by the name of its machine, which has left and joined again', () => {
+  it('an unmarked copy is recognized by its machine’s name when the machine has left and joined again', () => {
     rejoin({ Name: 'data' })
       .add('db', [mount('data')], on('n2'))
       .run();
@@ -81,7 +81,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.assign('data', 'n4').run().nodes('db'), ['n4']);
   });
 
-  it('takes a volume for new data when a machine of that name had joined without the copy', () => {
+  it('a volume counts as new data when the machine had rejoined without the copy', () => {
     rejoin()
       .has('n4', { Name: 'data' })
       .load('n2')
@@ -90,7 +90,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.nodes('db'), ['n4']);
   });
 
-  it('waits for the first report of a node that has joined since', () => {
+  it('a task waits for the first volume report of a node that joined after the removal', () => {
     const { Description } = world.store.get('node', 'n1' as NodeId)!;
     const object = makeNode('n4', { Description: { ...Description, Hostname: 'n4' } });
     world.runFor(1_000).apply([{ op: 'create', kind: 'node', object }]);
@@ -99,7 +99,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.has('n4').run().nodes('db'), ['n4']);
   });
 
-  it('takes a volume for new data when its node had deleted the copy before', () => {
+  it('a volume counts as new data when its node had already deleted the old copy', () => {
     world.has('n2').run().has('n2', { Name: 'data' });
     assert.deepEqual(
       world
@@ -111,7 +111,7 @@ describe('copies of a removed volume', () => {
     );
   });
 
-  it('does not return to the copy that a service has used before, when it gets the mount back', () => {
+  it('a service that mounts the volume again does not get its old copy back', () => {
     world.add('db', [mount('data')]).run();
     world.has('n3', world.marked('data')).has('n1');
     const { ContainerSpec } = world.store.find('service', 'name', 'db')[0]!.Spec.TaskTemplate;
@@ -120,7 +120,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.force('db', { ContainerSpec }).runFor(20_000).nodes('db'), ['n1']);
   });
 
-  it('keeps a global service off the copies, but not a service with sticky=false', () => {
+  it('a global service does not start on nodes with a copy, unless it has sticky=false', () => {
     world.add('agent', [mount('data')], { Mode: { Global: {} } }).run();
     assert.deepEqual(world.nodes('agent'), ['n3']);
     world.add('cache', [mount('data')], { ...on('n1'), Labels: { 'shoal.volume.sticky': 'false' } }).run();

@@ -1,4 +1,4 @@
-/** The remedies for volumes. Their commands are run with the real client. */
+/** Tests the remedies for volumes by running their commands with the real client. */
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
@@ -24,7 +24,7 @@ import { TransferCluster } from './operations/transfer-cluster.ts';
 
 const minute = 60_000;
 
-describe('remedies for a volume', function () {
+describe('the advice for a volume’s problem', function () {
   this.timeout(60_000);
   let cluster: TestVolumes;
   let saved: Snapshot[];
@@ -36,7 +36,7 @@ describe('remedies for a volume', function () {
   const commands = (name?: string) => ways(name).flatMap(({ Command }) => Command ?? []);
   const run = (remedy: Remedy | undefined) => runRemedy(cluster.api.socketPath, remedy);
 
-  /** A backup now, and then a quarter of an hour passes. */
+  /** Records a backup, and then lets a quarter of an hour pass. */
   function backUp(id: string, mode: Snapshot['mode'] = 'pause'): void {
     cluster.host.clock.advance(minute);
     const time = new Date(cluster.host.clock.now()).toISOString();
@@ -83,12 +83,12 @@ describe('remedies for a volume', function () {
   });
   afterEach(() => cluster.api.close());
 
-  it('offers no restore without a backup, and chooses a node that meets the constraints', async () => {
+  it('offers no restore when there is no backup, and suggests a node that meets the constraints', async () => {
     await cluster.create('db', ['orders'], { Constraints: ['node.hostname!=h2'] });
     cluster.markDown('h1');
     assert.equal(problem()!.Advice[0]!.Host, 'h1');
     assert.deepEqual(ways(), [
-      { Text: 'to give up all its data and start empty', Command: 'shoal volume assign orders h3 --empty' },
+      { Text: 'to discard all its data and start empty', Command: 'shoal volume assign orders h3 --empty' },
     ]);
     await run(ways()[0]);
     assert.equal(problem(), undefined);
@@ -101,7 +101,7 @@ describe('remedies for a volume', function () {
     assert.match(ways()[0]!.Text, /^no node can run its services/);
   });
 
-  it('offers the backup with its age before an old copy, without changing the list as time passes', async () => {
+  it('offers the backup, with its age, before an old copy, and the advice does not change as time passes', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     cluster.report('h3', oldCopyName('orders', clock.now()));
@@ -118,12 +118,12 @@ describe('remedies for a volume', function () {
     clock.advance(10 * minute);
     assert.deepEqual(problem(), before);
 
-    // A node that returns after the backup sets data aside that is older than the backup.
+    // A node that returns after the backup renames its data to an old copy, but that data is older than the backup.
     cluster.report('h3', oldCopyName('orders', clock.now()));
     assert.equal((await startRestore(ways()[0])).Target, cluster.node('h2').ID);
   });
 
-  it('dates a copy by the failure of its node, and offers replaced data after the backup, the newest first', async () => {
+  it('dates a copy by the time at which its node failed, and lists the backup before replaced copies, newest copy first', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     const assign = (Node: string) =>
@@ -149,7 +149,7 @@ describe('remedies for a volume', function () {
     assert.equal(problem(), undefined);
   });
 
-  it('offers the copy of a move first, unless the backup is newer or the data was replaced since', async () => {
+  it('offers the old copy from a move before the backup, unless the backup is newer or the data was replaced since', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     backUp('aa11');
@@ -161,7 +161,7 @@ describe('remedies for a volume', function () {
     cluster.markDown('h1');
     const order = () => ways().flatMap(({ Text }) => /backup|old copy on h\d/.exec(Text) ?? []);
     assert.deepEqual([order(), ways()[0]!.DataFrom], [['old copy on h3', 'backup'], Until]);
-    // A manager of 0.3.0 does not note how it ends a generation.
+    // A 0.3.0 manager does not record why a generation ended.
     cluster.changeVolume('orders', { Generation: 3 });
     assert.deepEqual(order(), ['backup', 'old copy on h3']);
     cluster.changeVolume('orders', { Generation: 2 });
@@ -169,7 +169,7 @@ describe('remedies for a volume', function () {
     assert.deepEqual(order(), ['backup', 'old copy on h3']);
   });
 
-  it('shows the snapshots first when the last backup may be that of an empty volume', async () => {
+  it('suggests listing the snapshots first when the last backup may contain an empty volume', async () => {
     await cluster.create('db', ['orders']);
     backUp('aa11');
     await succeeds(cluster.api.post('/swarm/volumes/orders/assign', { Node: 'h2', Empty: true }));
@@ -179,7 +179,7 @@ describe('remedies for a volume', function () {
     assert.equal((await startRestore(ways()[0])).Snapshots[0]!.ID, 'bb22');
   });
 
-  it('restores the latest snapshot in a cluster that is younger than the last backup that it knows', async () => {
+  it('restores the latest snapshot when the cluster’s record of the last backup is outdated', async () => {
     await cluster.create('db', ['orders']);
     backUp('aa11');
     backUp('bb22');
@@ -189,7 +189,7 @@ describe('remedies for a volume', function () {
     assert.equal((await startRestore(ways()[1])).Snapshots[0]!.ID, 'bb22');
   });
 
-  it('offers no restore of a dump that nothing can load', async () => {
+  it('offers no restore of a dump that no service can load', async () => {
     await cluster.create('db', ['orders'], { Labels: { 'shoal.backup.dump': 'pg_dump' } });
     backUp('aa11', 'dump');
     cluster.markDown('h1');
@@ -197,7 +197,7 @@ describe('remedies for a volume', function () {
     assert.deepEqual(commands(), ['shoal volume assign orders h2 --empty']);
   });
 
-  it('restores a dump on a node that can load it', async () => {
+  it('restores a dump on a node that can load the dump', async () => {
     await cluster.create('db', ['orders'], {
       Labels: { 'shoal.backup.dump': 'pg_dump', 'shoal.backup.load': 'psql' },
     });
@@ -225,14 +225,14 @@ describe('remedies for a volume', function () {
       );
   });
 
-  it('first advises to bring a missing directory back, which loses no data', async () => {
+  it('first suggests bringing a missing directory back, because that loses no data', async () => {
     await cluster.create('db', ['orders']);
     cluster.report('h1', 'orders', 'none');
     cluster.changeVolume('orders', { Path: '/srv/orders' });
     assert.match(problem()!.Remedies[0]!, /bring \/srv\/orders back on h1/);
   });
 
-  it('offers another copy, and starts empty only on a node without one', async () => {
+  it('offers another copy, and offers starting with an empty volume only on a node without a copy', async () => {
     await cluster.create('db', ['orders']);
     cluster.report('h2', 'orders');
     cluster.removeNode('h1');
@@ -241,7 +241,7 @@ describe('remedies for a volume', function () {
     assert.equal(problem(), undefined);
   });
 
-  it('brings the volumes of one task to the same node', async () => {
+  it('brings all volumes of one task to the same node', async () => {
     cluster.record('wal', 'h1');
     await cluster.create('db', ['orders', 'wal']);
     cluster.markDown('h1');
@@ -250,7 +250,7 @@ describe('remedies for a volume', function () {
     assert.deepEqual([cluster.volume('orders').Hostname, cluster.volume('wal').Hostname], ['h2', 'h2']);
   });
 
-  it('names the directories that a restore or a move takes along', async () => {
+  it('names the directories that a restore or a move also affects', async () => {
     const directory = directoryName('shop', '/srv/files');
     cluster.record(directory, 'h1', 'shop');
     cluster.report('h1', directory, { ...copyOn(cluster.node('h1'), directory), Path: '/srv/files' });
@@ -277,7 +277,7 @@ describe('remedies for a volume', function () {
     );
   });
 
-  it('names the node in the constraint that ends a warning about mounts', async () => {
+  it('suggests a constraint with the node’s name to resolve a warning about mounts', async () => {
     await cluster.create('web', ['orders'], { Mode: { Replicated: { Replicas: 2 } } });
     const spec = mountingSpec('app', [{ Type: 'bind', Source: '/srv/app', Target: '/data' }]);
     const { ID } = (await succeeds(cluster.api.post('/services/create', spec))).json;
@@ -304,7 +304,7 @@ describe('remedies for a volume', function () {
     ],
   ];
   for (const [state, cause] of others) {
-    it(`ends the problem of a volume that ${state} with the first remedy`, async () => {
+    it(`running the first remedy resolves the problem of a volume that ${state}`, async () => {
       await cluster.create('db', ['orders']);
       cause();
       await run(problem()!.Advice[0]);
@@ -312,7 +312,7 @@ describe('remedies for a volume', function () {
     });
   }
 
-  it('ends the choice between copies, and the problem of an unused volume', async () => {
+  it('running the suggested commands resolves a choice between copies and the problem of an unused volume', async () => {
     await cluster.createAmbiguous('queue', 'jobs');
     await run(ways('jobs')[1]);
     cluster.markDown('h1');
@@ -335,7 +335,7 @@ describe('remedies that copy the data of a volume', function () {
   });
   after(() => cluster.close());
 
-  it('move it off a drained node, and go back to the old copy when the new node is lost', async () => {
+  it('the remedies move the data off a drained node, and return to the old copy when the new node is lost', async () => {
     const { world, source, target, socketPath } = cluster;
     world.setNode('n1', { Spec: { Availability: 'drain' } });
     const startMs = Date.now();
@@ -352,7 +352,7 @@ describe('remedies that copy the data of a volume', function () {
     });
     target.kill();
     world.removeNode('n2');
-    const back = remedy(/old copy on n1, which was in use until \S+, and give up/);
+    const back = remedy(/old copy on n1, which was in use until \S+, and discard/);
     const untilMs = Date.parse(back?.DataFrom ?? '');
     assert.ok(startMs < untilMs && untilMs < Date.now(), JSON.stringify(problems()));
     await runRemedy(socketPath, back);

@@ -1,4 +1,4 @@
-/** The leader's link to a node's volumes, with the agent's real side of the stream on a simulated engine. */
+/** Tests the leader's volume stream to a node, with the real agent side of the stream and a simulated engine. */
 import assert from 'node:assert/strict';
 import type { DispatcherClient, Received, StreamHandlers } from '../../../agent/dispatcher-client.ts';
 import type { VolumeHandlers } from '../../../agent/volumes/handler-types.ts';
@@ -67,8 +67,8 @@ async function linked(handlers: Partial<VolumeHandlers> = {}) {
   return { bed, clock, hosts, engine, volumes, stream, connect, orders, record, reported, until };
 }
 
-describe('volumes of nodes: inventories', () => {
-  it('writes no entry for a node without volumes, nor for an inventory that is stored already', async () => {
+describe('volumes of nodes: storing inventories', () => {
+  it('writes no log entry for a node without volumes, or for an inventory that is already stored', async () => {
     const { bed, clock, engine, connect, reported } = await linked();
     assert.deepEqual([bed.proposals.length, reported()], [0, undefined]);
     await engine.volumes.create('data', {});
@@ -81,7 +81,7 @@ describe('volumes of nodes: inventories', () => {
     assert.deepEqual(reported(), []);
   });
 
-  it('stores an empty first inventory once a volume was removed, because the scheduler waits for it', async () => {
+  it('stores a node’s first inventory even when it is empty once any volume was removed, because the scheduler waits for it', async () => {
     const { bed, clock, connect, reported } = await linked();
     bed.commit({ op: 'merge', kind: 'cluster', id: bed.store.cluster()!.ID, fields: { FeatureVersion: 3 } });
     bed.commit({
@@ -94,7 +94,7 @@ describe('volumes of nodes: inventories', () => {
     assert.deepEqual(reported(), []);
   });
 
-  it('writes a burst of changes in few entries, and the reports of many nodes too', async () => {
+  it('combines a burst of changes, and the reports of many nodes, into few log entries', async () => {
     const { bed, clock, hosts, engine, reported } = await linked();
     for (let at = 0; at < 200; at++) {
       await engine.volumes.create(`v${at}`, {});
@@ -111,7 +111,7 @@ describe('volumes of nodes: inventories', () => {
     assert.deepEqual([bed.proposals.length, bed.store.find('node', 'volume', 'logs').length], [2, 1_000]);
   });
 
-  it('keeps the marked volumes when there are too many to report', async () => {
+  it('keeps the volumes that have a marker when a node has too many volumes to report', async () => {
     const { clock, engine, volumes, reported } = await linked();
     for (let at = 0; at <= maxReportedVolumes; at++) await engine.volumes.create(`v${at}`, {});
     await engine.volumes.create('z', {});
@@ -120,7 +120,7 @@ describe('volumes of nodes: inventories', () => {
     assert.deepEqual([reported()?.length, reported()?.at(-1)?.Name], [maxReportedVolumes, 'z']);
   });
 
-  it('reports no state of a marker that may be undone', async () => {
+  it('does not report a marker change that may still be undone', async () => {
     const { clock, volumes, reported } = await linked();
     const unused = { ID, Generation: 0 };
     await volumes.showingMarker('data', unused, async () => {
@@ -151,7 +151,7 @@ describe('volumes of nodes: inventories', () => {
 });
 
 describe('volumes of nodes: requests', () => {
-  it('responds only when the changed inventory is stored', async () => {
+  it('a request completes only after the changed inventory is stored', async () => {
     const { bed, clock, hosts, engine, reported, until } = await linked();
     await engine.volumes.create('data', {});
     await clock.run(1_000);
@@ -165,7 +165,7 @@ describe('volumes of nodes: requests', () => {
     assert.deepEqual(await until(removal), [{ existed: true }, []]);
   });
 
-  it('removes the ended containers of tasks with a volume, and refuses for any other container', async () => {
+  it('a removal deletes the exited task containers that use the volume, and is refused when any other container uses it', async () => {
     const { hosts, engine, until } = await linked();
     const config = { HostConfig: { Mounts: [{ Type: 'volume', Source: 'data' }] } };
     const make = (name: string, labels = {}) => until(engine.create({ name, labels, image: 'db:1', config }));
@@ -180,7 +180,7 @@ describe('volumes of nodes: requests', () => {
     assert.deepEqual(engine.states(), []);
   });
 
-  it('asks the leader to try again while the engine removes a container of the volume', async () => {
+  it('the agent asks the leader to retry while the engine is removing a container that uses the volume', async () => {
     const { hosts, engine, until } = await linked();
     const config = { HostConfig: { Mounts: [{ Type: 'volume', Source: 'data' }] } };
     const labels = { 'com.docker.swarm.task.id': 't1' };
@@ -197,7 +197,7 @@ describe('volumes of nodes: requests', () => {
     ['the loss of the node', 'unavailable'],
     ['the end of the leader’s term', 'unavailable'],
   ] as const) {
-    it(`passes progress on, and aborts the handler after ${cause}`, async () => {
+    it(`progress is forwarded to the leader, and the handler is aborted after ${cause}`, async () => {
       let handlerSignal: AbortSignal | undefined;
       const { bed, clock, hosts, stream, until } = await linked({
         measure(_request, { signal, progress }) {
@@ -231,7 +231,7 @@ describe('volumes of nodes: requests', () => {
     });
   }
 
-  it('waits a moment for a node’s stream, and says when a node is too old or not connected', async () => {
+  it('a request waits briefly for the node’s stream, and fails when the node is too old or not connected', async () => {
     const { bed, clock, hosts, stream, connect, until } = await linked();
     const measure = (id = nodeId) => until(hosts.request(id, 'measure', { names: ['missing'] }));
     bed.commit({ op: 'create', kind: 'node', object: makeNode('old') });
@@ -246,6 +246,7 @@ describe('volumes of nodes: requests', () => {
     await assert.rejects(measure(), {
       code: 'unavailable',
       message: 'node h1 is not connected to the leader',
+      details: { node: nodeId },
     });
     clock.after(1_000, connect);
     assert.deepEqual(await measure(), { sizes: [] });
@@ -278,7 +279,7 @@ describe('volumes of nodes: markers of adopted volumes', () => {
     });
   }
 
-  it('asks a node that can’t mark only once', async () => {
+  it('does not ask a node again when the node can’t write markers', async () => {
     const { clock, engine, record, orders } = await linked();
     engine.volumes.areVisible = false;
     record();
@@ -289,7 +290,7 @@ describe('volumes of nodes: markers of adopted volumes', () => {
     assert.equal(orders.length, 1);
   });
 
-  it('marks a volume when the engine is back, and never lowers a generation', async () => {
+  it('marks a volume once the engine responds again, and never lowers a marker’s generation', async () => {
     const { clock, hosts, engine, record, reported, until } = await linked();
     await engine.volumes.create('data', {});
     await clock.run(1_000);

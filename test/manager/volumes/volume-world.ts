@@ -1,6 +1,6 @@
-/** The orchestrator's small cluster with the real scheduler, and nodes that report volumes. */
+/** Extends the orchestrator's test cluster with the real scheduler, and with nodes that report their volumes. */
 
-import { removal } from '../../../manager/api/routes/nodes.ts';
+import { removal } from '../../../manager/api/docker/nodes.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
@@ -31,7 +31,7 @@ export class VolumeWorld extends World {
     return this;
   }
 
-  /** What the scheduler would propose now. */
+  /** Returns the changes that the scheduler would propose at this point. */
   assignments(): Change[] {
     const pending = this.store.find('task', 'state', 'pending');
     return schedule(this.store, pending, NodeTable.build(this.store), this.now, this.newId as NewId);
@@ -65,19 +65,19 @@ export class VolumeWorld extends World {
     return this.add(`busy${this.#busy}`, [], { Mode: { Replicated: { Replicas: 5 } }, TaskTemplate }).run();
   }
 
-  /** The node's report of all its volumes. */
+  /** Sets the complete list of volumes that the node reports. */
   has(node: string, ...Volumes: VolumeCopy[]): this {
     this.apply([{ op: 'merge', kind: 'node', id: node as NodeId, fields: { Volumes } }]);
     return this;
   }
 
-  /** The copy that the owner of a volume reports. */
+  /** Returns the copy, with its marker, that the volume's owner would report. */
   marked(Name: string, generationsAhead = 0): VolumeCopy {
     const { ID, Generation } = this.volume(Name)!;
     return { Name, Marker: { ID, Generation: Generation + generationsAhead } };
   }
 
-  /** As `shoal volume assign`. */
+  /** Simulates `shoal volume assign`. */
   assign(name: string, nodeId: string): this {
     const [volume, node] = [this.volume(name), this.store.get('node', nodeId as NodeId)!];
     this.apply([
@@ -105,14 +105,14 @@ export class VolumeWorld extends World {
     return volumeNamed(this.store, name);
   }
 
-  /** The nodes of a service's running tasks, by slot. */
+  /** Returns the nodes of a service's running tasks, in the order of their slots. */
   nodes(service: string): (string | undefined)[] {
     return this.running(service)
       .sort((left, right) => (left.Slot ?? 0) - (right.Slot ?? 0))
       .map(({ NodeID }) => NodeID);
   }
 
-  /** The error of the service's newest task. */
+  /** Returns the error of the service's newest task. */
   wait(service: string): string {
     return this.active(service).at(-1)?.Status.Err ?? '';
   }

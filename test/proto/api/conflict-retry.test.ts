@@ -16,7 +16,7 @@ function failing(failures: readonly Error[]): () => Promise<number> {
 }
 
 describe('proto/api/conflict-retry', () => {
-  it('retries a conflict a limited number of times, and no other error', async () => {
+  it('retries a conflict a limited number of times, and does not retry other errors', async () => {
     assert.equal(await retryOnConflict(failing([stale, stale])), 3);
     await assert.rejects(retryOnConflict(failing(Array(10).fill(stale))), /out of sequence/);
     await assert.rejects(retryOnConflict(failing([new Error('no such image')])), /no such image/);

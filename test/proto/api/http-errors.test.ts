@@ -4,7 +4,7 @@ import {
   errorCodeHeader,
   errorOfResponse,
   errorResponse,
-  lacksRoute,
+  lacksHandler,
   swarmError,
 } from '../../../proto/api/http-errors.ts';
 import { type ErrorCode, errorTable, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -20,25 +20,25 @@ describe('proto/api/http-errors', () => {
     }
   });
 
-  it('has only Docker’s message in the body, with SwarmKit’s prefix once', () => {
+  it('puts only Docker’s message into the body, with a single SwarmKit prefix', () => {
     const { body } = errorResponse(asSwarmError(swarmError('not-found', 'gone')), 'internal');
     assert.deepEqual(JSON.parse(body), { message: 'rpc error: code = NotFound desc = gone' });
   });
 
-  it('tells a daemon without the route from a missing object', () => {
+  it('distinguishes an API path that the daemon lacks from a missing object', () => {
     for (const [status, code, message, expected] of [
       [404, undefined, 'page not found', true],
-      [404, null, 'Not Found', true],
-      // As 0.3.0 answers.
+      [404, null, 'no such volume', false],
+      // This is the response of Shoal 0.3.0.
       [404, 'not-found', 'page not found', true],
       [404, 'not-found', 'volume page not found', false],
       [404, 'of-a-later-release', 'volume page not found', false],
       [503, undefined, 'page not found', false],
     ] as const)
-      assert.equal(lacksRoute(errorOfResponse(status, code, message)), expected, `${status} ${code}`);
+      assert.equal(lacksHandler(errorOfResponse(status, code, message)), expected, `${status} ${code}`);
   });
 
-  it('recognizes a conflict from a daemon that sends no code, or an unknown one', () => {
+  it('recognizes a conflict from a daemon that sends no code or an unknown code', () => {
     const body = '{"message":"rpc error: code = Unknown desc = update out of sequence"}';
     for (const code of [undefined, null, 'of-a-later-release'])
       assert.equal(errorOfResponse(500, code, body).code, 'out-of-sequence');

@@ -5,7 +5,7 @@ const s3 = 's3:https://s3.example.com/bucket';
 const read = (text: string, target = '/mnt') => readBackupCredentials('secret b', Buffer.from(text), target);
 
 describe('the secret for backups', () => {
-  it('gives restic its variables, but not the key for the cluster’s own backups', () => {
+  it('provides restic’s variables, but withholds the key for the cluster’s own backups from restic', () => {
     const text =
       '# keys\nRESTIC_PASSWORD=a=b\r\nSHOAL_BACKUP_KEY=k\nAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=s/+\n';
     const environment = { RESTIC_PASSWORD: 'a=b', AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 's/+' };
@@ -27,10 +27,14 @@ describe('the secret for backups', () => {
     ['an empty value', 'RESTIC_PASSWORD=', /no value for RESTIC_PASSWORD/],
     ['quotes', 'RESTIC_PASSWORD="hunter2"', /quotes/],
     ['a variable twice', 'RESTIC_PASSWORD=a\nRESTIC_PASSWORD=hunter2', /twice/],
-    ['one value for both keys', 'RESTIC_PASSWORD=hunter2\nSHOAL_BACKUP_KEY=hunter2', /no other variable has/],
+    [
+      'one value for both keys',
+      'RESTIC_PASSWORD=hunter2\nSHOAL_BACKUP_KEY=hunter2',
+      /a value that no other variable has/,
+    ],
   ];
   for (const [what, text, message, target] of refused) {
-    it(`is refused with ${what}, without repeating its content`, () => {
+    it(`is refused with ${what}, without quoting its content`, () => {
       assert.throws(
         () => read(text, target),
         (error: Error) => message.test(error.message) && !error.message.includes('hunter2'),

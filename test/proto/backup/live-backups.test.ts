@@ -1,4 +1,4 @@
-/** Backups of a directory that a task changes meanwhile. */
+/** Tests backups of a directory that a task changes during the backup. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
@@ -17,23 +17,23 @@ describeReleases('a live backup', (current) => {
     const { root, data } = repository;
     writeFiles(data, 'photo', 300);
     fs.symlinkSync('file0', join(data, 'link'));
-    await repository.restic().open();
+    await repository.create();
     repository.keepRunning('while :; do i=$((i+1)); echo >upload$i.part; rm -f upload$((i-3)).part; done');
     const restored = await repository.restored(await repository.restic().backup(root, '_data', facts, false));
     assert.equal(fs.readdirSync(restored).filter((name) => name.startsWith('file')).length, 300);
     assert.equal(fs.readlinkSync(join(restored, 'link')), 'file0');
   });
 
-  it('gets no file from outside when a directory is replaced with a link while restic is in it', async () => {
+  it('includes no file from outside the volume when a directory is replaced with a link while restic reads it', async () => {
     const repository = current();
     const { root, data } = repository;
     const [inside, outside] = [join(data, 'uploads'), join(root, 'outside')];
     writeFiles(inside, 'public', 20);
     writeFiles(outside, 'private', 20);
-    // They come first, and keep both of restic's readers busy after it has listed the directory.
+    // These files sort first, and keep both of restic's readers busy after it has listed the directory.
     const large = ['a1', 'a2', 'a3', 'a4'].map((name) => join(inside, name));
     execFileSync('truncate', ['--size', '200M', ...large]);
-    await repository.restic().open();
+    await repository.create();
     const saved = repository.restic().backup(root, '_data', facts, false);
     await waitFor('restic to read the directory', 60_000, () => isOpen(large[0]!));
     fs.renameSync(inside, join(root, 'moved'));

@@ -1,4 +1,4 @@
-/** The adapter against the real restic: the installed release, and the one that `--all` gets from conda-forge. */
+/** Tests the adapter against the real restic: the installed release, and the release that `--all` gets from conda-forge. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,6 +10,7 @@ import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import type { SnapshotFacts } from '../../../proto/backup/snapshot-tags.ts';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
 import { waitFor } from '../../lab/lab.ts';
+import { prepareRepository } from './test-repository.ts';
 
 const password = 'correct-horse';
 const facts: SnapshotFacts = {
@@ -44,7 +45,7 @@ for (const [release, folder] of [
       RESTIC_REPOSITORY: resticWith().location,
     });
 
-    /** A node's directory with the entry `_data`. */
+    /** Creates a node's directory that contains the entry `_data`. */
     function nodeDirectory(name: string): string {
       fs.mkdirSync(join(root, name, '_data'), { recursive: true, mode: 0o750 });
       fs.writeFileSync(join(root, name, '_data/file'), name);
@@ -55,7 +56,7 @@ for (const [release, folder] of [
       if (!isInstalled('restic', folder)) return this.skip();
       if (folder) process.env.PATH = `${folder}:${path}`;
       root = fs.mkdtempSync(join(tmpdir(), 'shoal-restic-'));
-      fs.mkdirSync(join(root, 'target'));
+      prepareRepository(resticWith().location);
     });
 
     after(() => {
@@ -63,9 +64,14 @@ for (const [release, folder] of [
       if (root) fs.rmSync(root, { recursive: true, force: true });
     });
 
-    it('creates a missing repository, and lists a snapshot with its facts', async () => {
-      assert.equal(await resticWith().snapshots(), undefined);
-      assert.deepEqual(await resticWith().open(), []);
+    it('creates a missing repository', async () => {
+      const restic = resticWith(password, fs.mkdtempSync(join(root, 'empty-')));
+      assert.equal(await restic.snapshots(), undefined);
+      assert.deepEqual(await restic.open(), []);
+      assert.deepEqual(await restic.snapshots(), []);
+    });
+
+    it('lists a snapshot with its metadata', async () => {
       first = await resticWith().backup(nodeDirectory('h1'), '_data', facts, true);
       const [{ id, time, ...listed } = assert.fail()] = await resticWith().open();
       assert.ok(id.startsWith(first) && Math.abs(Date.parse(time) - Date.now()) < 120_000);
@@ -93,7 +99,7 @@ for (const [release, folder] of [
         });
     });
 
-    it('keeps the lock of a running restic, and removes it once that process was killed', async () => {
+    it('keeps the lock of a running restic process, and removes the lock once that process has been killed', async () => {
       await resticWith().backup(nodeDirectory('h2'), '_data', { ...facts, run: 'r2' }, true);
       const other = spawn('restic', ['--no-cache', 'backup', '--stdin', '--tag', 'by-hand'], {
         env: plainEnvironment(),
@@ -111,7 +117,7 @@ for (const [release, folder] of [
       await resticWith().applyRetention({ last: 5 }, facts);
     });
 
-    it('treats the snapshots of all nodes as one series, and leaves those of other clusters and series alone', async () => {
+    it('treats the snapshots of all nodes as one series, and ignores other clusters and series', async () => {
       await resticWith().backup(nodeDirectory('h3'), '_data', { ...facts, cluster: 'c2', run: 'r3' }, true);
       await resticWith().backup(nodeDirectory('h5'), '_data', { ...facts, series: 's2', run: 'r5' }, true);
       await resticWith().applyRetention({ last: 1 }, facts);
@@ -132,7 +138,7 @@ for (const [release, folder] of [
     });
 
     it('fails and leaves no snapshot when a file can not be read', async function () {
-      // A live backup makes a mount.
+      // A live backup creates a mount, which needs root.
       if (process.getuid?.() !== 0) return this.skip();
       const directory = nodeDirectory('h4');
       // Not even root can open a path that is longer than PATH_MAX.

@@ -1,4 +1,4 @@
-/** The adapter for restic with targets that are locked, read-only or hung. */
+/** Tests the restic adapter with targets that are locked, read-only or hung. */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { join } from 'node:path';
@@ -7,30 +7,33 @@ import { ResticProgram } from '../../../proto/backup/restic-program.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { describeReleases, facts, killPrune, type TestRepository } from './test-repository.ts';
 
-/** A clock on which timers of at least `fromMs` take `takesMs`. */
+/** Returns a clock that shortens every timer of at least `fromMs` to `takesMs`. */
 function hurried(fromMs: number, takesMs: number): Clock {
   return { ...realClock, after: (ms, action) => realClock.after(ms >= fromMs ? takesMs : ms, action) };
 }
 
 async function firstBackup(repository: TestRepository): Promise<string> {
   fs.writeFileSync(join(repository.data, 'file'), 'saved');
-  await repository.restic().open();
+  await repository.create();
   return repository.restic().backup(repository.root, '_data', facts, true);
 }
 
 describeReleases('a backup target', (current) => {
-  it('restores despite the lock of a killed prune, and removes that lock only when its host is lost', async () => {
+  it('restores despite the lock of a killed prune, and removes that lock only when the prune’s host is lost', async () => {
     const repository = current();
     const id = await firstBackup(repository);
     await killPrune(repository.location, repository.environment.RESTIC_PASSWORD!, 'h2');
     assert.equal(fs.readFileSync(join(await repository.restored(id), 'file'), 'utf8'), 'saved');
     const backUp = (lostHosts: string[]) =>
       repository.restic({ lostHosts }).backup(repository.root, '_data', facts, true);
-    await assert.rejects(backUp(['h3']), /db is already locked by a restic with PID \d+ on h2: try again/);
+    await assert.rejects(
+      backUp(['h3']),
+      /db is already locked by a restic process with PID \d+ on h2: try again/,
+    );
     assert.notEqual(await backUp(['h3', 'h2']), id);
   });
 
-  it('lists and restores when it is read-only', async () => {
+  it('lists and restores when the target is read-only', async () => {
     const repository = current();
     await firstBackup(repository);
     await repository.mountTarget('mount --bind -o ro "$0" "$0"');
@@ -38,11 +41,11 @@ describeReleases('a backup target', (current) => {
     assert.equal(fs.readFileSync(join(await repository.restored(id), 'file'), 'utf8'), 'saved');
   });
 
-  it('blocks no thread of this process when it hangs, and ends calls that make no progress', async () => {
+  it('blocks no thread of this process when the target hangs, and aborts calls that make no progress', async () => {
     const repository = current();
     await repository.hangTarget();
     const restic = repository.restic({ clock: hurried(45_000, 1_000) });
-    // Node has four threads for files.
+    // Five calls would exhaust Node's four threads for file I/O.
     const listings = Array.from({ length: 5 }, () => restic.snapshots());
     await Promise.all([
       ...listings.map((listing) => assert.rejects(listing, /did not answer within 45 s: check the share/)),
@@ -59,13 +62,13 @@ describe('a call of restic', () => {
   const access = { target: '/mnt/backups', environment: {} };
   const program = new ResticProgram({ access, repository: 'db', clock: hurried(600_000, 1_000) });
 
-  it('goes on for as long as it transfers data', async () => {
+  it('does not time out while it transfers data', async () => {
     const script =
       'const end = Date.now() + 3500; const zero = fs.openSync("/dev/zero"); setInterval(() => Date.now() > end ? process.exit() : fs.readSync(zero, Buffer.alloc(1e6)), 50)';
     assert.equal((await program.run([], { wrapper: [process.execPath, '-e', script] })).status, 0);
   });
 
-  it('fails with the cause instead of the stack trace of release 0.14', () => {
+  it('fails with the cause instead of restic 0.14’s stack trace', () => {
     const stderr = [
       'Save(<lock/1b3c>) returned error, retrying after 552.3ms: open /mnt/backups/db/locks/1b3c: read-only file system',
       'Save(<lock/1b3c>) returned error, retrying after 1.08s: open /mnt/backups/db/locks/1b3c: read-only file system',

@@ -23,6 +23,16 @@ export const facts: SnapshotFacts = {
 };
 const environment = { RESTIC_PASSWORD: 'correct-horse' };
 
+/**
+ * Creates an empty repository with the password `correct-horse`. `restic init` would choose a key derivation that takes half a
+ * second in every later call, so this uses the key in `prepared-repository` (scrypt with N=16, r=1 and p=1).
+ */
+export function prepareRepository(location: string): void {
+  fs.cpSync('test/proto/backup/prepared-repository', location, { recursive: true });
+  for (const folder of ['data/00', 'index', 'locks', 'snapshots'])
+    fs.mkdirSync(join(location, folder), { recursive: true });
+}
+
 /** Changes four bytes in each file of a repository's data that is larger than `bytes`. */
 export function damagePacks(location: string, bytes: number): void {
   const script = `printf abcd | dd of="$0" bs=1 seek=${Math.floor(bytes / 2)} conv=notrunc status=none`;
@@ -30,7 +40,7 @@ export function damagePacks(location: string, bytes: number): void {
   execFileSync('find', [...packs, '-exec', 'sh', '-c', script, '{}', ';']);
 }
 
-/** Kills a prune on the host `host` while it has its lock. A pipe in place of an index keeps it from ending. */
+/** Kills a prune on the host `host` while it holds its lock. A pipe in place of an index keeps the prune from finishing. */
 export async function killPrune(location: string, RESTIC_PASSWORD: string, host: string): Promise<void> {
   const pipe = join(location, 'index', 'f'.repeat(64));
   execFileSync('mkfifo', [pipe]);
@@ -62,7 +72,7 @@ export class TestRepository {
     return join(this.target, 'db');
   }
 
-  /** For restic without the adapter. */
+  /** The environment for running restic without the adapter. */
   get environment(): NodeJS.ProcessEnv {
     return { ...process.env, ...environment, RESTIC_REPOSITORY: this.location };
   }
@@ -76,6 +86,11 @@ export class TestRepository {
     });
   }
 
+  async create(): Promise<void> {
+    prepareRepository(this.location);
+    await this.restic().open();
+  }
+
   /** The directory with the restored data. */
   async restored(id: string): Promise<string> {
     const directory = fs.mkdtempSync(join(this.root, 'restored-'));
@@ -83,7 +98,7 @@ export class TestRepository {
     return join(directory, '_data');
   }
 
-  /** Replaces the target with what `script` mounts at $0. The mount has a namespace of its own, so no other test meets it. */
+  /** Replaces the target with what `script` mounts at $0. The mount is in its own namespace, so no other test sees it. */
   async mountTarget(script: string): Promise<void> {
     const holder = spawn('unshare', ['--mount', 'sh', '-ec', `${script}; echo; read _`, this.target]);
     this.#cleanups.push(() => holder.kill('SIGKILL'));
@@ -99,7 +114,7 @@ export class TestRepository {
     );
   }
 
-  /** Runs a shell script in the data until the test ends. */
+  /** Runs a shell script in the data directory until the test ends. */
   keepRunning(script: string): void {
     const child = spawn('sh', ['-c', script], { cwd: this.data, stdio: 'ignore', detached: true });
     this.#cleanups.push(() => process.kill(-child.pid!, 'SIGKILL') && once(child, 'exit'));
@@ -112,8 +127,8 @@ export class TestRepository {
 }
 
 /**
- * Declares the tests for the installed release, which is the oldest supported one on Debian 12, and with `--all` also for
- * the newest. Each test gets a repository of its own. The mounts need root.
+ * Declares the tests for the installed restic (on Debian 12 the oldest supported release), and with `--all` also for the newest.
+ * Each test gets its own repository. The mounts need root.
  */
 export function describeReleases(title: string, declare: (repository: () => TestRepository) => void): void {
   for (const folder of [undefined, ...(process.env.SHOAL_ALL_TESTS ? [condaPrograms] : [])]) {

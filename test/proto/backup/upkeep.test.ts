@@ -1,4 +1,4 @@
-/** Retention on a full target, checks and repairs. */
+/** Tests retention on a full target, and the checks and repairs of a repository. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -24,11 +24,11 @@ async function idsIn(repository: TestRepository): Promise<string[]> {
 }
 
 describeReleases('the upkeep of a repository', (current) => {
-  it('applies a lowered retention on a target without a free byte, and keeps the last good snapshot', async () => {
+  it('applies a lowered retention on a completely full target, and keeps the last good snapshot', async () => {
     const repository = current();
     await repository.mountTarget('mount -t tmpfs -o size=10m full "$0"');
     const restic = repository.restic();
-    await restic.open();
+    await repository.create();
     const ids = [];
     for (let count = 0; count < 3; count += 1) ids.push(await save(repository, 'file', 3e6));
     assert.throws(() => fs.writeFileSync(join(repository.target, 'other'), randomBytes(3e6)), /ENOSPC/);
@@ -38,15 +38,15 @@ describeReleases('the upkeep of a repository', (current) => {
       upload({ retention: { last: 3 } }),
       /no space left.*keep fewer snapshots with --backup-keep/,
     );
-    // The run of the newest snapshot has failed.
+    // The backup run that created the newest snapshot has failed.
     const id = await upload({ retention: { last: 1 }, lastGood: ids[1] });
     assert.deepEqual(await idsIn(repository), [ids[1], ids[2], id]);
   });
 
-  it('finds four changed bytes, removes no snapshot then, and repairs what the volume still has', async () => {
+  it('detects four corrupted bytes, stops removing snapshots, and repairs the data that still exists in the volume', async () => {
     const repository = current();
     const restic = repository.restic();
-    await restic.open();
+    await repository.create();
     const lost = await save(repository, 'draft', 200_000);
     fs.rmSync(join(repository.data, 'draft'));
     const healed = await save(repository, 'photo', 200_000);
@@ -78,13 +78,13 @@ describeReleases('the upkeep of a repository', (current) => {
     assert.deepEqual(photos[0], photos[1]);
   });
 
-  it('finds damage in a restore and in a check without a backup, although the repository is locked', async () => {
+  it('detects damage during a restore and during a standalone check, even when the repository is locked', async () => {
     const repository = current();
     const restic = repository.restic();
     assert.deepEqual(await checkWithoutBackup(restic, 0, 0), {
       error: `${repository.location} does not exist`,
     });
-    await restic.open();
+    await repository.create();
     const id = await save(repository, 'photo', 200_000);
     await killPrune(repository.location, repository.environment.RESTIC_PASSWORD!, 'elsewhere');
     assert.deepEqual(await checkWithoutBackup(restic, 0, 0), {});
@@ -99,10 +99,10 @@ describeReleases('the upkeep of a repository', (current) => {
     await assert.rejects(repository.restored('0'.repeat(8)), { code: 'failed-precondition' });
   });
 
-  it('repairs an index, and leaves incomplete snapshots of earlier data to the user', async () => {
+  it('repairs a damaged index, and tells the user how to forget earlier snapshots that are incomplete', async () => {
     const repository = current();
     const restic = repository.restic();
-    await restic.open();
+    await repository.create();
     const earlier = await save(repository, 'file', 200_000, 'before');
     execFileSync('find', [join(repository.location, 'data'), '-type', 'f', '-delete']);
     const [index = ''] = fs.readdirSync(join(repository.location, 'index'));
@@ -119,7 +119,7 @@ describeReleases('the upkeep of a repository', (current) => {
 });
 
 describe('scheduled checks', () => {
-  it('read a small repository at once, and a large one in at most 30 parts', () => {
+  it('read a small repository in one run, and a large repository in at most 30 parts', () => {
     const parts = (bytes: number) => [0, 1, 2, 3].map((count) => partOf(count, bytes)).join(' ');
     assert.deepEqual([0, 3e9, 1e12].map(parts), [
       '1/1 1/1 1/1 1/1',

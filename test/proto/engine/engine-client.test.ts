@@ -1,4 +1,4 @@
-/** Cases that a real engine can't be made to show; test/lab/docker/engine.test.ts has the others. */
+/** Tests cases that a real engine can't be made to produce. test/lab/docker/engine.test.ts has the other cases. */
 import assert from 'node:assert/strict';
 import { getEventListeners, once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
@@ -9,7 +9,7 @@ import { EngineClient } from '../../../proto/engine/engine-client.ts';
 describe('engine client', () => {
   let server: Server;
 
-  /** Starts an engine that calls `respond` when a request arrives; returns what connects to it. */
+  /** Starts a fake engine that calls `respond` for each request. Returns a function that connects to it. */
   async function serve(respond: (socket: Socket) => void): Promise<() => Promise<Socket>> {
     server = createServer((socket) => socket.once('data', () => respond(socket))).listen(0, '127.0.0.1');
     await once(server, 'listening');
@@ -39,7 +39,7 @@ describe('engine client', () => {
     await assert.rejects(client.get('/info'), { code: 'unavailable' });
   });
 
-  it('times out while the connection is still being opened, and closes the connection later', async () => {
+  it('times out while the connection is still being opened, and closes that connection once it opens', async () => {
     const open = await serve(() => {});
     let opened = (_socket: Socket): void => {};
     const connectEngine = () => new Promise<Socket>((resolve) => (opened = resolve));

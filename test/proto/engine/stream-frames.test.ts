@@ -3,7 +3,7 @@ import { PassThrough, Writable } from 'node:stream';
 import fc from 'fast-check';
 import { demultiplex } from '../../../proto/engine/stream-frames.ts';
 
-/** Stores its input, and accepts no more until it is released. */
+/** A stream that stores its input, and accepts no more until it is released. */
 class Slow extends Writable {
   readonly taken: Buffer[] = [];
   #let: (() => void) | undefined;
@@ -17,7 +17,7 @@ class Slow extends Writable {
     this.#let = done;
   }
 
-  /** Whether there was something to release. */
+  /** Completes the pending write. Returns whether a write was pending. */
   go(): boolean {
     const done = this.#let;
     this.#let = undefined;
@@ -41,7 +41,7 @@ function frame(stream: number, text: string): Buffer {
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 describe("Docker's frames", () => {
-  it('are demultiplexed however the chunks are cut', async () => {
+  it('are demultiplexed however the input is split into chunks', async () => {
     const frames = fc.array(fc.tuple(fc.constantFrom(1, 2, 3), fc.string({ maxLength: 40 })), {
       maxLength: 8,
     });
@@ -73,7 +73,7 @@ describe("Docker's frames", () => {
     );
   });
 
-  it('are delayed by a slow reader', async () => {
+  it('respect the backpressure of a slow reader', async () => {
     const [stdout, stderr] = [new Slow(), new Slow()];
     const splitter = new PassThrough();
     void demultiplex(splitter, stdout, stderr);
@@ -87,7 +87,7 @@ describe("Docker's frames", () => {
     assert.equal(stdout.text, 'onetwo');
   });
 
-  it('continue when a reader is gone', async () => {
+  it('are still consumed when one output’s reader has gone away', async () => {
     const [stdout, stderr] = [new Slow(), new Slow()];
     const splitter = new PassThrough();
     void demultiplex(splitter, stdout, stderr);

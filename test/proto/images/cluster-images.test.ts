@@ -3,7 +3,7 @@ import { clusterNameOf, engineImageName } from '../../../proto/images/cluster-im
 
 const digest = `sha256:${'0123456789abcdef'.repeat(4)}`;
 
-describe('names of images that the cluster keeps', () => {
+describe('names of images that the cluster stores', () => {
   const names: [string, string | undefined][] = [
     ['app', 'app:latest'],
     ['docker.io/library/app:1', 'app:1'],
@@ -17,9 +17,9 @@ describe('names of images that the cluster keeps', () => {
     ['a'.repeat(201), undefined],
   ];
   for (const [image, name] of names)
-    it(`${image.slice(0, 40)} is ${name}`, () => assert.equal(clusterNameOf(image), name));
+    it(`maps ${image.slice(0, 40)} to ${name}`, () => assert.equal(clusterNameOf(image), name));
 
-  it("puts the digest into the tag for a node's engine, and leaves other images as they are", () => {
+  it("include the digest in the tag that a node's engine sees, while other image names stay unchanged", () => {
     assert.equal(
       engineImageName(`shoal.internal/web:1@${digest}`),
       `shoal.internal/web:${digest.slice(7, 39)}`,

@@ -53,7 +53,7 @@ describe('resolution of images', () => {
     });
   }
 
-  it('does not ask for an image id, or for text that would change the path', async () => {
+  it('does not look up an image id, or a name that would change the request path', async () => {
     const { paths, sources } = registry();
     for (const image of [digest, 'a'.repeat(64), '../containers', 'a/../b', 'a?b', 'a b', ''])
       assert.equal(imageOf((await resolveImage(specOf(image), sources)).spec), image);
@@ -70,7 +70,7 @@ describe('resolution of images', () => {
     );
   });
 
-  it('drops the platforms of the former image, also without a look-up', async () => {
+  it('drops the previous image’s platforms, even when the new image is not looked up', async () => {
     const given = specOf('local:1');
     given.TaskTemplate.Placement = { MaxReplicas: 1, Platforms: [{ Architecture: 'arm64', OS: 'linux' }] };
     for (const sources of [undefined, failing('internal', 'no such host')])
@@ -83,7 +83,7 @@ describe('resolution of images', () => {
     ['never', []],
   ];
   for (const [when, asked] of choices) {
-    it(`asks for ${asked.length} of 3 images with --resolve-image ${when}`, async () => {
+    it(`looks up ${asked.length} of 3 images with --resolve-image ${when}`, async () => {
       const { paths, sources } = registry();
       const given = [specOf('same:1', 'a'), specOf('changed:2', 'b'), specOf('new:1', 'c')];
       const deployed = [specOf(`same:1@${former}`, 'a'), specOf(`changed:1@${former}`, 'b')];
@@ -102,14 +102,14 @@ describe('resolution of images', () => {
     });
   }
 
-  it('asks once for a tag that several services have', async () => {
+  it('looks up a tag only once when several services use it', async () => {
     const { paths, sources } = registry();
     const given = [specOf('nginx', 'a'), specOf('docker.io/library/nginx:latest', 'b')];
     const { specs } = await resolveStackImages(given, [], 'always', sources);
     assert.deepEqual([paths.length, ...specs.map(imageOf)], [1, ...Array(2).fill(`nginx:latest@${digest}`)]);
   });
 
-  it('says what follows when the registry can not be asked', async () => {
+  it('warns of the consequences when the registry can’t be queried', async () => {
     const given = [specOf('app:1', 'a'), specOf('app:1', 'b'), specOf('app:1', 'c')];
     const sources = failing('internal', 'errors:\ndenied: no access\n');
     const { specs, warnings } = await resolveStackImages(
@@ -122,19 +122,19 @@ describe('resolution of images', () => {
     assert.equal(warnings.length, 2);
     assert.match(
       warnings[0]!,
-      /\(errors: denied: no access\)\. Its services keep the digest.*--with-registry-auth/,
+      /\(errors: denied: no access\)\. Services that use it keep the digest.*--with-registry-auth/,
     );
     assert.match(warnings[1]!, /different nodes running different versions/);
   });
 
-  it('does not warn with a simulated engine, or of an image with a digest', async () => {
+  it('does not warn with a simulated engine, or about an image with a digest', async () => {
     const simulated = await resolveImage(specOf('app:1'), failing('not-supported', 'simulated'));
     const exact = await resolveImage(specOf(`app@${digest}`), failing('internal', 'no such host'));
     assert.deepEqual([...simulated.warnings, ...exact.warnings], []);
   });
 });
 
-describe('resolution of images that the cluster keeps', () => {
+describe('resolution of images that the cluster stores', () => {
   const Platform = { Architecture: 'arm64', OS: 'linux' };
   const listed = (Name: string, more: Partial<ListedImage> = {}): ListedImage => ({
     ...{
@@ -149,7 +149,7 @@ describe('resolution of images that the cluster keeps', () => {
     ...more,
   });
 
-  it('takes the default image of a name with its platform, says so, and asks no registry', async () => {
+  it('uses the default image for a name and that image’s platform, says so, and queries no registry', async () => {
     const { paths, sources } = registry(null, [listed('app:latest'), listed('db:1', { IsDefault: false })]);
     const given = [
       specOf('app', 'a'),
@@ -163,11 +163,11 @@ describe('resolution of images that the cluster keeps', () => {
     assert.deepEqual(specs[0]!.TaskTemplate.Placement, { Platforms: [Platform] });
     assert.deepEqual(paths, ['/distribution/db:1/json', `/distribution/app@${digest}/json`]);
     assert.deepEqual(notes, [
-      'app:latest is the image that was pushed to the cluster (bbbbbbbbbbbb); no registry is asked.',
+      'app:latest is the image that was pushed to the cluster (bbbbbbbbbbbb); no registry is queried.',
     ]);
   });
 
-  it("prefers the image of the service's stack, then one without a stack", async () => {
+  it("prefers the image of the service's stack, then an image without a stack", async () => {
     const images = ['other', '', 'shop'].map((Stack) => listed('app:1', { Stack, Reference: `of-${Stack}` }));
     const ofShop = { ...specOf('app:1'), Labels: { 'com.docker.stack.namespace': 'shop' } };
     const { specs } = await resolveStackImages(
@@ -200,7 +200,7 @@ describe('resolution of images that the cluster keeps', () => {
     });
   }
 
-  it('counts an image of the cluster as pinned from its plain name only', () => {
+  it('treats a stored image as already pinned only when it is requested by its plain name', () => {
     const requested = [
       'app:1',
       'docker.io/library/app:1',
@@ -215,7 +215,7 @@ describe('resolution of images that the cluster keeps', () => {
     );
   });
 
-  it('asks the registry when the manager keeps no images, and fails when the manager does not answer', async () => {
+  it('queries the registry when the manager stores no images, and fails when the manager does not answer', async () => {
     const sources = (code: ErrorCode) => ({ ...registry().sources, listImages: rejecting(code, 'no') });
     assert.equal(
       imageOf((await resolveImage(specOf('app:1'), sources('not-found'))).spec),

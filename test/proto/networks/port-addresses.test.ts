@@ -30,7 +30,7 @@ describe('addresses of published ports', () => {
     [['0.0.0.0:81:80'], undefined, 1],
     [['0.0.0.0:81:80', '[::]:81:80'], undefined, 1],
   ] as const) {
-    it(`of ${texts.join(' and ')} become ${label ?? 'no label'}`, () => {
+    it(`become ${label ?? 'no label'} for ${texts.join(' and ')}`, () => {
       const spec = specOf(...texts);
       assert.equal(spec.Labels[portAddressesLabel], label);
       assert.equal(spec.EndpointSpec?.Ports?.length, count);
@@ -71,7 +71,7 @@ describe('addresses of published ports', () => {
     );
   });
 
-  it('stay with a port whose number the managers chose', () => {
+  it('stay attached to a port whose published number the managers chose', () => {
     const Spec = specOf('81:80', '127.0.0.1::80');
     const Ports = Spec.EndpointSpec!.Ports!.map((port) => ({ PublishedPort: 30_000, ...port }));
     assert.deepEqual(addressedPorts({ Spec, Endpoint: { Spec: {}, Ports } }).map(addressedPortText), [
@@ -80,7 +80,7 @@ describe('addresses of published ports', () => {
     ]);
   });
 
-  it('are not shared with an added port that has the same target and no number', () => {
+  it('are not copied to an added port that has the same target and no published number', () => {
     const Endpoint = endpointOf({ Spec: specOf('127.0.0.1:81:80'), Endpoint: { Spec: {} } });
     const { Ports } = endpointOf({ Spec: specOf('127.0.0.1:81:80', '80'), Endpoint });
     assert.deepEqual(
@@ -104,7 +104,7 @@ describe('addresses of published ports', () => {
     ]);
   });
 
-  it('make a target private only when none of its ports is public', () => {
+  it('make a target port private only when none of its published ports is public', () => {
     const spec = specOf('127.0.0.1:81:80', '82:80', '127.0.0.1:91:90', '92:90/udp');
     assert.deepEqual([...privateTargets(withAddresses(spec))], [90]);
   });

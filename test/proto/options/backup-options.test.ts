@@ -40,14 +40,14 @@ describe('options for backups', () => {
 
   const set = { 'shoal.backup.target': '/mnt/', 'shoal.backup.secret': 'b' };
   const wrongSettings: [Record<string, string>, RegExp][] = [
-    [{ 'shoal.backup.target': '/mnt' }, /set and removed together/],
+    [{ 'shoal.backup.target': '/mnt' }, /set or removed together/],
     [{ 'shoal.backup': '@daily' }, /needs a target/],
-    [{ ...set, 'shoal.backup': 'nightly' }, /five fields of cron/],
-    [{ ...set, 'shoal.backup.timezone': 'Mars' }, /time zone database/],
+    [{ ...set, 'shoal.backup': 'nightly' }, /five cron fields/],
+    [{ ...set, 'shoal.backup.timezone': 'Mars' }, /must be a time zone name/],
     [{ ...set, 'shoal.backup.keep': 'none' }, /must be all, a number/],
   ];
   for (const [labels, message] of wrongSettings) {
-    it(`refuses the cluster's labels ${JSON.stringify(labels)}, and ignores them when they are stored`, () => {
+    it(`refuses the cluster labels ${JSON.stringify(labels)}, and ignores them when they are already stored`, () => {
       assert.throws(() => checkBackupSettings(labels), message);
       assert.equal(backupSettingsOf(labels), undefined);
     });
@@ -63,7 +63,7 @@ describe('options for backups', () => {
   });
 
   const wrongOptions: [Record<string, string>, RegExp][] = [
-    [{ 'shoal.backup': 'true' }, /five fields of cron/],
+    [{ 'shoal.backup': 'true' }, /five cron fields/],
     [{ 'shoal.backup.max-pause': '0s' }, /must be a duration/],
     [{ 'shoal.backup.dump': ' ' }, /must be a shell command/],
     [{ 'shoal.backup.load': ' ' }, /must be a shell command that reads the dump/],

@@ -10,7 +10,7 @@ import {
 } from '../../../proto/options/cluster-settings.ts';
 
 describe('cluster settings', () => {
-  it('have defaults, for a cluster without them and for one with invalid ones', () => {
+  it('have defaults when they are missing or invalid', () => {
     for (const spec of [
       undefined,
       { Labels: {} },
@@ -29,7 +29,7 @@ describe('cluster settings', () => {
     assert.equal(restartGraceMsOf({ Labels: { [restartGraceLabel]: '0s' } }), 0);
   });
 
-  it('are refused with the label and the value', () => {
+  it('are refused with an error that names the label and the value', () => {
     for (const [label, value] of [
       [maxReplicasLabel, '0'],
       [maxReplicasLabel, '1e6'],

@@ -15,17 +15,17 @@ describe('schedules', () => {
     ['*/15 * * * *', 'UTC', '2026-01-01T00:07:00Z', '2026-01-01T00:15:00.000Z'],
     ['*/10 * * * * *', 'UTC', '2026-01-01T00:00:01Z', '2026-01-01T00:00:10.000Z'],
     ['@daily', 'UTC', '2026-01-01T12:00:00Z', '2026-01-02T00:00:00.000Z'],
-    // The night without 02:30, and the one with two of them.
+    // These rows test daylight saving changes, in which 02:30 is skipped or occurs twice.
     ['30 2 * * *', 'Europe/Berlin', '2026-03-28T12:00:00Z', '2026-03-29T01:00:00.000Z'],
     ['30 2 * * *', 'Europe/Berlin', '2026-10-24T12:00:00Z', '2026-10-25T00:30:00.000Z'],
     ['30 2 * * *', 'Europe/Berlin', '2026-10-25T00:30:00Z', '2026-10-26T01:30:00.000Z'],
   ] as const) {
-    it(`${schedule} in ${timezone} after ${after}`, () => {
+    it(`finds the next run of ${schedule} in ${timezone} after ${after}`, () => {
       assert.equal(next(schedule, timezone, after), expected);
     });
   }
 
-  it('the next run is after the given time, without another one in between', () => {
+  it('the next run is the earliest run after the given time', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 0, max: 59 }),
@@ -42,7 +42,7 @@ describe('schedules', () => {
     );
   });
 
-  it('describes invalid schedules', () => {
+  it('explains why a schedule is invalid', () => {
     assert.equal(scheduleFault('0 3 * * 1-5'), undefined);
     for (const bad of ['', '* * *', '61 * * * *', 'daily', '* * * * * * 2030', '0 0 30 2 *']) {
       assert.match(scheduleFault(bad) ?? '', /^must be /, bad);

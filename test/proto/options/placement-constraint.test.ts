@@ -59,14 +59,14 @@ const matching: [string, boolean][] = [
 
 describe('proto/options/placement-constraint', () => {
   for (const [expression, expected] of matching) {
-    it(`${expression} is ${expected}`, () => {
+    it(`evaluates ${expression} to ${expected}`, () => {
       const constraints = parseConstraints([expression]);
       assert.equal(matchesConstraints(constraints, node), expected);
       assert.equal(explainConstraints(constraints, node) === undefined, expected);
     });
   }
 
-  it('needs all of several', () => {
+  it('matches a node only when all constraints hold', () => {
     assert.ok(matchesConstraints(parseConstraints(['node.id==n1', 'node.role==manager']), node));
     assert.ok(!matchesConstraints(parseConstraints(['node.id==n1', 'node.role==worker']), node));
     assert.ok(matchesConstraints(parseConstraints(undefined), node));
@@ -85,7 +85,7 @@ describe('proto/options/placement-constraint', () => {
     }
   });
 
-  it('a node that has not registered matches no address, and every unequal one', () => {
+  it('a node without an address fails every == constraint on node.ip, and passes every != constraint', () => {
     const blank = makeNode('n0', { Status: { Addr: '' } });
     assert.ok(!matchesConstraints(parseConstraints(['node.ip==10.0.0.0/8']), blank));
     assert.ok(matchesConstraints(parseConstraints(['node.ip!=10.0.0.0/8']), blank));

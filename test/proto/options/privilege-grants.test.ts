@@ -53,7 +53,7 @@ describe('privileges', () => {
     [{ 'shoal.pid': 'host' }, ['pid']],
     [{ 'shoal.shm-size': '1g' }, []],
   ] as const) {
-    it(`${JSON.stringify(labels)} needs ${needs.join() || 'nothing'} to be allowed, which nothing is at first`, () => {
+    it(`${JSON.stringify(labels)} needs ${needs.join() || 'nothing'} to be allowed, and nothing is allowed by default`, () => {
       assert.deepEqual(grantsFor(privilegesOf(labels)!), needs);
       const ask = (allowed?: string) => requireGrants(clusterThatAllows(allowed), labels);
       ask('all');
@@ -72,12 +72,12 @@ describe('privileges', () => {
     });
   }
 
-  it('the setting is all, none or some of them', () => {
+  it('the cluster setting allows all, none or a list of privileges', () => {
     assert.deepEqual(readGrants('pid, devices'), ['devices', 'pid']);
     assert.throws(() => readGrants('devices,root'), /must be all, none, or some of privileged,/);
   });
 
-  it('devices are in /dev only', () => {
+  it('devices must be below /dev', () => {
     for (const bad of [
       '',
       'fuse',
@@ -103,7 +103,7 @@ describe('privileges', () => {
     }
   });
 
-  it('a change of them replaces the tasks; a change of another label does not', () => {
+  it('changing a privilege replaces the tasks, but changing another label does not', () => {
     const spec = (labels: Record<string, string>) => makeSpec({ Labels: labels });
     assert.equal(compareSpecs(spec({}), spec({ 'shoal.shm-size': '64m' })), 'container');
     assert.equal(compareSpecs(spec({}), spec({ 'shoal.rotate': 'none' })), 'none');

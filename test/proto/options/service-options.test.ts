@@ -66,7 +66,7 @@ describe('options of services in labels', () => {
     [
       'shoal.partition.stop-on-isolation',
       'after:1s',
-      /must be true, false or after:<duration>.* 5 s at least/,
+      /must be true, false or after:<duration>.* at least 5 s/,
     ],
     ['shoal.drain', 'fast', /shoal\.drain must be one of start-first, stop-first, at-once/],
     ['shoal.rebalance', '0', /shoal\.rebalance must be on, off or how many/],
@@ -76,8 +76,8 @@ describe('options of services in labels', () => {
     ['shoal.routes', 'x', /did you mean shoal\.route\?/],
     ['shoal.', 'x', /"shoal\." is not a known label/],
     ['shoal.ingress', 'near', /shoal\.ingress must be one of all, local, proxy-protocol, not "near"/],
-    ['shoal.cron', '* * *', /shoal\.cron must be the five fields of cron/],
-    ['shoal.cron.timezone', 'Mars/Olympus', /shoal\.cron\.timezone must be a name of the time zone database/],
+    ['shoal.cron', '* * *', /shoal\.cron must be five cron fields/],
+    ['shoal.cron.timezone', 'Mars/Olympus', /shoal\.cron\.timezone must be a time zone name/],
     ['shoal.cron.overlap', 'perhaps', /must be one of allow, forbid, replace/],
     ['shoal.cron.history', '-1', /must be a whole number from 0 to 100/],
     ['shoal.rotate', 'signal:SIGKILL', /shoal\.rotate must be restart, none, or signal:/],
@@ -88,7 +88,7 @@ describe('options of services in labels', () => {
     ['shoal.depends-on', 'db,,x', /must be a comma-separated list of SERVICE/],
     ['shoal.depends-on', 'db,db:service_healthy', /each service once \(db is there twice\)/],
   ] as const) {
-    it(`refuses ${label}=${JSON.stringify(value)} by name`, () => {
+    it(`refuses ${label}=${JSON.stringify(value)} with an error that names the label`, () => {
       assert.throws(
         () => readServiceOptions({ [label]: value }),
         (error) => isShoalError(error, 'invalid-argument') && complaint.test((error as Error).message),
@@ -100,7 +100,7 @@ describe('options of services in labels', () => {
     assert.equal(serviceOption({ 'shoal.ingress': 'planet' }, 'ingress'), 'all');
   });
 
-  it('formatted dependencies are parsed unchanged', () => {
+  it('dependencies survive formatting and parsing unchanged', () => {
     const dependency = fc.record(
       {
         service: fc.stringMatching(/^[a-z][a-z0-9_-]{0,5}[a-z0-9]$/),

@@ -76,7 +76,7 @@ describe('unlock keys', () => {
     assert.equal(formatUnlockKey(parseUnlockKey(`${text}\n`)), text);
   });
 
-  it('are rejected when malformed, without being repeated in the message', () => {
+  it('are rejected when malformed, without being quoted in the message', () => {
     for (const text of ['', 'SWMKEY-1-', 'SWMKEY-1-short', `SWMKEY-2-${'A'.repeat(43)}`, 'SWMTKN-1-x']) {
       assert.throws(() => parseUnlockKey(text), /invalid unlock key/);
     }

@@ -45,7 +45,7 @@ function sign(requestPem: string, issuer: Authority, unit = 'swarm-worker'): Pro
   });
 }
 
-/** A request with the given key and subject, signed by it (or by `signer`). */
+/** Creates a certificate request with the given key and subject, signed by that key or by `signer`. */
 async function request(algorithm: object, subject = '', signer?: CryptoKeyPair): Promise<string> {
   type Keys = CryptoKeyPair;
   const keys = (await webcrypto.subtle.generateKey(algorithm as never, true, ['sign', 'verify'])) as Keys;
@@ -67,7 +67,7 @@ describe('certificates', () => {
     root = await authority();
   });
 
-  it('contain what the authority decided, whatever was requested', async () => {
+  it('contain the fields that the authority chose, whatever the request asked for', async () => {
     const hostile = await request(p256, `O=${clusterId}, OU=swarm-manager, CN=another`);
     const pem = await sign(hostile, root);
     assert.deepEqual(readNodeCertificate(pem), {
@@ -93,12 +93,12 @@ describe('certificates', () => {
     assert.equal(readNodeCertificate(await sign(await request(rsa), root)).nodeId, nodeId);
     await assert.rejects(
       sign(await request({ ...rsa, modulusLength: 1024 }), root),
-      /RSA key has 1024 bits, at least 2048/,
+      /RSA key has 1024 bits, but at least 2048/,
     );
     await assert.rejects(sign(await request({ ...rsa, hash: 'SHA-1' }), root), /signed with SHA-1/);
   });
 
-  it('are not issued for requests that are not signed by their own key, invalid or too large', async () => {
+  it('are not issued for requests that are invalid, too large or not signed by their own key', async () => {
     const other = await webcrypto.subtle.generateKey(p256, true, ['sign', 'verify']);
     await assert.rejects(sign(await request(p256, '', other), root), /not signed with its own key/);
     await assert.rejects(sign('', root), /not a certificate request in PEM/);
@@ -108,7 +108,7 @@ describe('certificates', () => {
     await assert.rejects(sign('x'.repeat(70_000), root), { code: 'too-large' });
   });
 
-  it('are verified against roots and key', async () => {
+  it('are verified against the roots and the key', async () => {
     const { requestPem, keyPem } = await makeRequest();
     const certificatePem = await sign(requestPem, root);
     const other = await authority();
@@ -128,14 +128,14 @@ describe('certificates', () => {
     assert.throws(() => readNodeCertificate(root.certificatePem), /does not belong to a cluster node/);
   });
 
-  it('of a node can’t sign others', async () => {
+  it('can’t sign other certificates if they are node certificates', async () => {
     const { requestPem, keyPem } = await makeRequest();
     const node = { certificatePem: await sign(requestPem, root), keyPem };
     const below = await sign((await makeRequest()).requestPem, node);
     assert.equal(leadsToRoots(below + node.certificatePem, root.certificatePem), false);
   });
 
-  it('of a cross-signed authority are valid with both roots', async () => {
+  it('are valid under both roots when the authority is cross-signed', async () => {
     const next = await authority();
     const crossed = await crossSign(next.certificatePem, root, random.bytes(16));
     const { requestPem, keyPem } = await makeRequest();
@@ -151,7 +151,7 @@ describe('certificates', () => {
     assert.equal(issuerOf({ certificatePem, rootsPem: root.certificatePem }), crossed);
   });
 
-  it('report their expiry with what to do', async () => {
+  it('are reported as expired with a remedy', async () => {
     const facts = readNodeCertificate(await sign((await makeRequest()).requestPem, root));
     refuseExpired(facts, now + 60_000);
     assert.throws(

@@ -22,7 +22,7 @@ describe('the syntax of routes', () => {
     it(`reads ${text}`, () => assert.equal(formatRoutes(routesOf({ 'shoal.route': text })), normal));
   }
 
-  it('parses the same labels once, and again when their value has changed', () => {
+  it('caches parsed labels, and parses again when their value changes', () => {
     const labels = { 'shoal.route': 'a.example=1' };
     assert.equal(routesOf(labels), routesOf(labels));
     labels['shoal.route'] = 'b.example=2';
@@ -66,7 +66,7 @@ describe('the syntax of routes', () => {
     assert.equal(formatRoutes(routes), 'a.example=1,c.example/x=3');
   });
 
-  it('yields only plain characters, and reads its own form unchanged', () => {
+  it('formats routes with only plain characters, and parses its own output unchanged', () => {
     const piece = fc.oneof(
       fc.constantFrom('a', 'B', 'x.y', '.', '/', '-', 'ü', '。'),
       fc.string({ unit: 'binary', maxLength: 1 }),
@@ -85,7 +85,7 @@ describe('the syntax of routes', () => {
 describe('the settings for routes', () => {
   const own = 'https://ca.lab.test/dir';
 
-  it('allow orders only at the authority that the user has agreed to', () => {
+  it('allow certificate orders only from the authority whose terms the user has accepted', () => {
     const directoryOf = (labels: Record<string, string>) => agreedAcmeSettings(labels)?.directory;
     assert.equal(directoryOf({ 'shoal.acme.email': 'a@example.com' }), undefined);
     assert.equal(directoryOf({ 'shoal.acme.agreed': defaultAcmeDirectory }), defaultAcmeDirectory);
@@ -97,7 +97,7 @@ describe('the settings for routes', () => {
     );
   });
 
-  it('know which names a public authority refuses', () => {
+  it('recognize the host names that a public authority refuses', () => {
     const names = ['nas', 'a.local', 'a.home.arpa', 'a.internal', 'latest.com', 'a.contest'];
     const refusedBy = (directory: string) =>
       names.filter((name) => isPrivateName({ directory, email: undefined, ca: undefined }, name));

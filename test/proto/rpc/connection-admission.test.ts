@@ -7,7 +7,7 @@ import { waitFor } from '../../agent/wait.ts';
 
 const boundMs = 10_000;
 
-describe('admission', () => {
+describe('admission of connections', () => {
   let server: Server;
   let admission: Admission;
   let nowMs: number;
@@ -46,7 +46,7 @@ describe('admission', () => {
     server.close();
   });
 
-  /** Both sockets of a new connection. */
+  /** Opens a connection, and returns its client and server sockets. */
   const enter = async (name: string): Promise<{ client: Socket; socket: Socket }> => {
     const accepted = once(server, 'connection');
     const client = connect((server.address() as AddressInfo).port, '127.0.0.1');
@@ -62,7 +62,7 @@ describe('admission', () => {
     assert.deepEqual(admitted.splice(0).sort(), [...expected].sort());
   };
 
-  it('accepts the first connection at once, then four in a turn, the newest first', async () => {
+  it('accepts the first connection at once, and then the four newest connections in each event loop turn', async () => {
     for (const name of ['1', '2', '3', '4', '5', '6']) await enter(name);
     await turn(['1', '3', '4', '5', '6']);
     await turn(['2']);
@@ -71,7 +71,7 @@ describe('admission', () => {
     await turn(['7']);
   });
 
-  it('accepts two at once, and no more until they are done, while turns of the loop take long', async () => {
+  it('accepts only two connections at a time while event loop turns are slow', async () => {
     await enter('1');
     nowMs = 100;
     admission.newcomers = () => 2;
@@ -84,7 +84,7 @@ describe('admission', () => {
     await turn(['2']);
   });
 
-  it('drops closed connections, and reports when others wait for long', async () => {
+  it('drops closed connections, and reports when connections have waited too long', async () => {
     await enter('1');
     const gone = await enter('2');
     assert.equal(admission.isBehind(), false);

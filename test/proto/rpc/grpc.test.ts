@@ -86,7 +86,7 @@ describe('proto/rpc/grpc', () => {
     assert.deepEqual(seen, [undefined]);
   });
 
-  it('answers a client that offers no application protocol, as a stock engine that has renewed', async () => {
+  it('answers a client that offers no application protocol, like a stock engine after a certificate renewal', async () => {
     const socket = await handshake(address, root.pem, 'TLSv1.3', []);
     assert.equal(socket.alpnProtocol, false);
     const session = connectHttp2('https://swarm-manager', { createConnection: () => socket });
@@ -126,7 +126,7 @@ describe('proto/rpc/grpc', () => {
     assert.equal(answer.unlock_key?.toString(), 'key');
   });
 
-  it('accepts no certificate of another root', async () => {
+  it('rejects a certificate from another root', async () => {
     const other = await (await makeRoot('other')).issue({ nodeId: workerId, role: 'manager', clusterId });
     await withChannel({ identity: other }, async (channel) => {
       await askRoot(channel);
@@ -137,7 +137,7 @@ describe('proto/rpc/grpc', () => {
     assert.deepEqual(seen, [undefined]);
   });
 
-  it('a client rejects a server that its roots did not issue; only the root is fetched unverified', async () => {
+  it('a client rejects a server certificate from an unknown root, and skips verification only to fetch the root', async () => {
     const other = await makeRoot('other');
     await withChannel({ roots: other.pem }, async (channel) => {
       await assert.rejects(askRoot(channel), (error) => isShoalError(error, 'unavailable'));

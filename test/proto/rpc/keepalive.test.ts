@@ -9,7 +9,7 @@ import {
 } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { pingSilentClients } from '../../../proto/rpc/keepalive.ts';
-import { contextOf } from '../../../proto/rpc/tls-context.ts';
+import { secureContextOptions } from '../../../proto/rpc/tls-context.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { makeRoot } from '../certificates.ts';
 
@@ -21,7 +21,7 @@ describe('pings to clients', () => {
   let nowMs = 0;
   let step: (() => void) | undefined;
 
-  /** Nothing is read meanwhile. */
+  /** Advances the clock without letting the event loop read any data. */
   function passSeconds(count: number): void {
     for (let second = 0; second < count; second += 1) {
       nowMs += 1_000;
@@ -34,7 +34,7 @@ describe('pings to clients', () => {
   beforeEach(async () => {
     const root = await makeRoot();
     server = createSecureServer(
-      contextOf(await root.issue({ nodeId: 'm', role: 'manager', clusterId: 'c' })),
+      secureContextOptions(await root.issue({ nodeId: 'm', role: 'manager', clusterId: 'c' })),
     );
     const after = (delayMs: number, action: () => void) => {
       assert.equal(delayMs, 1_000);
@@ -78,7 +78,7 @@ describe('pings to clients', () => {
     assert.deepEqual([pings, accepted.destroyed], [1, false]);
   });
 
-  it('keep it when the answer was not read because the event loop was blocked', () => {
+  it('keep a connection when the client’s answer is still unread because the event loop was blocked', () => {
     passSeconds(10);
     nowMs += 60_000;
     passSeconds(1);

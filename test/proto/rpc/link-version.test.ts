@@ -1,6 +1,11 @@
-/** The version that two managers agree on, by what each side supports. */
+/** Tests which protocol version two managers agree on, given the versions that each side supports. */
 import assert from 'node:assert/strict';
-import { chosenProtocol, linkVersionOf, protocolsOf, versionsOnly } from '../../../proto/rpc/link-version.ts';
+import {
+  chosenProtocol,
+  parseLinkVersion,
+  protocolsOf,
+  versionsOnly,
+} from '../../../proto/rpc/link-version.ts';
 
 describe('the version of a link', () => {
   const cases: [what: string, opening: number[], accepting: number[], version: number][] = [
@@ -13,18 +18,18 @@ describe('the version of a link', () => {
   for (const [what, opening, accepting, version] of cases) {
     it(what, () => {
       const chosen = chosenProtocol(protocolsOf(opening), accepting);
-      assert.equal(linkVersionOf(chosen ?? false), version);
+      assert.equal(parseLinkVersion(chosen ?? false), version);
     });
   }
 
-  it('is agreed on with the previous release, which offers only its own', () => {
+  it('is negotiated successfully with the previous release, which offers only its own version', () => {
     assert.equal(chosenProtocol(['shoal-link/1'], [1, 2]), 'shoal-link/1');
     assert.ok(protocolsOf([1, 2]).includes('shoal-link/1'));
     assert.equal(chosenProtocol(['shoal-link/1'], [2, 3]), undefined);
   });
 
-  it('does not concern gRPC', () => {
+  it('does not apply to gRPC connections', () => {
     assert.equal(chosenProtocol(['h2'], [1]), 'h2');
-    for (const protocol of ['h2', false, null] as const) assert.equal(linkVersionOf(protocol), undefined);
+    for (const protocol of ['h2', false, null] as const) assert.equal(parseLinkVersion(protocol), undefined);
   });
 });

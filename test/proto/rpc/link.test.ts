@@ -1,4 +1,4 @@
-/** A link over a plain connection, with a virtual clock. */
+/** Tests a link over a plain connection, with a virtual clock. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -10,14 +10,14 @@ const frame = Buffer.from([3, 0, 0, 0, 1, 2, 3]);
 const signOfLife = Buffer.alloc(4);
 
 describe('a link', () => {
-  it('that was ended by this side still receives the answers, however long they take', async () => {
+  it('still receives answers after this side has closed it, however long they take', async () => {
     const server = createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1');
     await once(server, 'listening');
     const accepting = once(server, 'connection') as Promise<[Socket]>;
     const near = connect({ port: (server.address() as AddressInfo).port, host: '127.0.0.1' });
     const [far] = await accepting;
     const clock = new VirtualClock();
-    // The properties of a connection that it needs; TLS is not involved.
+    // A plain socket has all the properties that the link needs, so the test uses no TLS.
     const link = new SocketLink(near as TLSSocket, 'opening', { clock, timeMs: 1_000, timeoutMs: 1_000 });
     const opened = new Promise<void>((resolve) => {
       far.write(signOfLife);

@@ -1,4 +1,4 @@
-/** Flushes are observed, and made to fail, on the prototype of the file handles of Node. */
+/** The tests observe flushes, and make them fail, by patching the prototype of Node's file handles. */
 import assert from 'node:assert/strict';
 import {
   fstatSync,
@@ -59,14 +59,14 @@ describe('a durable file write', () => {
     assert.deepEqual([readdirSync(folder), readFileSync(path, 'utf8')], [['file'], 'old']);
   });
 
-  it('succeeds where directories cannot be flushed, and reports an error of the disk', async () => {
+  it('succeeds on systems that can’t flush directories, but reports real disk errors', async () => {
     failing = { what: 'directory', code: 'EPERM' };
     await replaceFile(path, 'new');
     failing = { what: 'directory', code: 'EIO' };
     await assert.rejects(replaceFile(path, 'newer'), { code: 'EIO' });
   });
 
-  it('does not write through a link that has the name of its temporary file', async () => {
+  it('does not follow a symlink that has the temporary file’s name', async () => {
     writeFileSync(join(folder, 'other'), 'other');
     symlinkSync(join(folder, 'other'), `${path}.shoal.tmp`);
     await replaceFile(path, 'new', { flush: false });

@@ -6,7 +6,7 @@ import { decodeTextFile } from '../../../proto/syntax/text-file.ts';
 const refuses = (read: () => unknown, message: RegExp) =>
   assert.throws(read, (error) => isShoalError(error, 'invalid-argument') && message.test(error.message));
 
-describe('files of text', () => {
+describe('text files', () => {
   const text = 'services:\r\n  größe: 1\r\n';
   const utf16 = Buffer.from(`\ufeff${text}`, 'utf16le');
   const saved: [string, Uint8Array][] = [
@@ -19,14 +19,14 @@ describe('files of text', () => {
     it(`are read as ${encoding}`, () => assert.equal(decodeTextFile('x.yml', content), text));
   }
 
-  it('are refused with the line that is no UTF-8', () => {
+  it('are refused when a line is not UTF-8, with the line’s number', () => {
     refuses(() => decodeTextFile('db.env', Buffer.from('A=1\nB=gr\xfcn\n', 'latin1')), /^db\.env:2: .*UTF-8/);
     refuses(() => decodeTextFile('x', Buffer.from('\xfcber', 'latin1')), /^x:1: /);
     refuses(() => decodeTextFile('x', Buffer.from([0xff, 0xfe, 0x41])), /damaged UTF-16/);
   });
 });
 
-describe('files of environment variables', () => {
+describe('env files', () => {
   const read = (text: string) => parseEnvFile('.env', Buffer.from(text));
 
   it('have a variable on each line that is neither empty nor a comment', () => {
@@ -38,7 +38,7 @@ describe('files of environment variables', () => {
     ]);
   });
 
-  it('may have the ends of lines of any system', () => {
+  it('may have any system’s line endings', () => {
     for (const end of ['\n', '\r\n', '\r']) {
       assert.deepEqual(read(`A=1${end}B=2${end}`), [
         ['A', '1'],
@@ -47,7 +47,7 @@ describe('files of environment variables', () => {
     }
   });
 
-  it('are refused with the line that has no variable', () => {
+  it('are refused when a line has no variable, with the line’s number', () => {
     refuses(() => read('A=1\n=2\n'), /^\.env:2: "" is not the name/);
     refuses(() => read('export A=1\n'), /^\.env:1: "export A" is not the name/);
   });

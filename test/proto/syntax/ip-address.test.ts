@@ -20,7 +20,7 @@ describe('store: IP addresses', () => {
     ['1:0:3:4:5:6:7:8', '1:0:3:4:5:6:7:8'],
     ['fd00::0010', 'fd00::10'],
   ] as const) {
-    it(`${text} is ${expected}`, () => {
+    it(`normalises ${text} to ${expected}`, () => {
       assert.equal(formatAddress(parseAddress(text)!), expected);
     });
   }
@@ -52,7 +52,7 @@ describe('store: IP addresses', () => {
       assert.equal(parseSubnet(text), undefined, text);
   });
 
-  it('reads an IPv6 address that maps an IPv4 address as that address, and no other', () => {
+  it('converts IPv4-mapped IPv6 addresses to IPv4, and leaves other addresses unchanged', () => {
     const read = (text: string) => formatAddress(parseUnmapped(text)!);
     assert.deepEqual(['::ffff:10.0.0.1', '::FFFF:a00:1', '::10.0.0.1', '64:ff9b::10.0.0.1'].map(read), [
       '10.0.0.1',
@@ -64,7 +64,7 @@ describe('store: IP addresses', () => {
       assert.equal(parseUnmapped(text), undefined, text);
   });
 
-  it('formatted addresses are parsed again', () => {
+  it('formatted addresses parse back to the same address', () => {
     const value = fc.bigInt({ min: 0n, max: 2n ** 128n - 1n });
     fc.assert(
       fc.property(value, fc.integer({ min: 0, max: 128 }), (bits, mask) => {

@@ -6,7 +6,7 @@ const values = { Empty: {}, A: { B: 'value', Map: { key: 'found', 'odd key': 'od
 const functions = { env: (name: string) => `<${name}>` };
 
 describe('template', () => {
-  it('accepts every name of labels that are not known yet', () => {
+  it('accepts any label name when the labels are not known yet', () => {
     const unknown = exampleValues({ Name: 'web', Labels: anyLabels });
     assert.equal(
       expand('{{.Service.Labels.x}}{{index .Service.Labels "y"}}{{.Service.Name}}', unknown),
@@ -52,7 +52,7 @@ describe('template', () => {
     it(text, () => assert.equal(expand(text, values, functions), expected));
   }
 
-  it('are checked in all branches, with and without labels', () => {
+  it('checks all branches, with and without labels', () => {
     const spec = exampleValues({ Name: 'web', Labels: { there: 'yes' } });
     for (const good of [
       '{{if index .Service.Labels "x"}}{{.Service.Labels.x}}{{end}}',
@@ -72,7 +72,7 @@ describe('template', () => {
     assert.throws(() => checkTemplate('{{range .Service.Labels}}{{$.Nonsense}}{{end}}', none), /there is no/);
   });
 
-  it('that never end are rejected', () => {
+  it('rejects a template that takes too many steps', () => {
     const Labels = Object.fromEntries(Array.from({ length: 60 }, (_, at) => [`l${at}`, 'x']));
     const open = '{{range $.Service.Labels}}'.repeat(5);
     assert.throws(

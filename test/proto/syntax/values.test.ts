@@ -1,4 +1,4 @@
-/** The values that flags and compose files share: tables of a text and its meaning. */
+/** Tests the value syntax that flags and compose files share, with tables of inputs and expected results. */
 import assert from 'node:assert/strict';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
@@ -6,7 +6,7 @@ import { parseDuration, parseDurationMs } from '../../../proto/syntax/duration.t
 import { parsePorts } from '../../../proto/syntax/port-syntax.ts';
 import { parseBytes, parseCpus } from '../../../proto/syntax/quantity.ts';
 
-/** One test for each row; a text without a meaning is invalid. */
+/** Defines one test for each row. A row without an expected value must be invalid. */
 function table<T>(name: string, read: (text: string) => T, rows: [string, T?][]): void {
   describe(name, () => {
     for (const [text, meaning] of rows) {
@@ -41,7 +41,7 @@ describe('syntax of values', () => {
     ['1'.repeat(200)],
   ]);
 
-  it('durations of service options', () => {
+  it('parses the durations of service options, and rejects invalid durations', () => {
     const rows = { '1h30m': 5_400_000, '1.5s': 1_500, '10000000h': 36e12 };
     for (const [text, durationMs] of Object.entries(rows)) assert.equal(parseDurationMs(text), durationMs);
     for (const text of ['0', '3us', '.5s', '1.s', 'x', '']) assert.equal(parseDurationMs(text), undefined);

@@ -104,10 +104,7 @@ export class MemoryFiles implements NonNullable<AgentIdentityOptions['files']> {
   }
 }
 
-/**
- * Throws what a TLS client reports when the server has no certificate, or one that is not valid by the client's
- * clock.
- */
+/** Throws the error of a TLS client when the server's certificate is missing, or invalid by the client's clock. */
 export function refuseServer(client: { now(): number }, server: NodeIdentity | undefined): void {
   if (server && isInTime(textOf(server.certificatePem), client.now())) return;
   throw new ShoalError('unavailable', 'no connection: certificate has expired or is not yet valid');
@@ -121,7 +118,7 @@ export function refuseClient(client: NodeIdentity, server: { now(): number }): v
   });
 }
 
-/** The certificate requests of the node at `self`. `nextKey` returns a new private key for each of them. */
+/** Returns the certificate calls of the node at `self`. `nextKey` returns a new private key for each request. */
 export function identityCalls(
   directory: ManagerDirectory,
   self: Endpoint & { readonly clock: { now(): number } },

@@ -1,4 +1,4 @@
-/** What the parts of a simulated cluster use of the whole. */
+/** The interface through which the parts of a simulated cluster use the cluster. */
 import type { Manager } from '../../../manager/manager.ts';
 import type { VirtualClock } from '../effects/clock.ts';
 import type { SeededRandom } from '../effects/random.ts';
@@ -16,7 +16,7 @@ export interface ClusterView {
   readonly trace: Trace;
   readonly invariants: Invariants;
   readonly machines: readonly Machine[];
-  /** Whether no manager was started with force-new-cluster, which drops acknowledged entries. */
+  /** True until a manager is started with force-new-cluster, which drops acknowledged entries. */
   readonly hasOneHistory: boolean;
   machine(name: string): Machine;
   managers(): RunningManager[];

@@ -49,9 +49,9 @@ export class SimulatedCluster implements ClusterView {
   readonly trace: Trace;
   readonly invariants: Invariants;
   readonly directory: ManagerDirectory;
-  /** Set in runs about jobs, schedules and scaling. */
+  /** The checks of jobs, schedules and scaling. Only runs about them have these checks. */
   readonly kinds: Kinds | undefined;
-  /** Set in runs with volumes. */
+  /** The simulated users and the checks of volumes. They exist only in runs with volumes. */
   readonly volumes: Volumes | undefined;
   #byAddress = new Map<string, string>();
   readonly #rejoining = new Rejoining(this);
@@ -138,7 +138,7 @@ export class SimulatedCluster implements ClusterView {
     return this.machines.flatMap(({ manager }) => (manager === undefined ? [] : [manager]));
   }
 
-  /** The manager that considers itself leader; with several of them, the one with the highest term. */
+  /** Returns the manager that considers itself the leader. If several do, returns the manager with the highest term. */
   leader(): RunningManager | undefined {
     let best: RunningManager | undefined;
     const termOf = (one: RunningManager): number => one.manager.raft.status().term;
@@ -240,7 +240,7 @@ export class SimulatedCluster implements ClusterView {
 
   #histories = 0;
 
-  /** Whether no manager was started with force-new-cluster, which drops acknowledged entries. */
+  /** True until a manager is started with force-new-cluster, which drops acknowledged entries. */
   get hasOneHistory(): boolean {
     return this.#histories === 0;
   }
@@ -337,7 +337,7 @@ export class SimulatedCluster implements ClusterView {
     });
   }
 
-  /** Starts a manager on nodes that are to become one, and stops managers that were removed from the group. */
+  /** Starts a manager on each promoted node, and stops managers that were removed from the Raft group. */
   #updateMembership(): void {
     const leader = this.leader();
     if (this.#forced && leader?.machine === this.#forced.machine.name) {
@@ -373,8 +373,8 @@ export class SimulatedCluster implements ClusterView {
   }
 
   /**
-   * Gives an agent the leader's address when all managers that it has an address of are gone. In production, the
-   * operator's `swarm join` does this, or the manager in the same daemon.
+   * Gives an agent the leader's address when all managers that the agent knows are gone. In production, the operator's `swarm
+   * join` or the manager in the same daemon does this.
    */
   #sendLeaderHint({ agent }: Machine, { raft }: Manager): void {
     if (agent?.agent.session.kind !== 'connecting') return;
@@ -385,7 +385,10 @@ export class SimulatedCluster implements ClusterView {
     agent.process.run(() => agent.agent.leaderHint(leader.address));
   }
 
-  /** A member without a leader keeps connecting to the other members, as over gRPC. They notify it if it was removed. */
+  /**
+   * A member without a leader keeps connecting to the other members, as it does over gRPC. A removed member learns of its removal
+   * this way.
+   */
   #connect({ machine, process, manager }: RunningManager): void {
     const { leader, members } = manager.raft.status();
     if (leader !== undefined || !process.isAlive) return;
@@ -417,7 +420,7 @@ export class SimulatedCluster implements ClusterView {
     this.#joining.add(machine);
     const history = this.#histories;
     const joined = this.ask(this.machine(leader.machine), async (manager) => {
-      // TLS refuses a manager whose certificate has expired. It has to renew that first.
+      // TLS refuses a manager whose certificate has expired, so the manager has to renew its certificate first.
       if (machine.identity) refuseClient(machine.identity, leader.process);
       return manager.admit(machine.nodeId, machine.address, packageVersion());
     }).then(async ({ raftId, members }) => {

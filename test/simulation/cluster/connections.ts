@@ -19,8 +19,8 @@ import { nodeNotFound, notLeader } from '../../../manager/dispatcher/session-err
 import type { Message } from '../../../manager/raft/core/types.ts';
 import type { Member, RaftTransport } from '../../../manager/raft/raft-node.ts';
 import {
+  decodeMessages,
   encodeMessages,
-  messagesOf,
   withSnapshotData,
 } from '../../../manager/raft/transport/message-codec.ts';
 import type { UsageReport } from '../../../proto/generated/shoal/v1/UsageReport.ts';
@@ -81,7 +81,7 @@ export function raftTransport(
       const snapshots = messages.filter((message) => message.type === 'MsgSnap');
       const carried = directory.isExact ? encoded(messages) : () => messages;
       let isDelivered = false;
-      // A snapshot is sent in a call of its own, which fails when the connection is cut meanwhile.
+      // A snapshot is sent in a separate call, which fails when the connection is cut during the transfer.
       if (snapshots.length > 0) {
         self.process.after(snapshotTimeoutMs, () => {
           if (!isDelivered) node()?.manager.raft.reportSnapshot(member.raftId, false);
@@ -109,13 +109,13 @@ export function raftTransport(
 function encoded(messages: readonly Message[]): () => readonly Message[] {
   const bytes = encodeMessages(messages);
   return () =>
-    messagesOf(unpack(bytes) as unknown[]).map((message, at) => {
+    decodeMessages(unpack(bytes) as unknown[]).map((message, at) => {
       const { snapshot } = messages[at]!;
       return snapshot === undefined ? message : withSnapshotData(message, snapshot.data.slice());
     });
 }
 
-/** A refused connection carried nothing. After a broken one the outcome is unknown. */
+/** A refused connection delivered nothing. After a broken connection, the outcome is unknown. */
 function outcomeOf(error: unknown): unknown {
   if (!isShoalError(error) || error.details.outcome !== undefined || error.code === 'not-leader')
     return error;
@@ -153,7 +153,7 @@ export function dispatcherOver(
       refuseClient(identity, server.process);
       return dispatcherOf(server);
     };
-    /** The dispatcher refuses removed nodes itself. For other streams the port does, in caller-authorization.ts. */
+    /** The dispatcher refuses removed nodes itself. For other streams, caller-authorization.ts refuses them at the port. */
     const authorizeStream = (server: RunningManager): void => {
       authorized(server);
       if (!server.manager.store.get('node', nodeId)) throw nodeNotFound(nodeId);
@@ -239,7 +239,7 @@ export function dispatcherOver(
         network.carry(self.machine, to, reports.add(report), () => pipe.breakDown());
       return { cancel, send };
     };
-    /** The streams that are simulated. On all others the manager stays silent. */
+    /** The streams that are simulated. The manager sends nothing on any other stream. */
     const streams: Partial<Record<MethodName, (handlers: never) => DuplexStream<never>>> = {
       'Usage/Watch': watchUsage,
       ...(directory.hasVolumes ? { 'Volumes/Watch': watchVolumes } : {}),

@@ -1,4 +1,4 @@
-/** What every machine of a run gets, and what a planted bug may replace of it. */
+/** The context that every machine of a run gets, and the parts of it that a planted bug may replace. */
 
 import type { Engine } from '../../../agent/engine/engine.ts';
 import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
@@ -20,14 +20,14 @@ import type { RunningManager } from './manager-directory.ts';
 /** The part of a machine that a planted bug can read. */
 export interface PlantedMachine {
   readonly manager: RunningManager | undefined;
-  /** How long its manager took to apply the log that it started with. */
+  /** How long the machine's manager took to apply its log at startup. */
   readonly appliedInMs: number;
 }
 
-/** A bug that is planted by wrapping what the product is given. */
+/** A bug that is planted by wrapping one of the product's dependencies. */
 export interface Plant {
   readonly what: string;
-  /** The state of the network in which the bug shows soonest. */
+  /** The network conditions under which the bug appears soonest. */
   readonly weather?: Weather;
   /** Whether the bug shows only where services run. */
   readonly whole?: boolean;
@@ -41,7 +41,7 @@ export interface Plant {
   readonly volumes?: boolean;
   /** Whether the bug shows only when resources are short. */
   readonly scarce?: boolean;
-  /** What users have to do for the bug to show. */
+  /** The action that users must perform often for the bug to show. */
   readonly frequentAction?: FrequentAction;
   /** The only kind of fault in runs with this bug. */
   readonly only?: string;

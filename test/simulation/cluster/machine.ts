@@ -34,7 +34,7 @@ interface RunningAgent extends Endpoint {
   readonly agent: Agent;
 }
 
-/** A manager that applies one entry for longer loses the leadership. */
+/** A manager that takes longer than this to apply one entry loses its leadership. */
 const mostEntryMs = 300;
 
 /** An engine that reports when a container is created and when it is started. */
@@ -52,7 +52,7 @@ class WatchedEngine extends ControlledEngine {
     this.#onStart = onStart;
   }
 
-  /** Added to the time that pulling an image, creating a container and starting it take. */
+  /** Extra time for pulling an image, creating a container and starting it. */
   slowdownMs = 0;
 
   override async pull(image: string, registryAuth: string | undefined, signal: AbortSignal) {
@@ -80,22 +80,22 @@ class WatchedEngine extends ControlledEngine {
 
 export class Machine {
   readonly name: string;
-  /** Changes when the machine leaves the cluster and joins it again. */
+  /** The node id changes when the machine leaves the cluster and joins it again. */
   nodeId: NodeId;
   readonly address: string;
   readonly engine: WatchedEngine;
   readonly disk: SimulatedDisk;
-  /** How long its manager takes to apply the log at its next start. */
+  /** How long the machine's manager will take to apply the log at its next start. */
   replayMs = 0;
-  /** How long its manager took to apply the log at its last start. */
+  /** How long the machine's manager took to apply the log at its last start. */
   appliedInMs = 0;
-  /** The difference between the machine's wall clock and the right time. */
+  /** The difference between the machine's wall clock and the true time. */
   skewMs = 0;
   manager: RunningManager | undefined;
   agent: RunningAgent | undefined;
   /** Whether the disk has a manager's log. */
   hasLog = false;
-  /** Whether a manager has completed a start from this log. */
+  /** Whether a manager has ever started successfully from this log. */
   #hasRun = false;
   /** The error with which the manager failed. */
   failure: unknown;
@@ -107,7 +107,7 @@ export class Machine {
   isDamageCertain = false;
   /** The error with which the managers refused the node a new certificate. */
   refusal: string | undefined;
-  /** Whether the refusal was due to the machine's clock, which is right again: the daemon is to start again. */
+  /** Whether the refusal was caused by a wrong clock that has been corrected since, so that the daemon must restart. */
   isValidAgain = false;
   /** The node's certificate and key, which its connections use. */
   identity: NodeIdentity | undefined;
@@ -116,7 +116,7 @@ export class Machine {
   readonly #journal = new MemoryTaskStore();
   readonly #files = new MemoryTaskFiles();
   readonly #certificates = new MemoryFiles();
-  /** A copy, because a manager changes its keys when the feature version rises. */
+  /** The keys are copied, because a manager changes its keys when the feature version rises. */
   #dataKeys = structuredClone(testKeys);
   #keys = 0;
   #starts = 0;
@@ -153,7 +153,7 @@ export class Machine {
     return this.#managerProcess?.isAlive === true;
   }
 
-  /** Resolves when the manager runs, and never when it is killed before that. */
+  /** Resolves when the manager runs. Never resolves if the manager is killed first. */
   async startManager(
     directory: ManagerDirectory,
     start: RaftStart,
@@ -187,7 +187,7 @@ export class Machine {
           this.#applyCost(process),
         ),
         ...(plant?.decide ? { decide: (usage) => plant.decide!(usage, this) } : {}),
-        // One entry at a time, because each may take long: timers and messages have to be handled in between.
+        // Entries are applied one at a time, because each may take long, and timers and messages must be handled in between.
         tuning: this.replayMs > 0 ? { ...this.#context.tuning, appliedBytes: 1 } : this.#context.tuning,
         authority: plant?.authority?.(simulatedAuthority) ?? simulatedAuthority,
         onFailure: (error) => {
@@ -198,7 +198,7 @@ export class Machine {
       }),
     );
     const manager = await starting.catch((error: unknown) => {
-      // It was killed while it joined, before any of its log was durable. As with the daemon, it joins again.
+      // The manager was killed while it joined, before any of its log was durable. It joins again, as the daemon would.
       const isToJoin = isShoalError(error, 'failed-precondition') && error.details.reason === 'no-log';
       if (!isToJoin || this.#hasRun) throw error;
       this.killManager();
@@ -213,7 +213,7 @@ export class Machine {
     watch();
   }
 
-  /** Returns the function that occupies the process for as long as applying an entry takes. */
+  /** Returns a function that blocks the process for as long as applying an entry takes. */
   #applyCost(process: SimulatedProcess): (index: number, changes: number) => void {
     const { invariants, changeMs } = this.#context;
     const heldIndex = invariants.lastIndex;
@@ -237,7 +237,7 @@ export class Machine {
     return this.#disk;
   }
 
-  /** Kills the manager with SIGKILL. Bytes that were not flushed are lost, or some of them are. */
+  /** Kills the manager with SIGKILL. Some or all unflushed bytes are lost. */
   killManager(): void {
     this.#managerProcess?.kill();
     this.#managerProcess = undefined;
@@ -246,8 +246,8 @@ export class Machine {
   }
 
   /**
-   * Flips a bit in a file that the manager wrote; the manager must not run. Two numbers in [0, 1) choose the file and
-   * the place. The last record of a log is left alone, because damage there looks like a write that was cut short.
+   * Flips a bit in a file that the manager wrote. The manager must be stopped. Two numbers in [0, 1) choose the file and the
+   * offset. The last record of a log is skipped, because damage there looks like a torn write.
    */
   async flipBit(whichFile: number, where: number): Promise<void> {
     const names = (await this.disk.list()).filter((name) => this.#damageableBytes(name) > 0);
@@ -300,7 +300,7 @@ export class Machine {
       calls: identityCalls(directory, { ...self, clock: process }, () => this.newKey()),
       onRejected: (error) => {
         this.refusal = error.message;
-        // As the daemon does: it waits until the operator makes it leave and join, or until its clock is right.
+        // Like the daemon, the node waits until the operator makes it leave and join again, or until its clock is corrected.
         this.killManager();
       },
       onValidAgain: () => {
@@ -339,9 +339,9 @@ export class Machine {
   }
 
   /**
-   * Asks the machine's own manager for a certificate. In a daemon both are one process; here the manager may be dead
-   * while the agent lives. The agent must not accept another manager's refusal as final then, because a daemon would
-   * have asked together with its manager.
+   * Asks the machine's own manager for a certificate. In a daemon, agent and manager are one process, but here the manager may be
+   * dead while the agent runs. In that case the agent must not accept another manager's refusal as final, because a daemon would
+   * have asked its own manager too.
    */
   #issueToSelf(process: SimulatedProcess): Promise<NodeIdentity | undefined> {
     const running = this.manager;
@@ -364,7 +364,7 @@ export class Machine {
     return `key ${this.#keys} of ${this.name}`;
   }
 
-  /** Makes the machine the node that the certificate names, and ends the agent of the previous node. */
+  /** Switches the machine to the node identity in the certificate, and stops the agent of the previous identity. */
   become(identity: NodeIdentity): void {
     this.agent?.process.kill();
     this.agent = undefined;
@@ -374,10 +374,10 @@ export class Machine {
     void this.#certificates.write(identity);
   }
 
-  /** The reason why the node is no longer part of the cluster, as its agent received it; undefined while it is. */
+  /** Returns the reason that the agent received for the node's removal, or undefined while the node is part of the cluster. */
   removalReason(): string | undefined {
     if (this.agent === undefined) return undefined;
-    // With a valid certificate, only a clock was wrong.
+    // If the certificate is valid, the refusal was only caused by a wrong clock.
     if (this.refusal !== undefined) return this.#isCertificateValid() ? undefined : this.refusal;
     const { session } = this.agent.agent;
     const isTold = session.kind === 'connecting' && /removed from the cluster/.test(session.reason);
@@ -399,7 +399,7 @@ export class Machine {
     for (const taskId of [...this.#journal.tasks.keys()]) if (forgets(taskId)) this.#journal.drop(taskId);
   }
 
-  /** Ends all delays of its processes. */
+  /** Ends all delays of the machine's processes. */
   endDelays(): void {
     this.#managerProcess?.beLate(0);
     this.agent?.process.beLate(0);

@@ -11,9 +11,9 @@ export interface RunningManager extends Endpoint {
 
 export interface ManagerDirectory {
   readonly network: Network;
-  /** Whether Raft's messages are encoded on their way. */
+  /** Whether Raft's messages are encoded and decoded in transit. */
   readonly isExact: boolean;
-  /** Whether agents report what their tasks use. */
+  /** Whether agents report their tasks' resource usage. */
   readonly isMeasured: boolean;
   /** Whether agents report their volumes. */
   readonly hasVolumes: boolean;

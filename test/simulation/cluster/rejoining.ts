@@ -1,10 +1,10 @@
 /**
- * What an operator does about nodes that were removed, or whose certificate expired too long ago: they leave, join
- * again with a token, and the old node is removed.
+ * Simulates the operator for nodes that were removed, or whose certificate expired too long ago. Such a node leaves and joins
+ * again with a token, and its old node object is removed.
  */
 
 import { nodeIdLabel } from '../../../agent/engine/container-spec.ts';
-import { removal } from '../../../manager/api/routes/nodes.ts';
+import { removal } from '../../../manager/api/docker/nodes.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { newId } from '../../../proto/objects/ids.ts';
 import type { Cluster, NodeRole } from '../../../proto/objects/objects.ts';
@@ -60,7 +60,7 @@ export class Rejoining {
       .finally(() => this.#busy.delete(machine));
   }
 
-  /** Reports a violation when a node is refused that neither was removed nor can have expired too long ago. */
+  /** Reports a violation when a node is refused although it was not removed and its certificate can't have expired too long ago. */
   #checkRefusal(machine: Machine): void {
     const { scope, invariants, hasOneHistory } = this.#cluster;
     const node = this.#cluster.leader()?.manager.store.get('node', machine.nodeId);
@@ -68,7 +68,7 @@ export class Rejoining {
     invariants.violate('comes-back', `${machine.name} was not let in again: ${machine.refusal}`);
   }
 
-  /** Repeated until it succeeds, always with the same certificate request, which the managers recognise. */
+  /** Joins the cluster. Retries use the same certificate request, which the managers recognise, until the join succeeds. */
   async #join(machine: Machine, keyPem: string): Promise<void> {
     const leader = this.#cluster.leader();
     if (leader === undefined) return;
@@ -103,7 +103,7 @@ export class Rejoining {
     this.#cluster.startAgent(machine);
   }
 
-  /** Removes the containers that an unreachable engine kept when its node left, and the old node from the managers. */
+  /** Removes the containers that an unreachable engine kept when its node left, and removes the old node from the cluster. */
   #removePreviousNodes(machine: Machine): void {
     for (const [id, owner] of this.#former) {
       if (owner !== machine) continue;
@@ -126,7 +126,7 @@ export class Rejoining {
               );
               return;
             }
-            // The node had been promoted again a moment before. It has to be demoted first.
+            // The node was promoted again a moment ago, so it has to be demoted first.
             const fields = { Spec: { ...known.Spec, Role: 'worker' as const } };
             await manager.propose([{ op: 'merge', kind: 'node', id, fields }]);
           })

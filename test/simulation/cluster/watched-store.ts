@@ -24,7 +24,7 @@ export class WatchedStore extends Store {
   readonly #isBlind: boolean;
   readonly #onApplied: (index: number, changes: number) => void;
 
-  /** With `isBlind` the store accepts two objects with the same claim. */
+  /** With `isBlind`, the store accepts two objects that claim the same unique value, such as an address. */
   constructor(
     machine: string,
     observer: StoreObserver,

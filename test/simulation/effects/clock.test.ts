@@ -30,7 +30,7 @@ describe('virtual clock', () => {
     assert.equal(await clock.runFor(chain, 100), 35);
   });
 
-  it('throws when the condition does not hold in time', async () => {
+  it('throws when the awaited condition does not hold in time', async () => {
     const clock = new VirtualClock();
     clock.after(10, () => {});
     await assert.rejects(

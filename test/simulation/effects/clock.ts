@@ -10,14 +10,14 @@ interface Alarm {
   readonly action: () => void;
 }
 
-/** Resolves when all promises have settled that don't need time to pass, chains of them included. */
+/** Resolves when all promises and promise chains that need no timer have settled. */
 export function settle(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
-/** A clock that stands still until `step`, `run` or `runUntil` moves it. */
+/** A clock that advances only when `step`, `run` or `runUntil` is called. */
 export class VirtualClock implements Clock {
   readonly #epochMs: number;
   #elapsedMs = 0;

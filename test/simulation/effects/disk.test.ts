@@ -12,7 +12,7 @@ async function appended(file: AppendFile, what: string): Promise<void> {
 }
 
 describe('simulated disk', () => {
-  it('keeps flushed bytes after a crash and loses the others', async () => {
+  it('keeps flushed bytes after a crash and loses unflushed bytes', async () => {
     const clock = new VirtualClock();
     const disk = new SimulatedDisk({ clock, flushMs: 5 });
     const file = await disk.create('log');

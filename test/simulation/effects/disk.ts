@@ -7,12 +7,12 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 
 export interface SimulatedDiskOptions {
-  /** With a clock, a flush takes `flushMs`. Without one, it is done at once. */
+  /** With a clock, a flush takes `flushMs`. Without a clock, it completes at once. */
   readonly clock?: Clock;
   readonly flushMs?: number;
-  /** Whether an append is durable when it returns. Without this function, none is. */
+  /** Returns whether an append is durable as soon as it returns. By default, no append is. */
   readonly isQuick?: () => boolean;
-  /** The part of an unflushed append, in [0, 1), that a crash leaves. Without this function, it leaves nothing. */
+  /** Returns the fraction of an unflushed append, in [0, 1), that survives a crash. By default, nothing survives. */
   readonly tear?: () => number;
 }
 
@@ -22,7 +22,7 @@ export class SimulatedDisk implements Disk {
   readonly #options: SimulatedDiskOptions;
   /** Appends that are not durable yet. */
   readonly #unflushed = new Set<{ readonly name: string; readonly data: Uint8Array }>();
-  /** The number of bytes in use of each file's buffer. */
+  /** The number of used bytes in each file's buffer. */
   readonly #ends = new WeakMap<ArrayBufferLike, number>();
   #epoch = 0;
   #capacityBytes = Number.POSITIVE_INFINITY;
@@ -64,15 +64,12 @@ export class SimulatedDisk implements Disk {
     return this.#capacityBytes < Number.POSITIVE_INFINITY;
   }
 
-  /** The offset of the last flushed append to `name`. Damage before it can be told from a write that was cut short. */
+  /** Returns the offset of the last flushed append to `name`. Damage before that offset can be distinguished from a torn write. */
   lastStartOf(name: string): number {
     return this.#lastStarts.get(name) ?? 0;
   }
 
-  /**
-   * Simulates a power cut: bytes that were not flushed are lost, or some of them are. Open files return only errors
-   * from then on.
-   */
+  /** Simulates a power cut, which loses some or all unflushed bytes. Open files return only errors from then on. */
   crash(): void {
     this.#epoch += 1;
     for (const { name, data } of this.#unflushed) {
@@ -84,7 +81,7 @@ export class SimulatedDisk implements Disk {
 
   /** Flips one bit of a file. */
   flipBit(name: string, byteOffset: number, bit = 0): void {
-    // Not slice(), which does not copy a Buffer.
+    // Avoids slice(), which does not copy a Buffer.
     const data = new Uint8Array(this.contents(name));
     data[byteOffset] = (data[byteOffset] ?? 0) ^ (1 << bit);
     this.#files.set(name, data);
@@ -97,7 +94,7 @@ export class SimulatedDisk implements Disk {
     return data;
   }
 
-  /** Adds a file that has been durable for long. */
+  /** Adds a file that is already durable. */
   place(name: string, data: Uint8Array): void {
     this.#files.set(name, new Uint8Array(data));
   }
@@ -183,7 +180,7 @@ export class SimulatedDisk implements Disk {
     const existing = this.#files.get(name);
     if (existing === undefined) return;
     const length = existing.length + data.length;
-    // The buffer's bytes behind the longest view are unused, so that view may grow into them.
+    // The bytes after the buffer's longest view are unused, so the longest view can be extended in place.
     const isLast = this.#ends.get(existing.buffer) === existing.length;
     const hasRoom = isLast && existing.byteOffset === 0 && existing.buffer.byteLength >= length;
     const buffer = hasRoom ? existing.buffer : new ArrayBuffer(2 * length);

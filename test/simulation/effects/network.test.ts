@@ -5,7 +5,7 @@ import { SimulatedProcess } from './process.ts';
 import { seededRandom } from './random.ts';
 
 describe('simulated network', () => {
-  it('does not deliver a call to a process that was started after it', async () => {
+  it('does not deliver a call to a process that started after the call was sent', async () => {
     const clock = new VirtualClock();
     const network = new Network(clock, seededRandom(1));
     const started = (machine: string): Endpoint => ({

@@ -13,11 +13,11 @@ const keepaliveMs = 2_000;
 const retransmitMs = 200;
 
 export interface Weather {
-  /** The least and the greatest delay in one direction. */
+  /** The minimum and maximum delay in one direction. */
   readonly delayMs: readonly [number, number];
   readonly lossRate: number;
   readonly duplicateRate: number;
-  /** The part of datagrams that later ones overtake. */
+  /** The fraction of datagrams that are overtaken by later datagrams. */
   readonly reorderRate: number;
 }
 
@@ -70,7 +70,10 @@ export class Network {
     this.#cuts.clear();
   }
 
-  /** Whether messages from `from` to `to` may still wait for a keepalive: the path is cut, or was until a moment ago. */
+  /**
+   * Whether messages from `from` to `to` may still be waiting for a keepalive timeout, because the path is cut or was cut until a
+   * moment ago.
+   */
   isUnsettled(from: string, to: string): boolean {
     const healedAtMs = this.#healed.get(`${from}>${to}`) ?? Number.NEGATIVE_INFINITY;
     return this.isCut(from, to) || this.#clock.monotonicMs() - healedAtMs <= keepaliveMs;
@@ -90,7 +93,7 @@ export class Network {
     return true;
   }
 
-  /** Sends something over an established connection. Calls `lost` when the connection breaks instead. */
+  /** Delivers a message over an established connection by calling `arrive`, or calls `lost` if the connection breaks. */
   carry(from: string, to: string, arrive: () => void, lost: () => void): void {
     const again = this.#random.float() < this.weather.lossRate ? retransmitMs : 0;
     this.#clock.after(this.delayMs(from, to) + again, () => {
@@ -178,7 +181,7 @@ export interface PipeEvents<Message> {
   onEnd(error: ShoalError | undefined): void;
 }
 
-/** A server stream: messages in order from a server to a client, until one of them ends it or the connection breaks. */
+/** A stream that delivers a server's messages to a client in order, until either side ends it or the connection breaks. */
 export class StreamPipe<Message> {
   readonly #network: Network;
   readonly #client: Endpoint;
@@ -221,7 +224,7 @@ export class StreamPipe<Message> {
     });
   }
 
-  /** Called by the server. Resolves when it may send more. */
+  /** Called by the server. Resolves when the server may send more. */
   send(message: Message): Promise<void> {
     return new Promise((resolve) =>
       this.#inOrder(() => {
@@ -295,7 +298,7 @@ export class StreamPipe<Message> {
   }
 }
 
-/** A client's messages on a stream. None is delivered before the server has accepted it, or after one that is missing. */
+/** A client's messages on a stream. No message is delivered before the server has accepted the stream, or after a lost message. */
 export class OrderedReports<Message> {
   readonly #queue: { readonly message: Message; hasArrived: boolean }[] = [];
   #deliver: ((message: Message) => void) | undefined;

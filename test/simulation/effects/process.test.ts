@@ -11,14 +11,14 @@ const made = (): { clock: VirtualClock; process: SimulatedProcess } => {
 };
 
 describe('simulated process', () => {
-  it('has a wall clock that can be wrong, and timers that are right', async () => {
+  it('has a wall clock that can be wrong, while its timers stay accurate', async () => {
     const { clock, process } = made();
     assert.equal(process.now(), clock.now() + 250);
     await clock.runFor(delay(process, 40), 100);
     assert.equal(process.monotonicMs(), 40);
   });
 
-  it('handles what arrived during a pause in order, before anything new', async () => {
+  it('handles events that arrived during a pause in order, before new events', async () => {
     const { clock, process } = made();
     const heard: string[] = [];
     process.after(10, () => heard.push('first'));
@@ -33,7 +33,7 @@ describe('simulated process', () => {
     assert.deepEqual(heard, ['first', 'second', 'third', 'fourth']);
   });
 
-  it('handles one event per interval, in order, when it is late', async () => {
+  it('handles one event per interval, in order, while its event loop lags', async () => {
     const { clock, process } = made();
     const heard: [string, number][] = [];
     const hear = (what: string) => () => heard.push([what, clock.monotonicMs()]);
@@ -55,7 +55,7 @@ describe('simulated process', () => {
     assert.equal(process.isLateBy(0), false);
   });
 
-  it('sees time pass while it works, and handles nothing else meanwhile', async () => {
+  it('advances its clock while it is busy, and handles nothing else meanwhile', async () => {
     const { clock, process } = made();
     const heard: number[] = [];
     process.run(() => process.work(30));
@@ -65,7 +65,7 @@ describe('simulated process', () => {
     assert.deepEqual(heard, [30]);
   });
 
-  it('does not fire a timer that was cancelled while it waited', async () => {
+  it('does not fire a timer that was cancelled while it was queued', async () => {
     const { clock, process } = made();
     const heard: string[] = [];
     const timer = process.after(10, () => heard.push('called off'));
@@ -93,7 +93,7 @@ describe('simulated process', () => {
   });
 });
 
-describe('passing time', () => {
+describe('advancing virtual time', () => {
   it('fires timers with promises settled between them, and stops when the condition holds', async () => {
     const clock = new VirtualClock();
     const heard: number[] = [];

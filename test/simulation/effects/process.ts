@@ -17,7 +17,7 @@ export class SimulatedProcess implements Clock {
   #lateMs = 0;
   readonly #onDeath: (() => void)[] = [];
 
-  /** `skewMs` returns the difference between the machine's wall clock and the right time. */
+  /** `skewMs` returns the difference between the machine's wall clock and the true time. */
   constructor(clock: Clock, skewMs: () => number) {
     this.#clock = clock;
     this.#skewMs = skewMs;
@@ -27,12 +27,12 @@ export class SimulatedProcess implements Clock {
     return this.#state !== 'dead';
   }
 
-  /** Whether it is neither paused nor dead nor late, and has handled everything that arrived. */
+  /** Whether the process is not paused, dead or late, and has handled all events that arrived. */
   get isRunning(): boolean {
     return this.#isFree() && this.#lateMs === 0;
   }
 
-  /** Whether it is paused or dead, or handles what arrives now more than `boundMs` late. */
+  /** Whether the process is paused or dead, or would handle a new event more than `boundMs` late. */
   isLateBy(boundMs: number): boolean {
     return this.#state !== 'running' || Math.max(this.#lateMs, this.#waitMs()) > boundMs;
   }
@@ -50,7 +50,7 @@ export class SimulatedProcess implements Clock {
     this.#busyUntilMs = this.monotonicMs() + durationMs;
   }
 
-  /** Makes the event loop handle one event each `lateMs`; 0 ends that. */
+  /** Makes the event loop handle only one event per `lateMs`. Zero restores normal speed. */
   beLate(lateMs: number): void {
     this.#lateMs = lateMs;
   }
@@ -70,7 +70,7 @@ export class SimulatedProcess implements Clock {
     };
   }
 
-  /** Runs `action` in this process: at once, when it is free again, or never if it dies. */
+  /** Runs `action` in this process as soon as the process is free, or never if it dies first. */
   run(action: () => void): void {
     if (this.#isFree()) {
       action();
@@ -114,7 +114,7 @@ export class SimulatedProcess implements Clock {
     this.#catchUp();
   }
 
-  /** Runs the waiting actions in order, one in a turn, before any new one. */
+  /** Runs the waiting actions in order, one per turn, before any new action. */
   #catchUp(): void {
     if (this.#isCatchingUp) return;
     this.#isCatchingUp = true;
@@ -136,7 +136,7 @@ export class SimulatedProcess implements Clock {
   }
 }
 
-/** `disk`, as used by `process`: after the process was killed, calls change nothing and never settle. */
+/** Wraps `disk` for `process`. After the process is killed, calls change nothing and never settle. */
 export function diskOf(process: SimulatedProcess, disk: Disk): Disk {
   const call = <T>(work: () => Promise<T>): Promise<T> =>
     process.isAlive ? process.hold(work()) : new Promise<T>(() => {});
@@ -158,7 +158,7 @@ export function diskOf(process: SimulatedProcess, disk: Disk): Disk {
   };
 }
 
-/** `engine`, as used by `process` over a socket, which closes with the process. */
+/** Wraps `engine` as if `process` used it over a socket that closes with the process. */
 export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
   const call = <T>(work: () => Promise<T>): Promise<T> =>
     process.isAlive ? process.hold(work()) : new Promise<T>(() => {});

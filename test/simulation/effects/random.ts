@@ -7,7 +7,7 @@ export interface SeededRandom extends Random {
   integer(bound: number): number;
 }
 
-/** A Random whose numbers depend on `seed` alone (sfc32). Not for keys outside of tests. */
+/** A Random whose numbers depend only on `seed` (sfc32). Never use it for keys outside of tests. */
 export function seededRandom(seed: number): SeededRandom {
   let a = seed | 0;
   let b = Math.imul(seed, 0x9e3779b9) | 0;
@@ -30,7 +30,7 @@ export function seededRandom(seed: number): SeededRandom {
   };
 }
 
-/** A random seed, for runs that are to cover new cases. */
+/** Returns a random seed, for runs that should cover new cases. */
 export function randomSeed(): number {
   return randomInt(1, 2 ** 30);
 }

@@ -9,7 +9,7 @@ export class Trace {
   #high = 0x9e3779b9;
   #low = 0x243f6a88;
 
-  /** `show` is called with every line at once. */
+  /** `show` is called with each line as soon as it is added. */
   constructor(nowMs: () => number, show?: (line: string) => void) {
     this.#nowMs = nowMs;
     this.#show = show;
@@ -44,7 +44,7 @@ export class Trace {
     return this.#lines;
   }
 
-  /** Equal for two runs with the same events at the same times. */
+  /** The hash is equal for two runs that have the same events at the same times. */
   get hash(): string {
     return `${(this.#high >>> 0).toString(16).padStart(8, '0')}${(this.#low >>> 0).toString(16).padStart(8, '0')}`;
   }

@@ -1,7 +1,7 @@
-/** Lets virtual time pass as fast as the processor allows. All simulated runs are driven by it. */
+/** Advances virtual time as fast as the processor allows. This module drives all simulated runs. */
 import type { VirtualClock } from './clock.ts';
 
-/** Immediates that are queued at a time. Each of Node's loop iterations costs more than one of our turns. */
+/** The number of immediates that are queued at once, because an iteration of Node's loop costs more than one simulated turn. */
 const turnsAtATime = 64;
 
 /**

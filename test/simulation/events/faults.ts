@@ -3,7 +3,7 @@
  * up, clocks are wrong, engines and containers fail, managers are added and removed. All of them depend on the seed,
  * and all can be repaired at once.
  */
-import { removal, replacement } from '../../../manager/api/routes/nodes.ts';
+import { removal, replacement } from '../../../manager/api/docker/nodes.ts';
 import { asId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -22,7 +22,7 @@ const weathers: readonly Weather[] = [
   { delayMs: [5, 120], lossRate: 0.1, duplicateRate: 0.1, reorderRate: 0.2 },
 ];
 
-/** Faults without effect where no services run. */
+/** Faults that have no effect in runs without services. */
 const ofServices: ReadonlySet<string> = new Set(['crash-engine', 'fail-container', 'slow-engine']);
 
 export class Faults {
@@ -66,7 +66,7 @@ export class Faults {
       ([kind]) =>
         has(kind) &&
         (hasServices || !ofServices.has(kind)) &&
-        // The log and an older snapshot refer to events that snapshots of 0.1.0 did not keep.
+        // The log and an older snapshot refer to events that the snapshots of Shoal 0.1.0 did not keep.
         (oldFormat === undefined || kind !== 'flipped-bit') &&
         (kind !== 'replace' || has('role')),
     );
@@ -283,7 +283,7 @@ export class Faults {
   #flipBit(machine: Machine): void {
     const leader = this.#cluster.leader()?.manager;
     const voters = (leader?.raft.status().members ?? []).filter((member) => !member.isLearner);
-    // A manager that is being demoted does not count. With two left, one would be damaged and the other without a
+    // A manager that is being demoted does not count. With two managers left, damaging one would leave the other without a
     // quorum.
     const staying = voters.filter(
       ({ nodeId }) =>
@@ -304,7 +304,7 @@ export class Faults {
   /** Machines whose manager was damaged, and may have to join again. */
   readonly #damaged = new Set<Machine>();
 
-  /** Whether a damaged manager is not a voter again yet. Another manager must not be lost before that. */
+  /** Whether a damaged manager has yet to become a voter again. No other manager may be lost until then. */
   #isRepairing(): boolean {
     for (const machine of this.#damaged) {
       if (machine.damage === undefined && isVoter(machine)) this.#damaged.delete(machine);
@@ -365,10 +365,7 @@ export class Faults {
     });
   }
 
-  /**
-   * Removes a node, as `docker node rm --force` does, where the API would allow it. The node learns of it when it
-   * connects again.
-   */
+  /** Removes a node as `docker node rm --force` does, if the API would allow it. The node learns of its removal when it reconnects. */
   #removeNode(machine: Machine): void {
     const leader = this.#leader();
     if (leader === undefined || machine.hasLog) return;
@@ -384,8 +381,8 @@ export class Faults {
   }
 
   /**
-   * All managers but one lose their disks, and the operator starts that one with force-new-cluster. Entries that it
-   * had not received are lost, even if others acknowledged them.
+   * All managers but one lose their disks, and the operator starts the survivor with force-new-cluster. Entries that the survivor
+   * had not received are lost, even if other managers acknowledged them.
    */
   #force(machine: Machine): void {
     const running = machine.manager;
@@ -402,7 +399,7 @@ export class Faults {
     const { appliedIndex } = running.manager.raft.status();
     for (const other of others) void other.wipe();
     machine.killManager();
-    // It starts with a snapshot, for which the operator frees space.
+    // A forced start writes a snapshot, so the operator frees disk space first.
     machine.disk.limit(Number.POSITIVE_INFINITY);
     this.#cluster.force(machine, appliedIndex);
   }

@@ -33,7 +33,7 @@ export function overloadFaults(tools: FaultTools): Record<string, readonly [weig
   };
 }
 
-/** The delay is shorter than an election. It may be longer with only one manager, because no other can be elected. */
+/** Makes the leader lag by less than an election timeout. A single manager may lag more, because no other manager can be elected. */
 function beLateAsLeader({ cluster, random, note, later }: FaultTools): void {
   const leader = cluster.leader();
   if (leader === undefined) return;
@@ -60,7 +60,7 @@ function beLateAsAgent({ random, note, later }: FaultTools, machine: Machine): v
   });
 }
 
-/** One manager, or all of them, restart. Applying the log may take longer than a read waits. */
+/** Restarts one manager or all managers. Applying the log may take longer than a read's time limit. */
 function startSlowly({ cluster, random, note, later }: FaultTools, machine: Machine): void {
   const restarted = random.integer(2) === 0 ? cluster.machines : [machine];
   const replayMs = [3_000, 8_000, 14_000][random.integer(3)]!;
@@ -89,7 +89,7 @@ function growForAWhile({ cluster, later }: FaultTools): void {
   later(2_000, 12_000, () => void askForLoad(cluster, tasks));
 }
 
-/** Asks the leader to run the load with this number of replicas. Callers repeat it until the load runs. */
+/** Asks the leader to run the load service with this number of replicas. Callers repeat the request until the service runs. */
 export async function askForLoad(cluster: SimulatedCluster, replicas: number): Promise<void> {
   const leader = cluster.leader();
   if (leader === undefined || replicasOfLoad(cluster) === replicas) return;
@@ -98,7 +98,7 @@ export async function askForLoad(cluster: SimulatedCluster, replicas: number): P
   await askForService(cluster, machine, { name: loadName, replicas }).catch(() => {});
 }
 
-/** The replicas of the load's service in the leader's store. */
+/** The number of replicas of the load service in the leader's store. */
 export function replicasOfLoad(cluster: SimulatedCluster): number | undefined {
   return loadOf(cluster)?.Spec.Mode.Replicated?.Replicas;
 }

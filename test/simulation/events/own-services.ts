@@ -1,6 +1,6 @@
 /**
- * Services that the simulation creates itself, as a load and to measure how long tasks wait for a node. Simulated
- * clients don't change them.
+ * Services that the simulation creates itself, to generate load and to measure how long tasks wait for a node. Simulated clients
+ * don't change these services.
  */
 import type { Change } from '../../../manager/model/change.ts';
 import {

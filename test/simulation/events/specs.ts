@@ -9,7 +9,7 @@ const second = 1e9;
 
 /** Label of services that can't reach their desired state; the value is the reason. */
 export const unreachableLabel = 'simulation.hopeless';
-/** The reasons for which tasks never run, so that updates don't end either. */
+/** The reasons that prevent tasks from ever running, and therefore also prevent updates from finishing. */
 export const neverRunning: ReadonlySet<string> = new Set(['nowhere', 'never healthy', 'no room']);
 
 /** Why a service can't reach its desired state: its tasks fail, are unschedulable, are never healthy or have no image. */
@@ -79,7 +79,7 @@ function drawSpec(
   };
 }
 
-/** A service that may need more than a cluster has. It may wait for one of the services `others`. */
+/** Returns a service that may need more resources than the cluster has. It may depend on one of the services in `others`. */
 export function scarceSpecOf(
   random: SeededRandom,
   Name: string,
@@ -120,7 +120,7 @@ function updateConfigOf(random: SeededRandom): UpdateConfig {
   };
 }
 
-/** An overlay network without a subnet, which the allocator adds; or with `Subnet`. */
+/** Returns an overlay network. Without `Subnet`, the allocator adds a subnet. */
 export function networkOf(id: NetworkId, Name: string, Subnet?: string): Network {
   return {
     ...newMeta(id),

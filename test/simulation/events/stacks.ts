@@ -1,9 +1,10 @@
 /** Random stacks that API clients of a simulated cluster deploy, change and remove. */
+
+import { compileCompose } from '../../../cli/compose/compose.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import type { View } from '../../../manager/model/view.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
-import { compileCompose } from '../../../proto/compose/compose.ts';
 import type { Id } from '../../../proto/objects/ids.ts';
 import type { SeededRandom } from '../effects/random.ts';
 

@@ -67,10 +67,7 @@ export class Workload {
   initial = 'initial';
   #isWaiting = false;
 
-  /**
-   * Forgets changes after entry `index`, which are lost, and starts a new history of the register with its present
-   * value.
-   */
+  /** Forgets the lost changes after entry `index`, and starts a new history of the register from its current value. */
   async #beginNewHistory(index: number, begun: Promise<void>): Promise<void> {
     this.#isWaiting = true;
     for (const [id, known] of this.acknowledged) {
@@ -88,7 +85,7 @@ export class Workload {
       this.operations.length = 0;
       this.#isWaiting = false;
     } catch {
-      // The manager died before it led. No client sends requests any more in this run.
+      // The manager died before it became the leader. Clients send no more requests in this run.
       this.operations.length = 0;
     }
   }
@@ -97,7 +94,7 @@ export class Workload {
     for (let client = 1; client <= clients; client += 1) this.#next(client);
   }
 
-  /** Ends new requests. */
+  /** Stops sending new requests. */
   stop(): void {
     this.#isOver = true;
   }
@@ -127,7 +124,7 @@ export class Workload {
     return this.#change(machine, this.#draw());
   }
 
-  /** Chooses a random change, which is made from the manager's store. */
+  /** Chooses a random change, and returns a function that builds it from a manager's store. */
   #draw(): (manager: Manager, now: number) => Change[] | undefined {
     const draw = this.#random.float();
     if (this.#cluster.scope.isVaried) return this.#drawVaried(draw);
@@ -381,7 +378,7 @@ export class Workload {
       value = await work();
     } catch (error) {
       outcome = kind === 'read' ? 'unknown' : outcomeOf(error);
-      // Of all refusals, only one for a changed version tells something about the register.
+      // A refusal says something about the register's value only when the reason is an outdated version.
       if (outcome === 'refused' && !isShoalError(error, 'out-of-sequence')) return;
     }
     this.counts[outcome] += 1;

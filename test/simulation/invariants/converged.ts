@@ -15,7 +15,7 @@ import { isWanted, short } from './invariants.ts';
 /** Certificates that are valid for longer than this are not renewed during the check. */
 const longMs = 86_400_000;
 
-/** What differs from the desired state; empty when nothing does. */
+/** Lists the differences from the desired state. The list is empty when the cluster has converged. */
 export function differences(cluster: SimulatedCluster): string[] {
   const leader = cluster.leader();
   if (leader === undefined) return ['no manager leads'];
@@ -39,7 +39,7 @@ export function differences(cluster: SimulatedCluster): string[] {
   ];
 }
 
-/** For clients' services in runs about jobs, schedules and scaling, and for jobs with volumes. */
+/** Lists how a job or a scheduled or autoscaled service differs from its desired state, in the runs that have such services. */
 function ofKind({ kinds, volumes }: SimulatedCluster, store: Store, service: Service): string[] | undefined {
   return isOwn(service) ? undefined : (kinds ?? volumes)?.differences(store, service);
 }
@@ -57,9 +57,8 @@ function ofNode(
   return [
     ...(notAfterMs > clock.now() + longMs ? [] : [`the certificate of ${name} is to be renewed soon`]),
     ...(notBeforeMs <= clock.now() ? [] : [`the certificate of ${name} is yet to begin`]),
-    // A certificate before the last one counts too, because the response to the node's last request may have been
-    // lost. After a clock that was wrong by months, a manager may use a certificate that it issued to itself until it
-    // renews that.
+    // The previous certificate counts too, because the response to the node's last request may have been lost. After its clock
+    // was wrong by months, a manager may use a self-issued certificate until the next renewal.
     ...(scope.overload || isKnown(store.cluster()!, node, certificatePem, simulatedAuthority)
       ? []
       : [`the cluster does not know the certificate that ${name} holds`]),
@@ -79,7 +78,7 @@ function managersOf(cluster: SimulatedCluster, store: Store): string[] {
       .map(({ nodeId }) => `${short(nodeId)} is a member still`),
   ];
   for (const { machine, manager } of cluster.managers()) {
-    // Raft's index and not the store's: after a snapshot, the store's index includes the empty entries before it.
+    // Uses Raft's index, because after a snapshot the store's index includes the empty entries before the snapshot.
     const { role, appliedIndex } = manager.raft.status();
     if (role === 'removed') different.push(`${machine} was removed and runs still`);
     else if (appliedIndex !== wantedIndex)
@@ -119,7 +118,7 @@ const noNewId = (): never => {
   throw new Error('nothing is to be made');
 };
 
-/** A paused node keeps its task and gets no new one; both are allowed. */
+/** A paused node keeps an existing task but gets no new task, so both having and lacking a task are valid. */
 function eligibleNodes(store: Store): number {
   return store.list('node').filter((node) => node.Spec.Availability === 'active').length;
 }

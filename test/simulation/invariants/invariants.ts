@@ -1,6 +1,6 @@
 /**
- * What must always hold during a run. It is checked at each applied entry, each created container and each change of
- * leader. The first violation is kept, and the run stops at it.
+ * Invariants that must hold throughout a run. They are checked at each applied entry, each created container and each change of
+ * leader. The run stops at the first violation and reports it.
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import type { ContainerRequest } from '../../../agent/engine/engine.ts';
@@ -215,8 +215,8 @@ export class Invariants implements StoreObserver {
   }
 
   compareStore(machine: string, store: Store, index: number): void {
-    // Now and then the objects are encoded anew instead of taken from a snapshot's kept bytes. That finds an object
-    // that was changed in place, which would differ between managers.
+    // Occasionally the objects are encoded again instead of using a snapshot's cached bytes. This finds objects that were mutated
+    // in place, which would differ between managers.
     const digest = digestOf(index % (4 * comparedEvery) === 0 ? writtenAnew(store) : store.snapshot());
     const known = this.#stores.get(index);
     if (known === undefined) this.#stores.set(index, { machine, digest });
@@ -283,20 +283,17 @@ export class Invariants implements StoreObserver {
     this.#checkSlot(store, task);
   }
 
-  /**
-   * Tasks that run until their replacement on another node does. The replacement may no longer be in the slot's
-   * history.
-   */
+  /** Tasks that keep running until their replacement runs on another node. The replacement may no longer be in the slot's history. */
   readonly #moved = new Set<string>();
 
   /**
-   * A slot has one task, or two during a replacement: of different revisions, or one that is moved to another node
-   * and its replacement.
+   * A slot has one task, or two during a replacement. The two must have different revisions, or the first must be moving to
+   * another node.
    */
   #checkSlot(store: Store, task: Task): void {
     const { Cause, Replaces } = task.Private;
     if (Cause === 'move' && Replaces !== undefined) this.#moved.add(Replaces);
-    // When an update fails, its task's replacement has the old revision, and goes on to move the slot off a drained node.
+    // After a failed update, the replacement has the old revision but still moves the slot off a drained node.
     const before = store.get('task', task.Private.TakesOver);
     if (before && store.get('node', before.NodeID)?.Spec.Availability === 'drain') this.#moved.add(before.ID);
     const key = slotKey(task);
@@ -434,7 +431,7 @@ export function isWanted(task: Task): boolean {
   return (task.DesiredState === 'ready' || task.DesiredState === 'running') && !isTerminal(task.Status.State);
 }
 
-/** Shortens the ids in a text, and writes nodes by their machine's name. */
+/** Shortens the ids in a text, and replaces node ids with their machine's name. */
 export function short(id: string): string {
   return id.replace(/[0-9a-z]{21,25}/g, (whole) =>
     whole.startsWith('node0') ? `m${Number(whole.slice(4))}` : whole.slice(0, 6),

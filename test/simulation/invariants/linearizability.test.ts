@@ -3,7 +3,7 @@ import { linearizabilityFault, type RegisterOperation } from './linearizability.
 
 let moments = 0;
 
-/** An operation from `called` to `returned`. */
+/** Returns an operation that lasts from `called` to `returned`. */
 function operation(
   kind: RegisterOperation['kind'],
   value: string,
@@ -19,7 +19,7 @@ const judge = (history: readonly RegisterOperation[]): boolean =>
   linearizabilityFault(history, 'a') === undefined;
 
 describe('linearizability checker: valid histories', () => {
-  it('no operations, and operations one after the other', () => {
+  it('accepts an empty history, and sequential operations', () => {
     assert.ok(judge([]));
     assert.ok(
       judge([
@@ -35,7 +35,7 @@ describe('linearizability checker: valid histories', () => {
     assert.ok(judge([operation('write', 'b', [1, 4]), operation('read', 'b', [2, 3])]));
   });
 
-  it('a write without a response happens at any later time, or never', () => {
+  it('an unanswered write may take effect at any later time, or never', () => {
     const write = operation('write', 'b', [1, never], { outcome: 'unknown' });
     assert.ok(judge([write, operation('read', 'a', [2, 3]), operation('read', 'b', [4, 5])]));
     assert.ok(judge([write, operation('read', 'a', [2, 3])]));
@@ -52,7 +52,7 @@ describe('linearizability checker: valid histories', () => {
     );
   });
 
-  it('a swap is refused because of a write that nobody read', () => {
+  it('a swap may be refused because of a write that nobody read', () => {
     const write = operation('write', 'b', [1, never], { outcome: 'unknown' });
     assert.ok(judge([write, operation('swap', 'c', [2, 3], { outcome: 'refused', expected: 'a' })]));
   });
@@ -99,7 +99,7 @@ describe('linearizability checker: invalid histories', () => {
     it(name, () => assert.match(linearizabilityFault(history, 'a') ?? '', /no operation fits/));
   }
 
-  it('one stale read among a hundred operations of four clients', () => {
+  it('finds one stale read among a hundred operations of four clients', () => {
     const history: RegisterOperation[] = [];
     moments = 0;
     let value = 'a';

@@ -8,19 +8,16 @@ export interface RegisterOperation {
   readonly kind: 'read' | 'write' | 'swap';
   /** The value that was written or read. */
   readonly value: string;
-  /** For a swap: the value that the register had to have. */
+  /** The value that a swap expected the register to have. */
   readonly expected?: string;
   /** `refused`: a swap found another value. `unknown`: there was no response. */
   readonly outcome: 'done' | 'refused' | 'unknown';
-  /** Counted by one counter for all operations; `returned` is infinite without a response. */
+  /** `called` and `returned` come from one counter for all operations. `returned` is infinite without a response. */
   readonly called: number;
   readonly returned: number;
 }
 
-/**
- * Returns undefined when `history`, from a register with the value `initial`, is linearizable; otherwise describes
- * where it fails.
- */
+/** Returns undefined when `history` is linearizable for a register that starts with `initial`. Otherwise describes where it fails. */
 export function linearizabilityFault(
   history: readonly RegisterOperation[],
   initial: string,
@@ -72,10 +69,7 @@ function step({ kind, value, expected, outcome }: RegisterOperation, state: stri
   }
 }
 
-/**
- * Leaves out reads without a response, and writes without one whose value was never read, unless they may be the
- * reason for a refused swap.
- */
+/** Drops reads without a response. Also drops unanswered writes whose value was never read, unless they may explain a refused swap. */
 function relevant(history: readonly RegisterOperation[]): RegisterOperation[] {
   const seen = new Set<string>();
   for (const { kind, value, expected, outcome } of history) {

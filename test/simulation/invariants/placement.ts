@@ -1,7 +1,7 @@
 /**
- * Checks that a cluster with a quorum schedules tasks. A client creates a service with one task, and the next one as
- * soon as that has a node. Each has to get its node within a bounded time, during which a majority of the managers
- * run, are not late, and reach each other and a node that takes tasks.
+ * Checks that a cluster with a quorum schedules tasks. A client creates a service with one task, and creates the next service as
+ * soon as that task has a node. Each task must get its node within a time limit. The limit applies while a majority of the
+ * managers run without delays and reach each other and a node that accepts tasks.
  */
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
@@ -10,9 +10,9 @@ import { askForService, probePrefix } from '../events/own-services.ts';
 const checkEveryMs = 100;
 const askEveryMs = 2_000;
 const restMs = 1_000;
-/** Includes elections, restarts and a leader that is late by half a second at each step. */
+/** This limit allows for elections, restarts and a leader that is half a second late at each step. */
 const boundMs = 30_000;
-/** A process that is later than this does not count as running. */
+/** A process that lags by more than this does not count as running. */
 const lateMs = 1_000;
 
 export class Placement {
@@ -21,7 +21,7 @@ export class Placement {
   #count = 0;
   #isPlaced = true;
   #askAtMs = 0;
-  /** Since when the task waits while there is a quorum. */
+  /** The time at which the task began to wait in a cluster with a quorum. */
   #sinceMs = 0;
   /** The number of tasks that got a node, and the longest wait. */
   readonly counts = { placed: 0, longestMs: 0 };
@@ -103,7 +103,7 @@ export class Placement {
   }
 }
 
-/** Whether a majority of the voters run and reach each other and a node that takes tasks. */
+/** Whether a majority of the voters run, reach each other, and reach a node that accepts tasks. */
 function hasQuorum(cluster: SimulatedCluster): boolean {
   const { network, machines } = cluster;
   const newest = cluster

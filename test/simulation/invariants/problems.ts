@@ -1,6 +1,6 @@
 /**
- * Checks the leader's list of problems: a service that has been below its replicas for 30 s is in it, and it is empty
- * when the cluster is healthy. Both conditions are decided here, without the product's rules.
+ * Checks the leader's list of problems. It must contain every service that has lacked replicas for 30 s, and must be empty when
+ * the cluster is healthy. Both conditions are decided here, without the product's rules.
  */
 import type { View } from '../../../manager/model/view.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
@@ -9,12 +9,12 @@ import type { SimulatedCluster } from '../cluster/cluster.ts';
 
 const checkEveryMs = 500;
 const listedAfterMs = 30_000;
-/** A crash loop stays listed until a task has run twice as long as the one before, and this much longer. */
+/** A crash loop stays listed until a task has run for twice as long as the previous task, plus this margin. */
 const loopEndMs = 11_000;
 
 export class Problems {
   readonly #cluster: SimulatedCluster;
-  /** By service: since when it is below its replicas in the store that is watched. */
+  /** For each service, the time since which it has lacked replicas in the watched store. */
   readonly #belowSince = new Map<string, number>();
   #watched: View | undefined;
   #stopWatching = (): void => {};
@@ -33,7 +33,7 @@ export class Problems {
     });
   }
 
-  /** Lets the time pass that the services which lack replicas at the end need to get into the list. */
+  /** Waits long enough for services that still lack replicas at the end to appear in the list. */
   async finish(): Promise<void> {
     this.#check();
     if (this.#belowSince.size === 0) return;
@@ -70,7 +70,7 @@ export class Problems {
     }
     if (!isHealthy(store, leader.process.now())) return;
     this.counts.healthy += 1;
-    // Runs have any number of managers, and mounts that split data.
+    // Configuration problems are expected, because runs have any number of managers, and mounts that spread data over nodes.
     if (listed.some(({ Kind }) => Kind !== 'configuration')) this.#violate('the cluster is healthy', listed);
   }
 
@@ -91,7 +91,7 @@ function isRunning(store: View, { Status, NodeID }: Task): boolean {
   return Status.State === 'running' && store.get('node', NodeID)?.Status.State !== 'down';
 }
 
-/** As `service ls` counts. */
+/** Whether the service lacks replicas, counted as in `service ls`. */
 function isBelow(store: View, { ID, Spec: { Mode } }: Service): boolean {
   if (!Mode.Replicated && !Mode.Global) return false;
   const tasks = store.find('task', 'service', ID);

@@ -14,7 +14,7 @@ const checkEveryMs = 250;
 /** The longest time for a state without a reason. */
 export const unexplainedMs = 2_000;
 
-/** The state that a task or an update is in without a reason, and since when. */
+/** An unexplained state of a task or an update, and the time when it began. */
 interface Unexplained {
   readonly where: string;
   readonly sinceMs: number;
@@ -26,7 +26,7 @@ export class Reasons {
   /** The leader and its commit index at the last check. */
   #onLeader = '';
   #commitIndex = 0;
-  /** How often a check found a task with a reason, and how often one in transition, to see how much was checked. */
+  /** Coverage counters: how often a check found a task with a reason, and how often it found a task in transition. */
   readonly counts = { reasons: 0, steps: 0 };
 
   constructor(cluster: SimulatedCluster) {
@@ -89,7 +89,7 @@ export class Reasons {
     return isSame && !isStalled && !isSlow && process.isRunning;
   }
 
-  /** Whether the task's node can report to the leader. If not, the leader can only say that it is the node's turn. */
+  /** Whether the task's node can report to the leader. If it can't, the leader can only say that it is waiting for the node. */
   #canReport({ NodeID }: Task, leader: RunningManager): boolean {
     const { network } = this.#cluster;
     const machine = this.#cluster.machineOfNode(NodeID);

@@ -1,5 +1,5 @@
 /**
- * Checks that no task waits for what only other waiting tasks hold. A task waits while it has no node, or while its
+ * Checks that no task waits for resources that only other waiting tasks hold. A task waits while it has no node, or while its
  * dependencies are not met. The check counts addresses, memory, host ports and replicas itself, without the scheduler.
  */
 import { unmetDependencies } from '../../../manager/model/services/dependencies.ts';
@@ -12,12 +12,12 @@ import type { SimulatedCluster } from '../cluster/cluster.ts';
 import { isWanted, short } from './invariants.ts';
 
 const checkEveryMs = 500;
-/** The managers have this long to decide, on disks that may be slow. */
+/** The time that the managers get to end a needless wait. It allows for slow disks. */
 export const needlessWaitMs = 10_000;
 
 export class WaitingTasks {
   readonly #cluster: SimulatedCluster;
-  /** Since when each task has waited needlessly, by term and task. */
+  /** The time at which each task began to wait needlessly, keyed by Raft term and task. */
   #since = new Map<string, number>();
 
   constructor(cluster: SimulatedCluster) {
@@ -52,7 +52,7 @@ export class WaitingTasks {
   }
 }
 
-/** The tasks that could start, each with a node that would have room for it if waiting tasks held nothing. */
+/** Returns the tasks that could start if waiting tasks held no resources, each with a node on which it would fit. */
 function needlessWaits(view: View): { task: Task; node: ClusterNode }[] {
   const isHeld = (task: Task) => {
     const service = view.get('service', task.ServiceID);

@@ -16,7 +16,7 @@ export interface InvariantContext {
   readonly isSkewed: () => boolean;
 }
 
-/** An event of an entry when the first manager applies it; `store` has the whole entry. */
+/** An event at the moment when the first manager applies its entry. `store` already contains the whole entry. */
 export interface AppliedEvent {
   readonly store: Store;
   readonly event: StoreEvent;

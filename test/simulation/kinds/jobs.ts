@@ -1,19 +1,20 @@
 /**
- * What must hold of jobs at every entry: a complete slot is never started again; a slot is complete only when its
- * container has ended; no more slots run at a time than allowed; failed tasks are restarted only as the restart
- * policy allows.
+ * Checks the invariants of jobs at every entry:
+ * - A complete slot is never started again.
+ * - A slot is complete only when its container has exited.
+ * - No more slots run at a time than allowed.
+ * - Failed tasks are restarted only as the restart policy allows.
  */
 import { slotKey } from '../../../manager/model/tables.ts';
 import type { View } from '../../../manager/model/view.ts';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { short } from '../invariants/invariants.ts';
 import type { AppliedEvent, InvariantContext } from './invariant-context.ts';
 import { tookLabel } from './specs.ts';
 
-/** A change that was decided before an entry was applied may still follow that entry while the same manager leads. */
+/** A leader may commit a decision that predates an entry for up to this long after applying that entry. */
 const overtakenMs = 3_000;
 
 interface SlotRecord {
@@ -86,7 +87,7 @@ export class JobInvariants {
       this.#context.violate('retried-as-asked', `${nameOf(task)} follows one that is complete`);
   }
 
-  /** Called for the first task of a slot, which makes one more slot run. */
+  /** Called for the first task of a slot, which increases the number of running slots. */
   #begun(store: Store, task: Task, service: Service): void {
     const { ReplicatedJob } = service.Spec.Mode;
     if (!ReplicatedJob || task.JobIteration?.Index !== service.JobStatus?.JobIteration.Index) return;

@@ -3,12 +3,11 @@
  * and every 250 ms, and checks in the end whether they have reached their desired state.
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
-import { statusOf } from '../../../manager/api/http/object-responses.ts';
+import { buildServiceStatus } from '../../../manager/api/http/object-responses.ts';
 import { slotKey } from '../../../manager/model/tables.ts';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';
@@ -22,7 +21,7 @@ import { periodMsOf } from './specs.ts';
 
 const checkEveryMs = 250;
 
-/** Since when the same manager has led with an unchanged clock, and could commit entries. */
+/** The period in which the same manager has led with an unchanged clock and could commit entries. */
 interface Steady {
   readonly leads: string;
   readonly commitIndex: number;
@@ -38,7 +37,7 @@ export class Kinds {
   #steady: Steady = { leads: '', commitIndex: 0, sinceMs: 0 };
   #isSkewed = false;
   #leaders = 0;
-  /** The number of completed tasks, scheduled runs and changes by autoscaling, to see how much was checked. */
+  /** Coverage counters for completed tasks, scheduled runs and changes by autoscaling. */
   readonly counts = { completions: 0, runs: 0, changes: 0 };
 
   constructor(cluster: ClusterView) {
@@ -124,7 +123,7 @@ export class Kinds {
 
   // ------------------------------------------------------------ in the end
 
-  /** What differs from the desired state of a job or an autoscaled service; undefined for other services. */
+  /** Lists how a job or an autoscaled service differs from its desired state. Returns undefined for other services. */
   differences(store: Store, service: Service): string[] | undefined {
     const { Mode, Name } = service.Spec;
     if (Mode.ReplicatedJob || Mode.GlobalJob) return this.#ofJob(store, service);
@@ -158,7 +157,7 @@ export class Kinds {
         !slots.has(slotKey({ ServiceID: service.ID, ...slot })) &&
         !this.#jobs.mayBeGivenUp(store, service, slot),
     );
-    const { CompletedTasks } = statusOf(store, service);
+    const { CompletedTasks } = buildServiceStatus(store, service);
     return [
       ...missing.map(({ Slot, NodeID }) => `${Name} has not completed ${Slot ?? short(NodeID ?? '')}`),
       ...(CompletedTasks === slots.size

@@ -23,7 +23,7 @@ interface RunningContainer {
 export class Load {
   readonly #cluster: ClusterView;
   readonly #random: SeededRandom;
-  /** The work of each service, as the number of tasks that have their target load with it. */
+  /** The work of each service, measured as the number of tasks that it would keep at their target load. */
   readonly #work = new Map<string, number>();
   #isConstant = false;
 
@@ -42,7 +42,7 @@ export class Load {
     this.#isConstant = true;
   }
 
-  /** The work of a service, as the number of tasks that have their target load with it. */
+  /** Returns a service's work, measured as the number of tasks that it would keep at their target load. */
   workOf({ ID }: Service): number {
     const known = this.#work.get(ID) ?? this.#draw();
     this.#work.set(ID, known);
@@ -101,7 +101,7 @@ export class Load {
     return containers;
   }
 
-  /** Called when a container was started. Makes the processes of some jobs fail before they have ended. */
+  /** Called when a container was started. Makes the processes of some jobs fail before they finish. */
   mayFail(machine: Machine, id: string, labels: Labels): void {
     const percent = Number(labels[flakyLabel] ?? 0);
     if (percent === 0 || this.#random.float() * 100 >= percent) return;

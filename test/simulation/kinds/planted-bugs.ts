@@ -29,7 +29,7 @@ function planted(
   };
 }
 
-/** A view in which `shown` replaces services and revisions. */
+/** Returns a view in which `shown` replaces services and revisions. */
 function seenAs(
   view: View,
   shown: { service?: (one: Service) => Service; revision?: (one: ServiceRevision) => ServiceRevision },
@@ -56,7 +56,7 @@ function seeing(shown: Parameters<typeof seenAs>[1]): (real: Reconciler) => Reco
   });
 }
 
-/** A reconciler whose changes of services are changed once more. */
+/** Wraps a reconciler so that every service that the reconciler writes is first passed through `change`. */
 function changing(change: (service: Service, before: Service | undefined) => Service) {
   return (real: Reconciler): Reconciler => ({
     ...real,
@@ -126,7 +126,7 @@ function withoutRun(service: Service, before: Service | undefined): Service {
   };
 }
 
-/** Starts a run that was to be skipped. */
+/** Starts a run that should have been skipped. */
 function withSkipped(service: Service): Service {
   const { Cron } = service.Private;
   const last = Cron?.Runs.at(-1);

@@ -1,6 +1,6 @@
 /**
- * What must hold of autoscaled services: the number of replicas stays within its bounds, does not change again before
- * the cooldown has passed, even under another leader, and settles at what the load needs.
+ * Checks the invariants of autoscaled services. The number of replicas stays within its bounds and settles at what the load
+ * needs. It does not change again before the cooldown has passed, even under another leader.
  */
 
 import { type AutoscaleOptions, autoscaleOptions } from '../../../manager/model/services/autoscaling.ts';
@@ -11,12 +11,12 @@ import type { AppliedEvent, InvariantContext } from './invariant-context.ts';
 
 /** A number of replicas out of bounds, which only a user can set, is corrected within this time. */
 const boundMs = 3_000;
-/** As in Kubernetes. */
+/** Kubernetes uses the same tolerance. */
 const tolerance = 0.1;
 
 export class ScalingInvariants {
   readonly #context: InvariantContext;
-  /** Since when services have had a number of replicas out of bounds. */
+  /** For each service, the time at which its number of replicas went out of bounds. */
   #outside = new Map<string, number>();
 
   constructor(context: InvariantContext) {
@@ -35,12 +35,12 @@ export class ScalingInvariants {
       return;
     }
     const [from, to] = [scaleOf(previous.Spec.Mode) ?? 0, scaleOf(service.Spec.Mode) ?? 0];
-    // The number stays the same: only a time from a clock that was ahead is corrected.
+    // This change keeps the number of replicas, and only corrects a timestamp that came from a clock that was ahead.
     if (from === to && changedAt < (before ?? 0)) return;
     const change = `${service.Spec.Name} goes from ${from} to ${to}`;
     const { violate, isSkewed } = this.#context;
     if (!isWithin(options, to)) violate('scale-bounds', `${change}, of ${options.min} to ${options.max}`);
-    // Without wrong clocks, the stored time is the right one.
+    // When no clock is wrong, the stored time must be accurate.
     if (!isSkewed() && Math.abs(changedAt - entryNow) > 1_000)
       violate('scale-steady', `${change} at ${entryNow}, and notes ${changedAt}`);
     if (!isWithin(options, from) || before === undefined) return;
@@ -48,7 +48,7 @@ export class ScalingInvariants {
       violate('scale-steady', `${change} ${changedAt - before} ms after the last, of ${options.cooldownMs}`);
   }
 
-  /** Called periodically; `steadyMs` as in ScheduleInvariants.look. */
+  /** Called periodically. `steadyMs` has the same meaning as in ScheduleInvariants.check. */
   check(store: View, steadyMs: number): void {
     const before = this.#outside;
     this.#outside = new Map();
@@ -68,7 +68,7 @@ export class ScalingInvariants {
   }
 }
 
-/** Whether the service has the number of replicas that have their target load with `work`. */
+/** Whether the service has the number of replicas at which `work` keeps each task at its target load. */
 export function isScaledTo(service: Service, work: number): boolean {
   const options = autoscaleOptions(service.Spec.Labels);
   const count = scaleOf(service.Spec.Mode) ?? 0;

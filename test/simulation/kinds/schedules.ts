@@ -1,13 +1,14 @@
 /**
- * What must hold of scheduled jobs: the next time follows from the schedule; at each time that is due while a manager
- * leads, a run starts or is stored as skipped; two runs overlap only where the service allows it.
+ * Checks the invariants of scheduled jobs:
+ * - The next time follows from the schedule.
+ * - Each run that is due while a manager leads either starts or is stored as skipped.
+ * - Two runs overlap only when the service allows it.
  */
 
 import type { View } from '../../../manager/model/view.ts';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { CronRun, Service, Task } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { short } from '../invariants/invariants.ts';
 import type { AppliedEvent, InvariantContext } from './invariant-context.ts';
@@ -94,8 +95,8 @@ export class ScheduleInvariants {
   }
 
   /**
-   * Called periodically. `steadyMs` is how long the same manager has led, with a clock that did not jump and is at
-   * `leaderNow`, and could commit entries.
+   * Called periodically. `leaderNow` is the leader's clock. `steadyMs` is how long the same manager has led and could commit
+   * entries, without a jump of that clock.
    */
   check(store: View, leaderNow: number, steadyMs: number): void {
     for (const service of store.list('service')) {

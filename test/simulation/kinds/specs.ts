@@ -18,7 +18,7 @@ export const rareSchedule = '0 0 1 1 *';
  */
 const periods = [3, 5, 10] as const;
 
-/** The period in ms of one of these schedules; undefined for others. */
+/** Returns the period in ms of a schedule that this file generates, and undefined for other schedules. */
 export function periodMsOf(schedule: string | undefined): number | undefined {
   const seconds = /^\*\/(\d+) \* \* \* \* \*/.exec(schedule ?? '')?.[1];
   return seconds === undefined ? undefined : Number(seconds) * 1000;
@@ -99,7 +99,7 @@ function scaledOf(random: SeededRandom, Name: string): ServiceSpec {
   };
 }
 
-/** A random update of such a service: it runs again, runs another command, or has another number of replicas. */
+/** Returns a random update of a job or autoscaled service, which forces a run, or changes the command or the number of replicas. */
 export function variedChange(random: SeededRandom, spec: ServiceSpec): ServiceSpec {
   const { TaskTemplate, Mode } = spec;
   const { ContainerSpec, ForceUpdate = 0 } = TaskTemplate;

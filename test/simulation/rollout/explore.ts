@@ -1,11 +1,11 @@
 /**
- * Visits every state that a scenario can reach, and checks each. Two states are the same when no decision can differ
- * between them: ids, versions and messages don't count, nor do the exact times of what is long past.
+ * Visits and checks every state that a scenario can reach. Two states are the same when no decision can differ between them, so
+ * ids, versions, messages and the exact times of old events are ignored.
  */
 import type { Change } from '../../../manager/model/change.ts';
 import { isAttempt } from '../../../manager/model/services/update-progress.ts';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
+import { isActive } from '../../../proto/objects/task-state.ts';
 import { begin, isAlive, type Scenario, type State, serves, serviceId, stepsOf, unsettled } from './model.ts';
 
 export interface Exploration {
@@ -21,10 +21,10 @@ interface Node {
   isEnd: boolean;
 }
 
-/** No decision depends on a time longer ago than this. */
+/** Events older than this affect no decision. */
 const longAgoMs = 20_000;
 
-/** Visits every state once. Throws an Error with the steps to a state that violates a promise. */
+/** Visits every state once. When a state violates an invariant, throws an Error with the steps that lead to that state. */
 export function explore(scenario: Scenario): Exploration {
   const start: Node = { state: begin(scenario), parent: undefined, step: 'update', from: [], isEnd: false };
   const seen = new Map<string, Node>([[keyOf(start.state), start]]);
@@ -54,12 +54,12 @@ export function explore(scenario: Scenario): Exploration {
   return { states: nodes.length, ends: nodes.filter((node) => node.isEnd).length };
 }
 
-/** Whether the step happens sooner or later, other than a fault, which may never happen. */
+/** Whether the step is certain to happen eventually. A fault may never happen. */
 function isInevitable(step: string): boolean {
   return !/ fails$| is lost$|^another /.test(step);
 }
 
-/** A state from which no end can be reached, because the rollout repeats itself for ever. */
+/** Returns a state from which the rollout can never finish, because it loops forever. */
 function stuckIn(nodes: readonly Node[]): Node | undefined {
   const ending = new Set(nodes.filter((node) => node.isEnd));
   const waiting = [...ending];
@@ -73,7 +73,7 @@ function stuckIn(nodes: readonly Node[]): Node | undefined {
   return nodes.find((node) => !ending.has(node));
 }
 
-// ---------------------------------------------------------------- what is promised
+// ---------------------------------------------------------------- invariants
 
 function problemOf(state: State, scenario: Scenario): string | undefined {
   const { objects } = state;
@@ -103,7 +103,7 @@ function isUpToIt({ Status: { State } }: Task): boolean {
   return State === 'ready' || State === 'running';
 }
 
-/** Why a state without further steps is not a valid end; undefined when it is. */
+/** Returns why a state with no further steps is not a valid final state, or undefined when the state is valid. */
 function unfinishedOf(state: State): string | undefined {
   const { objects } = state;
   const service = objects.get('service', serviceId)!;

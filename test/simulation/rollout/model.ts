@@ -7,10 +7,10 @@ import type { Change } from '../../../manager/model/change.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import type { StoreEvent } from '../../../manager/model/store-event.ts';
 import { reconcilers } from '../../../manager/orchestrator/orchestrator.ts';
-import { isActive, isAssigned } from '../../../manager/orchestrator/slot/slot.ts';
+import { isAssigned } from '../../../manager/orchestrator/slot/slot.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec, Task, UpdateConfig } from '../../../proto/objects/objects.ts';
-import { isTerminal, type TaskState } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal, type TaskState } from '../../../proto/objects/task-state.ts';
 import {
   makeCluster,
   makeNode,
@@ -52,17 +52,17 @@ export interface State {
   readonly objects: Objects;
   /** In ms since the epoch. */
   readonly now: number;
-  /** `reconciler key` of what events made due while a proposal was pending. */
+  /** The `reconciler key` pairs that need another reconciliation because of events during a pending proposal. */
   readonly dirty: ReadonlySet<string>;
   /** When each `reconciler key` is due again. */
   readonly wakes: ReadonlyMap<string, number>;
-  /** Proposed and not yet committed. */
+  /** The changes that are proposed and not yet committed. */
   readonly proposal: readonly Change[] | undefined;
   readonly budget: Budget;
-  /** Slots with a fault since they last had a running task. */
+  /** The slots that have had a fault since they last had a running task. */
   readonly broken: ReadonlySet<number>;
   readonly made: number;
-  /** Tasks that the proposal stops, and that did not run when it was made. */
+  /** The tasks that the proposal stops and that were not running when the proposal was created. */
   readonly doomed: ReadonlySet<string>;
   readonly plant: Plant | undefined;
 }
@@ -73,7 +73,7 @@ export interface Step {
 }
 
 export const serviceId = 's' as ServiceId;
-/** Time passes no further than this while a task is stopping. */
+/** Time advances by at most this much while a task is stopping. */
 const patienceMs = 10_000;
 
 export function specOf(scenario: Scenario, image: number): ServiceSpec {
@@ -85,7 +85,7 @@ export function specOf(scenario: Scenario, image: number): ServiceSpec {
   return { ...spec, Mode: { Replicated: { Replicas: scenario.replicas } } };
 }
 
-/** All replicas run revision 1, and the user has just requested revision 2. */
+/** Returns the initial state, in which all replicas run revision 1 and the user has just requested revision 2. */
 export function begin(scenario: Scenario): State {
   const now = Date.UTC(2026, 0, 1, 1);
   const spec = specOf(scenario, 1);
@@ -142,8 +142,8 @@ function commit(state: State, changes: readonly Change[]): State {
 }
 
 /**
- * Tasks that a proposal stops and that did not run when it was made. If one starts meanwhile, stopping it does not
- * interrupt the service.
+ * Returns the tasks that a proposal stops and that were not running when it was created. If such a task starts in the meantime,
+ * stopping the task does not count as an interruption of the service.
  */
 function doomedBy(objects: Objects, proposal: readonly Change[]): Set<string> {
   const stopped = proposal.flatMap((change) =>
@@ -158,7 +158,7 @@ function keysOf(event: StoreEvent, objects: Objects): string[] {
   return reconcilers.flatMap((one, at) => one.keysFor(event, objects).map((key) => `${at} ${key}`));
 }
 
-/** As the leader's loop does: proposes the changes of the first reconciler that has any. */
+/** Proposes the changes of the first reconciler that has any, as the leader's loop does. */
 function reconcileNext(state: State): State {
   if (state.proposal) return state;
   const dirty = new Set(state.dirty);
@@ -193,7 +193,7 @@ function allKeys(objects: Objects): Set<string> {
   return new Set(reconcilers.flatMap((one, at) => one.allKeys(objects).map((key) => `${at} ${key}`)));
 }
 
-/** The memory of a new leader. */
+/** Returns the in-memory state of a new leader. */
 function nothingUnderWay(objects: Objects): Pick<State, 'proposal' | 'dirty' | 'wakes' | 'doomed'> {
   return { proposal: undefined, dirty: allKeys(objects), wakes: new Map(), doomed: new Set() };
 }
@@ -274,7 +274,7 @@ function agentSteps(state: State): Step[] {
     if (State !== 'running' && task.DesiredState === 'running') {
       return [{ name: `${task.Slot} runs`, to: report(state, task, 'running') }];
     }
-    // Only a task that takes over from another one is prepared first.
+    // Only a task that takes over from another task is prepared first.
     const before = state.objects.get('task', task.Private.TakesOver);
     if (State === 'assigned' && before && isActive(before)) {
       return [{ name: `${task.Slot} is ready`, to: report(state, task, 'ready') }];
@@ -283,7 +283,7 @@ function agentSteps(state: State): Step[] {
   });
 }
 
-// ---------------------------------------------------------------- time and mishaps
+// ---------------------------------------------------------------- time and faults
 
 /** Whether a task that has to stop may still run, on a node that is not down. */
 function isStopping({ objects }: State, task: Task): boolean {
@@ -333,7 +333,7 @@ function faultSteps(state: State, scenario: Scenario): Step[] {
     const next = { ...state, budget: { ...budget, failures: budget.failures - 1 } };
     for (const task of objects.list('task')) {
       if (!isActive(task)) continue;
-      // For example, an image is missing. The running task must not be affected.
+      // The preparation can fail, for example for a missing image. The running task must not be affected.
       if (task.DesiredState === 'ready' && task.Status.State === 'assigned' && isUp(objects, task)) {
         steps.push({ name: `preparing ${task.Slot} fails`, to: report(next, task, 'rejected') });
       }

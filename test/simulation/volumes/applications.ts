@@ -12,7 +12,7 @@ export const workingImage = 'web:1';
 export const pinnedVolume = 'pinned-data';
 export const stackName = 'books';
 
-/** What stays the same when a service is created again. */
+/** The properties that stay the same when a service is created again. */
 export interface Application {
   readonly name: string;
   readonly writes: readonly string[];
@@ -22,7 +22,7 @@ export interface Application {
   readonly labels?: Readonly<Record<string, string>>;
 }
 
-/** Whether a service belongs to the users of volumes. Other clients leave it alone. */
+/** Whether a service belongs to the simulated users of volumes. Other clients don't change such a service. */
 export function hasVolumes({ Spec }: Service): boolean {
   return Spec.TaskTemplate.ContainerSpec.Mounts?.some(({ Target }) => Target?.startsWith(mountRoot)) === true;
 }

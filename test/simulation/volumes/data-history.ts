@@ -6,14 +6,14 @@
 /** A volume on one engine. */
 export interface Copy {
   readonly machine: string;
-  /** Its contents; a volume that doesn't exist has none. */
+  /** The writes that the copy contains. A volume that doesn't exist has no writes. */
   readonly writes: readonly number[];
 }
 
-/** The time from one choice of a copy to the next. Only the first choice is the cluster's. */
+/** The period between two choices of the current copy. The cluster makes the first choice, and users make all later choices. */
 export class Period {
   readonly #writes: number[];
-  /** Identifies the copy until something is written to it, because it may be empty. */
+  /** The machine identifies the copy until the first write, because the copy may be empty. */
   #machine: string | undefined;
 
   constructor({ machine, writes }: Copy) {
@@ -26,7 +26,7 @@ export class Period {
     this.#machine = undefined;
   }
 
-  /** Completes "the copy …"; undefined when the copy has all writes. */
+  /** Describes the copy's fault as the end of the sentence "the copy …". Returns undefined when the copy has all writes. */
   faultOf({ machine, writes }: Copy): string | undefined {
     if (this.#machine !== undefined && this.#machine !== machine)
       return `is not the chosen one on ${this.#machine}`;
@@ -36,15 +36,15 @@ export class Period {
 }
 
 export class DataHistory {
-  /** The first is undefined until a task has tied the data to a node. */
+  /** The first period is undefined until a task has tied the data to a node. */
   readonly #periods: (Period | undefined)[] = [undefined];
-  /** What containers wrote that were placed without regard to the volume. */
+  /** Writes by containers that were placed without regard to the volume. */
   readonly #unownedWrites = new Set<number>();
-  /** The machines whose copy a user has deleted while no marker could show that. */
+  /** The machines whose copy a user deleted while no marker could reveal the deletion. */
   readonly #emptied = new Set<string>();
   /** The last entry on which the history depends. */
   lastIndex = 0;
-  /** Set when that entry was lost. The cluster can't know where the data is then. */
+  /** Whether the entry at `lastIndex` was lost. The cluster then can't know where the data is. */
   isForgotten = false;
 
   get isOwned(): boolean {
@@ -56,12 +56,12 @@ export class DataHistory {
     return this.#periods.length - 1;
   }
 
-  /** The user has chosen a copy, and has given up all writes that it lacks. */
+  /** Records that the user has chosen `copy`, and has given up all writes that the copy lacks. */
   choose(copy: Copy): void {
     this.#periods.push(new Period(copy));
   }
 
-  /** The copy of a running task becomes the data. */
+  /** Makes the copy of a running task the volume's current data. */
   adopt(copy: Copy): void {
     this.#periods[0] = new Period(copy);
   }
@@ -75,8 +75,8 @@ export class DataHistory {
   }
 
   /**
-   * The period that a container continues when it starts on `copy`, or what is wrong with the copy. A task that got
-   * its node in an earlier period may still use that period's copy: its node may not have heard of the user's choice.
+   * Returns the period that a container continues when it starts on `copy`, or describes what is wrong with the copy. A task that
+   * got its node in an earlier period may still use that period's copy, because its node may not know of the user's choice yet.
    */
   start(copy: Copy, since: number, all: readonly Copy[]): Period | string {
     const fitting = this.#periods.slice(since).findLast((one) => one && !one.faultOf(copy));
@@ -89,7 +89,7 @@ export class DataHistory {
     return this.#periods[0]!;
   }
 
-  /** What is wrong with `copy` as the present data; undefined when nothing is. */
+  /** Returns why `copy` can't be the volume's current data, or undefined when it can. */
   faultOf(copy: Copy): string | undefined {
     return this.isForgotten ? undefined : this.#periods.at(-1)?.faultOf(copy);
   }

@@ -42,7 +42,7 @@ function withVolumes(engine: Engine, replaced: Partial<EngineVolumes>): Engine {
   return withMethods(engine, { volumes: withMethods(engine.volumes, replaced) });
 }
 
-/** An engine that has its markers by the names of volumes. */
+/** An engine that keeps markers by volume name, so that a marker outlives its volume. */
 function keptMarker(engine: Engine): Engine {
   const markers = new Map<string, VolumeMarker>();
   const marked = (volume: EngineVolume): EngineVolume => {

@@ -8,7 +8,7 @@ import { overlapLabel, stickyLabel } from './applications.ts';
 
 export interface MountFacts {
   readonly volume: string;
-  /** Names the data: the volume's name, or the slot where each slot keeps a copy of its own. */
+  /** Identifies the data: the volume's name, or the slot when each slot keeps its own copy. */
   readonly data: string;
   readonly isWritable: boolean;
   /** Whether a start of this task ties the data to its node. */
@@ -20,14 +20,14 @@ export interface TaskFacts {
   readonly service: string;
   readonly slot: number | undefined;
   readonly mounts: readonly MountFacts[];
-  /** Whether its service had one replica at most. */
+  /** Whether the task's service had at most one replica. */
   readonly isSingle: boolean;
-  /** Whether it is placed without regard to its volumes: a cache, or any task before the managers are upgraded. */
+  /** Whether the task is placed without regard to its volumes. This applies to caches, and to all tasks before the upgrade. */
   readonly isFree: boolean;
   readonly mayOverlap: boolean;
 }
 
-/** Undefined for a task without volumes. */
+/** Returns undefined for a task without volumes. */
 export function factsOf(view: View, task: Task): TaskFacts | undefined {
   const all = view.get('revision', task.RevisionID)?.Spec.TaskTemplate.ContainerSpec.Mounts ?? [];
   const service = view.get('service', task.ServiceID);

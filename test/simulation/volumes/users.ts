@@ -1,10 +1,11 @@
 /**
- * Simulated users of services with volumes. During the faults they change services and nodes, delete volumes on
- * engines and choose other copies. After the faults they only do what the reasons of waiting tasks say.
+ * Simulated users of services with volumes. During the faults they change services and nodes, delete volumes on engines and
+ * choose other copies. After the faults they only run the commands that the reasons of waiting tasks suggest.
  */
 
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import { namedVolumesOf } from '../../../agent/engine/simulated/simulated-requests.ts';
+import { compileCompose } from '../../../cli/compose/compose.ts';
 import { assignmentChanges } from '../../../manager/api/extensions/volumes/assignment.ts';
 import { acceptServiceSpec } from '../../../manager/api/validation/spec-validation.ts';
 import type { Change } from '../../../manager/model/change.ts';
@@ -16,7 +17,6 @@ import type { View } from '../../../manager/model/view.ts';
 import { copyOn, mayHoldData } from '../../../manager/model/volumes/copies.ts';
 import { planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
-import { compileCompose } from '../../../proto/compose/compose.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
@@ -40,7 +40,7 @@ import {
 import { deleteVolume } from './engine-data.ts';
 import type { Count, VolumeInvariants } from './volume-invariants.ts';
 
-/** What a user proposes, and its name in the tally. */
+/** A user's proposal, and its name in the tally. */
 interface Request {
   readonly what: string;
   readonly about: string;
@@ -56,9 +56,9 @@ export class VolumeUsers {
   readonly #random: SeededRandom;
   readonly #applications: readonly Application[];
   readonly #hasStack: boolean;
-  /** Where the user puts all volumes for which tasks still wait in the end. */
+  /** The machine to which the user assigns all volumes that tasks are still waiting for at the end of the run. */
   readonly #lastResort: Machine;
-  /** Services that were caches at first. They never become caches again, which would split their data. */
+  /** Services that started as caches. They never become caches again, because that would spread their data over nodes. */
   readonly #formerCaches = new Set<string>();
   #isOver = false;
   #version = 0;
@@ -247,7 +247,7 @@ export class VolumeUsers {
     );
   }
 
-  /** `shoal volume assign`, with `--empty` when the node reports no copy. */
+  /** Simulates `shoal volume assign`, with `--empty` when the node reports no copy. */
   #assign(what: string, nameIn: (view: View) => string | undefined, machine: Machine): void {
     this.#send((view, now) => {
       const [name, node] = [nameIn(view), view.get('node', machine.nodeId)];
@@ -264,13 +264,13 @@ export class VolumeUsers {
 
   // ------------------------------------------------------------ after the faults
 
-  /** Runs the command that the reason of a waiting task names for `volume`, and for `host` if it names a node. */
+  /** Runs the command that a waiting task's reason suggests for `volume`, with `host` if the reason names a node. */
   endWait(volume: string, host: string): void {
     const machine = this.#cluster.machines.find(({ name }) => name === host) ?? this.#lastResort;
     this.#assign('volume assign to end a wait', () => volume, machine);
   }
 
-  /** Gives each service whose image can't be pulled one that can. */
+  /** Gives a valid image to each service whose image can't be pulled. */
   correctImages(view: View): void {
     for (const application of this.#applications) {
       const service = serviceNamed(view, application.name);

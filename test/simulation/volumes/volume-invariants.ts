@@ -1,12 +1,11 @@
 /**
- * Checks the invariants of volumes whenever a container starts. They judge by the engines: which containers run, and
- * what each copy of a volume contains. Of the store they use only specs, and the entries with users' commands.
+ * Checks the invariants of volumes whenever a container starts. The checks rely on the engines: which containers run, and what
+ * each copy of a volume contains. From the store they use only specs, and the entries with users' commands.
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import type { View } from '../../../manager/model/view.ts';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';
 import { short } from '../invariants/invariants.ts';
@@ -17,11 +16,11 @@ import { copyOn, writeTo } from './engine-data.ts';
 import { factsOf, type MountFacts, type TaskFacts } from './task-facts.ts';
 
 interface PlacedTask extends TaskFacts {
-  /** For each mount to which ownership applies: the period of its data in which the task got its node. */
+  /** The data period in which the task got its node, for each mount to which ownership applies. */
   readonly periods: ReadonlyMap<MountFacts, number>;
-  /** Whether it has been the only replica that its service wanted. */
+  /** Whether the task has been the only replica that its service wanted. */
   wasAlone: boolean;
-  /** Earlier single replicas of its service. They need not have had its slot's number. */
+  /** Earlier single replicas of the task's service. They may have had another slot number. */
   readonly predecessors: ReadonlySet<PlacedTask>;
 }
 
@@ -32,9 +31,9 @@ export class VolumeInvariants {
   readonly #count: Count;
   readonly #tasks = new Map<string, PlacedTask>();
   readonly #histories = new Map<string, DataHistory>();
-  /** The machines that users have asked for, by the record that their command would store. */
+  /** The machines that users have chosen, keyed by the volume record that the user's command would store. */
   readonly #asked = new Map<string, Machine>();
-  /** The records that have a marker which their owner has reported, by name. */
+  /** The names of the volume records whose marker the owning node has reported. */
   readonly #marked = new Set<string>();
   #writes = 0;
 
@@ -49,8 +48,8 @@ export class VolumeInvariants {
   }
 
   /**
-   * Whether the copy is the data, and the managers have not heard of its marker yet. Until then they can't tell a
-   * volume that was deleted from one that was never created.
+   * Whether the copy is the current data and its marker has not been reported yet. Until it is, the managers can't distinguish a
+   * deleted volume from a volume that was never created.
    */
   isUnreported(machine: Machine, volume: string): boolean {
     const history = this.#histories.get(volume);
@@ -127,7 +126,7 @@ export class VolumeInvariants {
     });
   }
 
-  /** A running task adopts the copies that only it writes to, once ownership applies to its service. */
+  /** Once volume ownership applies to a service, the copies that only its running task writes to become the current data. */
   #observe(view: View, task: Task, index: number): void {
     const placed = this.#tasks.get(task.ID)!;
     const facts = factsOf(view, task);
@@ -186,7 +185,7 @@ export class VolumeInvariants {
     else if (mount.data === mount.volume) history.addUnowned(this.#writes);
   }
 
-  /** The invariant `one-writer`. A service that is created again under its name has the same slots. */
+  /** Checks the invariant `one-writer`. A service that is created again under the same name has the same slots. */
   #checkWriters(machine: Machine, task: PlacedTask): void {
     for (const other of this.#runningOn(machine)) {
       const isSameSlot = other.slot === task.slot || task.predecessors.has(other);
@@ -207,7 +206,7 @@ export class VolumeInvariants {
 
   // ------------------------------------------------------------ in the end
 
-  /** The containers that still run on a copy that is not the data, or on data whose deletion would not be noticed. */
+  /** Lists the containers that still run on an outdated copy, or on data whose deletion would not be noticed. */
   differences(view: View): string[] {
     const isCache = ({ id }: PlacedTask): boolean => {
       const task = view.list('task').find(({ ID }) => ID === id);

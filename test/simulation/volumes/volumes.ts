@@ -1,13 +1,12 @@
 /**
- * Runs with volumes: starts their users and invariants, and finds the waits that only a user's command can end. Any
- * other task that doesn't run in the end counts as a cluster that doesn't converge.
+ * Drives simulation runs with volumes: starts the simulated users and the invariants, and finds the waits that only a user's
+ * command can end. Any other task that is not running at the end means that the cluster has not converged.
  */
 import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
-import { reasonOf } from '../../../manager/model/task-reason.ts';
+import { explainTask } from '../../../manager/model/task-reason.ts';
 import type { View } from '../../../manager/model/view.ts';
-import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import { short } from '../invariants/invariants.ts';
@@ -16,12 +15,12 @@ import { VolumeUsers } from './users.ts';
 import { type Count, VolumeInvariants } from './volume-invariants.ts';
 
 const checkEveryMs = 1_000;
-/** A user runs the command of a reason that has stayed the same for this time. */
+/** A user runs the command that a reason suggests once the reason has stayed the same for this time. */
 const patienceMs = 12_000;
 /** Simulated engines can't copy volumes, so the user assigns a volume where the reason says to move it. */
 const command = /"shoal volume (?:assign|move) (\S+) ([^\s"]+)/;
-/** The reason for a lost copy refers to the volume's remedies. The user accepts a replaced copy, or else takes another node. */
-const lostCopy = /"shoal volume inspect --pretty (\S+)" shows the ways/;
+/** The reason for a lost copy refers to the volume's remedies. The user accepts a replaced copy, or else chooses another node. */
+const lostCopy = /"shoal volume inspect --pretty (\S+)" shows how to continue/;
 const replacedCopy = /on node (\S+) is not the one that had the data/;
 
 export class Volumes {
@@ -32,7 +31,7 @@ export class Volumes {
   linkVersion = latestFeatureVersion;
   readonly #cluster: ClusterView;
   readonly #users: VolumeUsers;
-  /** Since when each volume has been named in a reason. */
+  /** For each volume, the time since which a waiting task's reason has named it. */
   #waits = new Map<string, number>();
 
   constructor(cluster: ClusterView) {
@@ -52,8 +51,8 @@ export class Volumes {
   }
 
   /**
-   * The first manager has raised the feature version while it was alone. It is set back, as in a cluster that an
-   * earlier release created, and the leader raises it again when all links have the latest version.
+   * The first manager raised the feature version while it was alone. This method lowers the version, as in a cluster that an
+   * earlier release created. The leader raises it again when all links have the latest version.
    */
   async #beginWithEarlierRelease(upgradeAfterMs: number): Promise<void> {
     const { clock, trace } = this.#cluster;
@@ -96,7 +95,7 @@ export class Volumes {
     this.#users.correctImages(view);
     const before = this.#waits;
     this.#waits = new Map();
-    // While a node is away, the wait may end by itself.
+    // While a node is offline, the wait may still end without a user's command.
     if (
       view.list('node').some(({ Status, Spec }) => Status.State !== 'ready' || Spec.Availability !== 'active')
     )
@@ -113,7 +112,7 @@ export class Volumes {
     }
   }
 
-  /** What differs from the desired state of a job with volumes; undefined for other services. */
+  /** Lists how a job with volumes differs from its desired state. Returns undefined for other services. */
   differences(view: View, service: Service): string[] | undefined {
     if (!hasVolumes(service) || !service.Spec.Mode.ReplicatedJob) return undefined;
     const isDone = view
@@ -139,7 +138,7 @@ export class Volumes {
   }
 }
 
-/** The volumes for which the reason of a waiting task names a command, with that reason. A cache never waits. */
+/** Returns the volumes for which a waiting task's reason suggests a command, each with that reason. A cache never waits. */
 function awaitedVolumes(view: View, now: number) {
   const awaited = new Map<string, { host: string; reason: string }>();
   for (const task of view.list('task')) {
@@ -149,7 +148,7 @@ function awaitedVolumes(view: View, now: number) {
       view.get('service', task.ServiceID)?.Spec.Labels[stickyLabel] === 'false'
     )
       continue;
-    const reason = reasonOf(view, task, now);
+    const reason = explainTask(view, task, now);
     const [, volume, host] = command.exec(reason) ?? [];
     const [, lost] = lostCopy.exec(reason) ?? [];
     if (volume && host) awaited.set(volume, { host, reason });

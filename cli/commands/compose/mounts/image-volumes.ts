@@ -1,27 +1,27 @@
-/** Asks the cluster which volumes the images of a project declare. proto/compose/project/image-volumes.ts decides. */
+/** Asks the cluster which volumes a project's images declare. cli/compose/project/image-volumes.ts turns the answers into mounts. */
 import type { ListedImage } from '../../../../proto/api/images.ts';
+import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
+import { imageOf, withoutDigest } from '../../../../proto/images/resolution.ts';
+import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
+import type { ApiClient } from '../../../client/api-client.ts';
+import type { Context } from '../../../client/command-context.ts';
 import {
   imageToRun,
   keepsContainers,
   type ServiceChange,
   withImageVolumes,
-} from '../../../../proto/compose/project/image-volumes.ts';
-import { type KnownVolume, newVolumeNotes } from '../../../../proto/compose/project/other-volumes.ts';
-import { type Project, serviceName } from '../../../../proto/compose/project/project.ts';
-import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
-import { imageOf, withoutDigest } from '../../../../proto/images/resolution.ts';
-import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
-import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
-import type { ApiClient } from '../../../client/api-client.ts';
-import type { Context } from '../../../client/command-context.ts';
+} from '../../../compose/project/image-volumes.ts';
+import { type KnownVolume, newVolumeNotes } from '../../../compose/project/other-volumes.ts';
+import { type Project, serviceName } from '../../../compose/project/project.ts';
 import { printNote } from '../../../output/output.ts';
 import { printWarnings } from '../../service/service-edit.ts';
 import type { CompleteSpecs } from '../../stack/deploy.ts';
-import { explainOlderDaemon, findVolume, getVolumes } from '../../volume/volume-requests.ts';
+import { findVolume, getVolumes } from '../../volume/volume-requests.ts';
 import { isRunning, type StackState } from '../stack-state.ts';
 
-/** `services`: those that are deployed, as the project has them. */
+/** `services` are the project's definitions of the services being deployed. */
 export function imageVolumeStep(
   context: Context,
   before: StackState,
@@ -51,8 +51,8 @@ export function imageVolumeStep(
     const answers = await answersOf(client, changes, credentials, !dryRun);
     const decide = (change: ServiceChange) => withImageVolumes(change, answers.get(imageToRun(change)) ?? {});
     const hasProblem = [...answers.values()].some(({ Problem }) => Problem !== undefined);
-    const volumes = hasProblem ? ((await unlessOlder(getVolumes(client))) ?? []).map(({ Name }) => Name) : [];
-    // Running containers have data only where their own image declares a volume.
+    const volumes = hasProblem ? (await getVolumes(client)).map(({ Name }) => Name) : [];
+    // A running container can have data only in the volumes that its current image declares.
     const running = changes.flatMap((one) =>
       one.deployed && decide(one).refusals.length > 0 ? { spec: one.deployed.spec } : [],
     );
@@ -79,7 +79,7 @@ export function imageVolumeStep(
   };
 }
 
-/** By image. Nothing is pulled for containers that keep running. */
+/** Returns the volumes that each image declares. No image is pulled for containers that keep running. */
 async function answersOf(
   client: ApiClient,
   changes: readonly ServiceChange[],
@@ -103,8 +103,8 @@ async function answersOf(
   };
   const ask = async (path: string, Images: readonly ImageQuestion[]) => {
     if (Images.length === 0) return;
-    const given = await unlessOlder(client.post<ImageAnswer[]>(path, { Images }));
-    for (const [at, { Image }] of Images.entries()) answers.set(Image, given?.[at] ?? olderManager);
+    const given = await client.post<ImageAnswer[]>(path, { Images });
+    for (const [at, { Image }] of Images.entries()) answers.set(Image, given[at]!);
   };
   const others = changes.filter((one) => !isClusterImage(imageToRun(one)));
   await ask('/swarm/volumes/of-images', questionsOf(others));
@@ -120,28 +120,18 @@ async function answersOf(
   return answers;
 }
 
-/** For images that the cluster keeps. A plan may name an image that is not pushed yet. */
+/** Asks the manager about images that the cluster stores. A dry run may name an image that is not pushed yet. */
 async function answersOfManager(
   client: ApiClient,
   images: readonly string[],
   isPlan: boolean,
 ): Promise<Map<string, ImageAnswer>> {
   if (images.length === 0) return new Map();
-  const listed = await unlessOlder(client.get<ListedImage[]>('/swarm/images'));
+  const listed = await client.get<ListedImage[]>('/swarm/images');
   const answerOf = (image: string): ImageAnswer => {
-    const { Volumes } = listed?.find(({ Digest }) => Digest === clusterDigestOf(image)) ?? {};
+    const { Volumes } = listed.find(({ Digest }) => Digest === clusterDigestOf(image)) ?? {};
     if (Volumes) return { Volumes };
-    if (!listed) return olderManager;
     return isPlan ? {} : { Problem: '`shoal image ls` does not list it' };
   };
   return new Map(images.map((image) => [image, answerOf(image)]));
-}
-
-const olderManager: ImageAnswer = { Problem: 'the manager runs a shoald older than 0.3.0' };
-
-function unlessOlder<T>(response: Promise<T>): Promise<T | undefined> {
-  return response.catch(explainOlderDaemon).catch((error: unknown) => {
-    if (isShoalError(error, 'not-supported')) return undefined;
-    throw error;
-  });
 }

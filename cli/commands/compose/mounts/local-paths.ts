@@ -1,35 +1,31 @@
-/** Examines what the client has at a mounted path, and whether configs can hold it. */
+/** Examines the client's files at a mounted path, and decides whether they can be sent as configs. */
 import { isUtf8 } from 'node:buffer';
 import type { Stats } from 'node:fs';
 import { lstat, readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import { hashOf } from '../../../../proto/compose/project/project.ts';
-import {
-  isPrivate,
-  type LocalFile,
-  type LocalPath,
-} from '../../../../proto/compose/project-mounts/survey.ts';
-import { identityOf, pathState } from '../../../../proto/volumes/path-state.ts';
+import { pathState, readIdentity } from '../../../../proto/volumes/path-state.ts';
+import { hashOf } from '../../../compose/project/project.ts';
+import { isPrivate, type LocalFile, type LocalPath } from '../../../compose/project-mounts/survey.ts';
 
-/** The largest config. A directory gets no more, because all files are in one log entry and in the managers' memory. */
+/** The size limit of a config. It also limits a whole directory, because its files go into one log entry and managers' memory. */
 const maxBytes = 1000 * 1024;
 const maxSecretBytes = 500 * 1024;
-/** Each file is a mount of the container. */
+/** The number is limited because each file becomes a separate mount in the container. */
 const maxEntries = 100;
 const sqliteHeader = 'SQLite format 3\0';
 
-/** `mayTravel`: whether the files are wanted. A path that can't be read counts as data, such as that of a database. */
+/** `mayTravel` says whether to read the files for sending as configs. An unreadable path counts as data, such as a database's files. */
 export async function localPath(path: string, mayTravel: boolean): Promise<LocalPath> {
   const state = await pathState(path).catch(() => undefined);
-  if (!state) return { Kind: 'directory', ...(await identityOf(path)) };
+  if (!state) return { Kind: 'directory', ...(await readIdentity(path)) };
   if (state.Kind === 'missing' || !mayTravel) return state;
   const walk = new Walk(await realpath(path));
   const isSmall = await walk.add('').catch(() => false);
   return isSmall ? { ...state, files: walk.files, isText: state.Kind === 'file' && walk.isText } : state;
 }
 
-/** The value of `originLabel`. Inodes are used again, so there is none where the file system lacks times of birth. */
-export async function originOf(directory: string): Promise<string | undefined> {
+/** Returns the value of `originLabel`, or undefined if the file system has no birth times. An inode alone may be reused. */
+export async function readOrigin(directory: string): Promise<string | undefined> {
   const found = await stat(directory, { bigint: true }).catch(() => undefined);
   if (!found?.birthtimeNs) return undefined;
   return `${hashOf(`${found.ino}:${found.birthtimeNs}`)}-${hashOf(await realpath(directory))}`;
@@ -37,7 +33,7 @@ export async function originOf(directory: string): Promise<string | undefined> {
 
 class Walk {
   readonly files: LocalFile[] = [];
-  /** Of the last file. An empty file is no text: it waits for a program to fill it. */
+  /** Whether the most recently read file is text. An empty file doesn't count, because a program is expected to fill it. */
   isText = false;
   readonly #root: string;
   #bytes = 0;
@@ -46,10 +42,11 @@ class Walk {
     this.#root = root;
   }
 
-  /** Resolves with false as soon as configs can't hold what is there. */
+  /** Resolves with false as soon as the files no longer fit into configs. */
   async add(name: string): Promise<boolean> {
     const path = join(this.#root, name);
-    // In a container, a link that leaves the directory leads elsewhere. Its target must not be sent.
+    // Inside a container, a symlink that points out of the directory resolves to a different file, so its local target must not
+    // be sent.
     if ((await lstat(path)).isSymbolicLink() && !(await realpath(path)).startsWith(this.#root + sep))
       return false;
     const found = await stat(path);
@@ -71,7 +68,7 @@ class Walk {
 }
 
 function fileOf(name: string, found: Stats): LocalFile {
-  // Windows has no modes. Docker Desktop shows its files as executable.
+  // Windows has no file modes. Docker Desktop shows Windows files as executable.
   const mode = process.platform === 'win32' ? 0o755 : found.mode & 0o777;
   return { name, isDirectory: found.isDirectory(), bytes: found.size, mode, uid: found.uid, gid: found.gid };
 }

@@ -1,36 +1,33 @@
 /**
- * Makes the mounts of a Compose project work in a cluster. In: the output of `docker compose config`. Out: the same with
- * configs, volumes and constraints, and a note for each choice. It reads the client's files and asks the cluster, and
- * changes nothing. proto/compose/project-mounts/ decides.
+ * Makes the mounts of a Compose project work in a cluster. In: the output of `docker compose config`. Out: the project with
+ * configs, volumes and constraints, and a note for each choice. This file only reads the client's files and queries the cluster.
+ * The decisions are in cli/compose/project-mounts/.
  */
 import type { ListedNode } from '../../../../proto/api/docker.ts';
-import {
-  type KnownVolume,
-  knownVolumes,
-  type ProjectNames,
-} from '../../../../proto/compose/project/other-volumes.ts';
-import type { Project } from '../../../../proto/compose/project/project.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { directoryName } from '../../../../proto/syntax/host-directory.ts';
+import type { HostPathsRequest, NodeReport } from '../../../../proto/volumes/host-paths.ts';
+import type { Context } from '../../../client/command-context.ts';
+import { type KnownVolume, knownVolumes, type ProjectNames } from '../../../compose/project/other-volumes.ts';
+import type { Project } from '../../../compose/project/project.ts';
 import {
   askedVolumes,
   decideMounts,
   wantedPaths,
   wantedVolumes,
-} from '../../../../proto/compose/project-mounts/project-mounts.ts';
+} from '../../../compose/project-mounts/project-mounts.ts';
 import {
   isOutside,
   isSystemPath,
   type SourceOptions,
   sourcesOf,
-} from '../../../../proto/compose/project-mounts/sources.ts';
-import type { Host, LocalPath, Survey } from '../../../../proto/compose/project-mounts/survey.ts';
-import { stackLabel } from '../../../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
-import { directoryName } from '../../../../proto/syntax/host-directory.ts';
-import type { HostPathsRequest, NodeReport } from '../../../../proto/volumes/host-paths.ts';
-import type { Context } from '../../../client/command-context.ts';
+} from '../../../compose/project-mounts/sources.ts';
+import type { Host, LocalPath, Survey } from '../../../compose/project-mounts/survey.ts';
 import { fetchServices } from '../../service/service.ts';
-import { explainOlderDaemon, getOtherCopies, getVolumes } from '../../volume/volume-requests.ts';
-import { localPath, originOf } from './local-paths.ts';
+import { getOtherCopies, getVolumes } from '../../volume/volume-requests.ts';
+import { localPath, readOrigin } from './local-paths.ts';
 
 /** Throws a ShoalError with one line for each mount that can't be used. */
 export async function resolveMounts(
@@ -43,7 +40,7 @@ export async function resolveMounts(
   const local = new Map<string, LocalPath>();
   for (const source of sources)
     local.set(source.path, await localPath(source.path, source.form === 'relative' || !isOutside(source)));
-  const origin = await originOf(directory);
+  const origin = await readOrigin(directory);
   const own: Survey = { stackName, project, sources, local, origin, hosts: [], records: [], deployed: [] };
   const all = [...sources, ...sourcesOf(whole, { directory })];
   const names: ProjectNames = {
@@ -55,11 +52,7 @@ export async function resolveMounts(
       ...all.map(({ path }) => directoryName(stackName, path)),
     ],
   };
-  const survey = await withCluster(context, own, names).catch((error: unknown) => {
-    // A manager of an earlier release can run a project without mounts.
-    if (isShoalError(error, 'not-supported') && wantedVolumes(own).length === 0) return own;
-    throw error;
-  });
+  const survey = await withCluster(context, own, names);
   const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
   return { ...resolved, known: survey.known ?? [] };
@@ -75,9 +68,7 @@ async function withCluster(context: Context, own: Survey, names: ProjectNames): 
   const ask = async (Paths: readonly string[]): Promise<Survey> => {
     const Project = own.project.name;
     const request: HostPathsRequest = { Project, Paths, Volumes: askedVolumes(stored) };
-    const reports = await client
-      .post<NodeReport[]>('/swarm/volumes/host-paths', request)
-      .catch(explainOlderDaemon);
+    const reports = await client.post<NodeReport[]>('/swarm/volumes/host-paths', request);
     return { ...stored, hosts: hostsOf(nodes, reports) };
   };
   const asked = own.sources.map(({ path }) => path).filter((path) => path.startsWith('/'));
@@ -90,7 +81,7 @@ function hostsOf(nodes: readonly ListedNode[], reports: readonly NodeReport[]): 
   return nodes
     .flatMap((node) => {
       const report = reports.find(({ NodeID }) => NodeID === node.ID);
-      return report ? [{ id: node.ID, name: node.Description.Hostname || node.ID, node, report }] : [];
+      return report ? [{ id: node.ID, name: nodeName(node), node, report }] : [];
     })
     .sort((a, b) => a.name.localeCompare(b.name));
 }

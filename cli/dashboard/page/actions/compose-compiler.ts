@@ -1,15 +1,15 @@
 /** Compiles a compose file in the browser, with the code of the command line client. Managers only get specs. */
 import { Buffer } from 'buffer/index.js';
 import type { ObjectName } from '../../../../proto/api/stacks.ts';
-import { compileCompose, omittedSecret, parseCompose } from '../../../../proto/compose/compose.ts';
-import type { KeepsData } from '../../../../proto/compose/objects.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
+import { compileCompose, omittedSecret, parseCompose } from '../../../compose/compose.ts';
+import type { KeepsData } from '../../../compose/objects.ts';
 import { variableName } from './environment-edit.ts';
 
 // The compiler uses Node's Buffer.
 Object.assign(globalThis, { Buffer });
 
-/** Of the response of GET /stacks/NAME. A stack that the docker CLI deployed has no source. */
+/** The fields of the response of GET /stacks/NAME that are used here. A stack that the docker CLI deployed has no source. */
 export interface DeployedStack {
   readonly Source?: string;
   readonly Secrets: readonly { readonly Name: string }[];
@@ -18,7 +18,7 @@ export interface DeployedStack {
 
 const baseName = (path: string) => path.split('/').at(-1)!;
 
-/** `kept` are the secrets and configs of `deployed` for which the user has given nothing new. */
+/** In the result, `kept` lists the deployed secrets and configs for which the user gave no new content. */
 export async function compile(
   name: string,
   content: string,
@@ -28,12 +28,12 @@ export async function compile(
 ) {
   const contents = new Map<string, Uint8Array>();
   for (const file of files) contents.set(file.name, new Uint8Array(await file.arrayBuffer()));
-  // Browsers don't tell the directory of a file.
+  // Match files by base name, because browsers don't reveal a selected file's directory.
   const paths = new Map<string, string>();
   const readFile = (path: string) => {
     const base = baseName(path);
     if ((paths.get(base) ?? path) !== path)
-      throw new Error(`${paths.get(base)} has the same name; rename one of them`);
+      throw new Error(`${paths.get(base)} has the same file name; rename one of the two files`);
     paths.set(base, path);
     if (!contents.has(base)) throw new Error('choose it under "Referenced files"');
     return contents.get(base);
@@ -80,7 +80,7 @@ function definitionsIn(content: string | undefined) {
       ? parseCompose({ files: [{ path: 'compose.yml', content }], environment: {} }).file
       : undefined;
   } catch {
-    // Clients of the API can store any text as the source.
+    // The source may be unparsable, because API clients can store any text there.
     return undefined;
   }
 }

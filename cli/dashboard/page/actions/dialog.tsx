@@ -1,4 +1,4 @@
-/** The dialog in which an action is confirmed. It shows the command line that does the same, and errors. */
+/** The dialog that confirms an action. It shows the equivalent command line and any errors. */
 import { signal } from '@preact/signals';
 import type { RefObject, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
@@ -22,7 +22,7 @@ async function announce(text: string): Promise<void> {
   if (notice.value === own) notice.value = { text: '' };
 }
 
-/** A button that opens a dialog; nothing for users who may only look. `opens` may first load what the dialog shows. */
+/** A button that opens a dialog. It is hidden from read-only users. `opens` may first load the dialog's data. */
 export function Action({
   label,
   opens,
@@ -49,9 +49,9 @@ export function Action({
 interface Props extends Parent {
   title: string;
   verb: string;
-  /** The words after `shoal`. */
+  /** The arguments of the equivalent `shoal` command. */
   command: readonly string[];
-  /** NAME=VALUE for the command's environment. */
+  /** Environment variables (NAME=VALUE) for the equivalent command. */
   variables?: readonly string[];
   /** Resolves with the result for the user, or with undefined when the dialog has a further step. */
   run: () => Promise<string | undefined>;
@@ -59,8 +59,8 @@ interface Props extends Parent {
 }
 
 /**
- * Asks before the dialog or the page is closed with typed text in it. Going to another view leaves the dialog open.
- * Returns the dialog's handlers, and `close`, which does not ask.
+ * Asks for confirmation before a dialog or page with typed text is closed. Switching views leaves the dialog open. Returns the
+ * dialog's event handlers, and `close`, which closes without asking.
  */
 function useClosing(dialog: RefObject<HTMLDialogElement | null>) {
   const atFirst = useRef<string[]>([]);
@@ -86,7 +86,7 @@ function useClosing(dialog: RefObject<HTMLDialogElement | null>) {
     },
     cancel: () => mayClose() && dialog.current?.close(),
     onCancel: (event: Event) => {
-      // A file field sends this event too.
+      // A file input also fires this event, so check the event's target.
       if (event.target === dialog.current && event.cancelable && !mayClose()) event.preventDefault();
     },
     // Browsers don't let a page refuse Esc twice in a row.

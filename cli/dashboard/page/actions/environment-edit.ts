@@ -1,15 +1,15 @@
-/** Environment variables as the text of a form, and what was changed in it. Pure. */
+/** Converts environment variables to the text of a form field, and finds the user's edits in that text. Pure. */
 
 export function variableName(variable: string): string {
   return variable.split('=', 1)[0]!;
 }
 
-/** Without empty lines and comments, as in an env file. */
+/** Splits the text into lines, skipping empty lines and comments as in an env file. */
 export function linesOf(text: string): string[] {
   return text.split('\n').filter((line) => !/^\s*(#|$)/.test(line));
 }
 
-/** Values of several lines don't fit into the form, and stay as they are. */
+/** Variables with multi-line values don't fit into the form, so they are omitted and stay unchanged. */
 export function environmentText(variables: readonly string[]): string {
   return variables.filter((variable) => !/[\r\n]/.test(variable)).join('\n');
 }
@@ -27,7 +27,7 @@ export function environmentEdit(before: readonly string[], text: string) {
       ...removed.flatMap((name) => ['--env-rm', name]),
       ...added.flatMap((line) => ['--env-add', line]),
     ],
-    /** Keeps what others have changed since the form was opened. */
+    /** Applies only the user's edits, so that changes made by others since the form was opened are kept. */
     apply: (current: readonly string[]) => [
       ...current.filter((one) => !replaced.includes(variableName(one))),
       ...added,

@@ -9,7 +9,7 @@ import { counted } from '../data/text.ts';
 import { Action, Dialog } from './dialog.tsx';
 import { changeSpec } from './spec-change.ts';
 
-/** What a command line calls the node. Host names need not be unique. */
+/** Returns the name or id that identifies the node in a command line. Host names need not be unique. */
 export function nodeReference({ ID, Name }: NodeRow): string {
   return nodes.value.some((other) => other.Name === Name && other.ID !== ID) ? ID : Name;
 }
@@ -21,7 +21,7 @@ export function NodeActions({ node }: { node: NodeRow }) {
   const set = async (availability: 'drain' | 'active') => {
     await changeSpec<ClusterNode>(`/nodes/${ID}`, (spec) => {
       spec.Availability = availability;
-      // Left by `node drain --now`, it would stop all tasks at once.
+      // A label left by an earlier `node drain --now` would make this drain stop all tasks at once.
       if (availability === 'drain') delete spec.Labels['shoal.drain'];
     });
     return `${Name} is ${availability === 'drain' ? 'draining' : 'active'}.`;
@@ -58,7 +58,7 @@ export function NodeActions({ node }: { node: NodeRow }) {
   );
 }
 
-/** The services that can't leave a node, because their volumes are there. */
+/** Lists the services that can't leave a node, because their volumes are on that node. */
 function WaitingServices({ nodeId }: { nodeId: string }) {
   const filters = encodeURIComponent(JSON.stringify({ node: [nodeId] }));
   const { value = [] } = useApi<ListedVolume[]>(`/swarm/volumes?filters=${filters}`);

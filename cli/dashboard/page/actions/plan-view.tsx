@@ -1,12 +1,12 @@
-/** What a change would do. */
+/** Shows the plan of a change. */
 
 import { useEffect, useRef } from 'preact/hooks';
 import type { Plan, PlannedService, RemovalPlan } from '../../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../../proto/api/stacks.ts';
 import { boundText } from '../../../../proto/api/volumes.ts';
-import { readableDifference } from '../data/change-text.ts';
+import { changeText } from '../data/change-text.ts';
 import { counted, cutOff } from '../data/text.ts';
-import { Badge } from '../parts/elements.tsx';
+import { Badge, Sentence } from '../parts/elements.tsx';
 
 const tones = { create: 'good', update: 'busy', remove: 'bad', keep: 'idle' } as const;
 const mostBound = 10;
@@ -26,7 +26,7 @@ export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer & Removal
     <ul class="plan" aria-label="Plan" tabIndex={-1} ref={list}>
       {plan.Warnings?.map((warning) => (
         <li key={warning} class="note busy">
-          {warning}
+          <Sentence text={warning} />
         </li>
       ))}
       {plan.Services.map((service) => (
@@ -46,7 +46,16 @@ export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer & Removal
   );
 }
 
-function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Untouched }: PlannedService) {
+function ServicePlan({
+  Action,
+  Name,
+  Differences,
+  Changes,
+  Started,
+  Replaced,
+  Stopped,
+  Untouched,
+}: PlannedService) {
   const counts = { starts: Started.length, restarts: Replaced.length, stops: Stopped, keeps: Untouched };
   const effects = Object.entries(counts).flatMap(([verb, count]) =>
     count > 0 ? `${verb} ${counted(count, 'task')}` : [],
@@ -68,7 +77,7 @@ function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Un
         {effects.join(', ')}
         {nodes.length > 0 && ` · on ${nodes.length > 5 ? counted(nodes.length, 'node') : nodes.join(', ')}`}
       </small>
-      {Differences.length > 0 && <pre>{Differences.map(readableDifference).join('\n')}</pre>}
+      {Differences.length > 0 && <pre>{(Changes?.map(changeText) ?? Differences).join('\n')}</pre>}
       {bound.map(({ Task, Node, Volumes = [] }) => (
         <p key={Task}>
           {Task}
@@ -78,7 +87,7 @@ function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Un
       {moreBound > 0 && <p>and {counted(moreBound, 'more task')} with volumes</p>}
       {[...waiting].map(([reason, { length }]) => (
         <p key={reason} class="note busy">
-          {counted(length, 'task')} would wait: {reason}
+          {counted(length, 'task')} would wait: <Sentence text={reason} />
         </p>
       ))}
     </li>

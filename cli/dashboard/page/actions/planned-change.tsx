@@ -1,24 +1,20 @@
-/** Rollbacks and removals of services and stacks: their plan, then exactly that plan. */
+/** Rolls back or removes a service or stack. The dialog shows the plan first, and then applies exactly that plan. */
 
-import { useState } from 'preact/hooks';
 import type { Plan } from '../../../../proto/api/services.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../../proto/runtime/errors.ts';
 import { call } from '../data/api.ts';
-import { problems } from '../data/problems.ts';
-import { href } from '../data/route.ts';
-import { shellLine } from '../data/text.ts';
-import { Action, Dialog } from './dialog.tsx';
-import { PlanView } from './plan-view.tsx';
+import { href } from '../data/view-path.ts';
+import { Action } from './dialog.tsx';
+import { PlannedDialog } from './planned-dialog.tsx';
 
 export interface Target {
   readonly kind: 'service' | 'stack';
   readonly name: string;
 }
 
-interface Planned {
-  readonly plan: Plan;
-  /** The manager refuses it when the object has changed since the plan. */
+interface Planned extends Plan {
+  /** Applies the plan. The manager refuses if the object has changed since the plan was made. */
   readonly apply: () => Promise<unknown>;
 }
 
@@ -40,10 +36,10 @@ export function RemoveAction(target: Target) {
       await call('DELETE', `${pathOf(target)}?planVersion=${plan.Version}`);
       location.hash = href(`${kind}s`);
     };
-    return { plan, apply };
+    return { ...plan, apply };
   };
   const change = { target, verb: 'Remove', command: [kind, 'rm', name], result: 'is removed', makePlan };
-  return <Action label="Remove" opens={() => dialogOf(change)} />;
+  return <Action label="Remove" opens={() => <ChangeDialog {...change} />} />;
 }
 
 /** Without `to`, a service returns to its previous spec. */
@@ -56,12 +52,14 @@ export function RollBackAction({ to, ...target }: Target & { to?: number }) {
     result: 'is rolling back',
     makePlan: () => (kind === 'stack' ? stackRollback : serviceRollback)(pathOf(target), to),
   };
-  return <Action label={to ? `Roll back to ${to}` : 'Roll back'} opens={() => dialogOf(change)} />;
+  return (
+    <Action label={to ? `Roll back to ${to}` : 'Roll back'} opens={() => <ChangeDialog {...change} />} />
+  );
 }
 
 async function stackRollback(path: string, to: number | undefined): Promise<Planned> {
   const plan = await call<Plan>('POST', `${path}/rollback/plan?to=${to}`);
-  return { plan, apply: () => call('POST', `${path}/rollback?to=${to}&planVersion=${plan.Version}`) };
+  return { ...plan, apply: () => call('POST', `${path}/rollback?to=${to}&planVersion=${plan.Version}`) };
 }
 
 async function serviceRollback(path: string, to: number | undefined): Promise<Planned> {
@@ -70,39 +68,26 @@ async function serviceRollback(path: string, to: number | undefined): Promise<Pl
     throw new Error(`${Spec.Name} has no previous spec. Its History may have an earlier revision.`);
   const query = `version=${Version.Index}&${to ? `to=${to}` : 'rollback=previous'}`;
   const post = (verb: string) => call<Plan>('POST', `${path}/${verb}?${query}`, Spec);
-  return { plan: await post(to ? 'rollback/plan' : 'plan'), apply: () => post(to ? 'rollback' : 'update') };
+  return { ...(await post(to ? 'rollback/plan' : 'plan')), apply: () => post(to ? 'rollback' : 'update') };
 }
 
-async function dialogOf(change: Change) {
-  try {
-    return <PlanDialog {...change} first={await change.makePlan()} />;
-  } catch (error) {
-    // Daemons of 0.2.0 have neither the list of problems nor these plans.
-    if (problems.value || !isShoalError(error, 'not-found')) throw error;
-    throw new Error(
-      `This manager is too old to show the plan. Upgrade it, or run: ${shellLine(['shoal', ...change.command])}`,
-    );
-  }
-}
-
-function PlanDialog({ target, verb, command, result, makePlan, first }: Change & { first: Planned }) {
-  const [{ plan, apply }, setPlanned] = useState(first);
-  const run = async () => {
-    try {
-      await apply();
-      return `${target.name} ${result}.`;
-    } catch (error) {
+function ChangeDialog({ target: { kind, name }, verb, command, result, makePlan }: Change) {
+  const run = async ({ apply }: Planned) => {
+    await apply().catch((error) => {
       if (!isShoalError(error, 'out-of-sequence') && !isShoalError(error, 'failed-precondition')) throw error;
-      // This throws if the change is no longer possible at all.
-      setPlanned(await makePlan());
       throw new Error(
-        `Nothing was done, because ${target.name} has changed since the plan was shown. Check the new plan above.`,
+        `Nothing was done, because ${name} has changed since the plan was shown. Check the new plan above.`,
       );
-    }
+    });
+    return `${name} ${result}.`;
   };
   return (
-    <Dialog title={`${verb} ${target.kind} ${target.name}`} verb={verb} command={command} run={run}>
-      <PlanView plan={plan} />
-    </Dialog>
+    <PlannedDialog
+      title={`${verb} ${kind} ${name}`}
+      verb={verb}
+      makePlan={makePlan}
+      command={() => command}
+      run={run}
+    />
   );
 }

@@ -7,7 +7,7 @@ import type { SecretRow } from '../data/cluster.ts';
 import { TextArea } from '../parts/elements.tsx';
 import { Dialog } from './dialog.tsx';
 
-/** The secret's stack, if the docker CLI has deployed it. */
+/** Returns the secret's stack if the docker CLI deployed that stack. */
 async function dockerStackOf(id: string): Promise<string | undefined> {
   const name = (await call<Secret>('GET', `/secrets/${id}`)).Spec.Labels[stackLabel];
   if (!name) return undefined;
@@ -25,7 +25,7 @@ export function RotateSecret({
   const [text, setText] = useState('');
   const [file, setFile] = useState<File>();
   const [dockerStack, setDockerStack] = useState<string>();
-  // Rotate reports the error if the secret can't be read.
+  // Errors are ignored here, because the rotation itself reports an unreadable secret.
   useEffect(() => void dockerStackOf(ID).then(setDockerStack, () => {}), [ID]);
   const run = async () => {
     if (!file === !text) throw new Error('Either enter a value or choose a file.');

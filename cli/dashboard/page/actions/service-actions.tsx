@@ -1,4 +1,4 @@
-/** The actions of a service. */
+/** The dashboard's actions on a service. */
 
 import { useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
@@ -78,7 +78,7 @@ function Restart(service: ServiceRow) {
 
 function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
   const { Env = [] } = TaskTemplate.ContainerSpec;
-  // A digest that stayed behind a changed tag would still decide what runs.
+  // Hide the digest. If the user changed only the tag, the old digest would still decide which image runs.
   const shown = withoutDigest(TaskTemplate.ContainerSpec.Image);
   const [imageText, setImage] = useState(shown);
   const [isRefreshed, setRefreshed] = useState(false);
@@ -104,7 +104,7 @@ function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
   return (
     <Dialog title={`Update ${Name}`} verb="Update" command={['service', 'update', ...flags, Name]} run={run}>
       <Field label="Image" value={imageText} onInput={setImage} />
-      <Checkbox label="Deploy what this tag names now" value={isRefreshed} onInput={setRefreshed} />
+      <Checkbox label="Deploy the current image of this tag" value={isRefreshed} onInput={setRefreshed} />
       <TextArea
         label="Environment (NAME=VALUE on each line)"
         rows={6}

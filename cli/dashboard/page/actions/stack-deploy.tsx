@@ -1,4 +1,4 @@
-/** Deploys a stack in two steps: its plan, then exactly that plan. */
+/** Deploys a stack in two steps: the dialog shows the plan, and then applies exactly that plan. */
 
 import { useState } from 'preact/hooks';
 import type { Plan } from '../../../../proto/api/services.ts';
@@ -8,7 +8,7 @@ import type { Service } from '../../../../proto/objects/objects.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
 import { call, imageSources } from '../data/api.ts';
-import { href } from '../data/route.ts';
+import { href } from '../data/view-path.ts';
 import { Checkbox, Field, Problem, TextArea } from '../parts/elements.tsx';
 import type { DeployedStack } from './compose-compiler.ts';
 import { Action, Dialog } from './dialog.tsx';

@@ -6,13 +6,13 @@ import { call, urlOf } from '../data/api.ts';
 interface Options {
   readonly element: HTMLElement;
   readonly screenReaderMode: boolean;
-  /** Disconnects and removes the terminal. */
+  /** Aborting this signal disconnects and removes the terminal. */
   readonly signal: AbortSignal;
-  /** The terminal takes the Tab key, so another key has to lead out of it. */
+  /** Moves the focus out of the terminal. This needs its own key, because the terminal captures Tab. */
   readonly onLeave: () => void;
 }
 
-/** Resolves with a sentence on how the command ended. */
+/** Runs the command, and resolves with a message that says how it ended. */
 export async function runInTerminal(
   taskId: string,
   Cmd: readonly string[],

@@ -56,7 +56,7 @@ function quoted(text: string): string {
   try {
     return shellLine(splitWords(text));
   } catch {
-    // A quote is still open.
+    // The text has an unclosed quote.
     return text;
   }
 }

@@ -27,7 +27,7 @@ export async function call<T>(method: string, path: string, body?: unknown): Pro
   return text === '' ? (undefined as T) : JSON.parse(text);
 }
 
-/** The page has no logins, so it finds the digests of public images only. */
+/** The page has no registry credentials, so it can resolve the digests of public images only. */
 const lookUp: LookUp = async (path) => {
   const signal = AbortSignal.timeout(lookUpTimeoutMs);
   const response = await open(path, { signal }).catch((error) => {
@@ -38,7 +38,7 @@ const lookUp: LookUp = async (path) => {
 
 export const imageSources: ImageSources = { lookUp, listImages: () => call('GET', '/swarm/images') };
 
-export async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
+export async function* readChunks(response: Response): AsyncGenerator<Uint8Array> {
   const reader = response.body!.getReader();
   for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
 }
@@ -49,8 +49,8 @@ document.addEventListener('visibilitychange', () => {
 });
 
 /**
- * Runs `step` again and again, but not in hidden tabs: all tabs share six connections to a server. Returns the
- * function that stops it.
+ * Runs `step` repeatedly, and returns a function that stops the loop. Hidden tabs pause, because all tabs share six connections
+ * to a server.
  */
 export function repeat(
   pauseMs: number,
@@ -75,7 +75,7 @@ export function repeat(
   });
 }
 
-/** The response for `path`, read again each 5 s and when `version` changes. */
+/** Returns the response for `path`, and fetches it again every 5 s and when `version` changes. */
 export function useApi<T>(path: string, version?: unknown): { value?: T; error?: string } {
   const [state, setState] = useState<{ value?: T; error?: string }>({});
   useEffect(

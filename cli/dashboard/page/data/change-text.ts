@@ -1,58 +1,53 @@
-/**
- * The differences between specs, written for people. Managers store them as text (`FIELD: OLD → NEW`), with the API's
- * units and with JSON that may be cut off. Pure.
- */
+/** Formats the differences between specs for people, with units and without JSON. Pure. */
+import type { HistoryEntry } from '../../../../proto/api/services.ts';
+import { olderRecordWithoutValues } from '../../../../proto/objects/older-sentences.ts';
+import type { FieldChange } from '../../../../proto/objects/service.ts';
 import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
 import { formatBytes, formatCpus } from './text.ts';
 
-const fields =
-  '(?:ContainerSpec|Labels|Mode|UpdateConfig|RollbackConfig|EndpointSpec|Resources|RestartPolicy|Placement|Networks|LogDriver|ForceUpdate)\\b';
-/** A value can contain a semicolon too. In the history of a stack, a difference begins with its service. */
-const separator = new RegExp(`; (?=(?:[\\w-]+: )?(?:${fields}|created(?:;|$)))`);
-const difference = new RegExp(`^(.*?)(${fields}.*?): (.*)$`, 's');
-const jsonToken = /"((?:[^"\\]|\\.)*)"(:\d*)?|[{}[\],]/g;
-const punctuation: Readonly<Record<string, string>> = { '{': '(', '}': ')', '[': '', ']': '', ',': ', ' };
-
-function amountText(field: string, digits: string): string {
-  const amount = Number(digits);
+function amountText(field: string, amount: number): string {
   if (/(Delay|Monitor|Window|Interval|Timeout|Period)$/.test(field)) return formatDurationMs(amount / 1e6);
   if (field.endsWith('Bytes')) return formatBytes(amount);
-  return field.endsWith('NanoCPUs') ? `${formatCpus(amount)} CPUs` : digits;
+  return field.endsWith('NanoCPUs') ? `${formatCpus(amount)} CPUs` : String(amount);
 }
 
-function valueText(field: string, value: string): string {
-  if (/^\d+$/.test(value) && !field.includes('Labels')) return amountText(field, value);
-  if (!/^([{[]["{]|….*":)/.test(value)) return value;
-  return value.replace(/^\{(.*)\}$/s, '$1').replace(jsonToken, (token, word?: string, rest?: string) => {
-    if (word === undefined) return punctuation[token]!;
-    return rest ? `${word} ${rest === ':' ? '' : amountText(word, rest.slice(1))}` : word;
+function valueText(field: string, value: unknown, isNested = false): string {
+  if (typeof value === 'number') return amountText(field, value);
+  if (typeof value !== 'object' || value === null) return String(value ?? '(not set)');
+  if (Array.isArray(value)) return value.map((item) => valueText(field, item, true)).join(', ');
+  const text = Object.entries(value)
+    .map(([key, inner]) => `${key} ${valueText(key, inner, true)}`)
+    .join(', ');
+  return isNested || text === '' ? `(${text})` : text;
+}
+
+export function changeText({ Field, From, To, Removed, Added = [], IsReordered }: FieldChange): string {
+  const object = /^(ContainerSpec\.(?:Secret|Config)s .*)\.(?:Secret|Config)ID$/.exec(Field)?.[1];
+  if (object) return `${object}: another version`;
+  if (IsReordered) return `${Field}: another order`;
+  if (Removed)
+    return [`${Field}:`, ...Removed.map((one) => `-${one}`), ...Added.map((one) => `+${one}`)].join(' ');
+  if (From === undefined && To === undefined) return `${Field}: (hidden)`;
+  return `${Field}: ${valueText(Field, From)} → ${valueText(Field, To)}`;
+}
+
+/** Describes a change with its values hidden. The names of environment variables stay visible. */
+function hiddenText({ Field, From, To, Removed, Added }: FieldChange): string {
+  const variables =
+    Field === 'ContainerSpec.Env' ? [From, To, Removed, Added].filter(Array.isArray).flat() : [];
+  return [`${Field}:`, ...new Set(variables.map((pair: string) => pair.split('=')[0])), '(hidden)'].join(' ');
+}
+
+/** Formats a history entry, with a line for each difference. */
+export function changeLines(
+  { What, Updates }: Pick<HistoryEntry, 'What' | 'Updates'>,
+  showsValues: boolean,
+): string[] {
+  if (!Updates) return [showsValues ? What : olderRecordWithoutValues(What, 'all')];
+  return Updates.flatMap(({ Summary, Changes }) => {
+    const [first, ...rest] = Changes.map((one) =>
+      (one.MayBeSecret && !showsValues ? hiddenText : changeText)(one),
+    );
+    return [[Summary, first].filter(Boolean).join(': '), ...rest];
   });
-}
-
-export function readableDifference(line: string): string {
-  const [, cause, field, values] = difference.exec(line) ?? [];
-  if (!field) return line;
-  const object = /^(ContainerSpec\.(?:Secret|Config)s .*)\.(?:Secret|Config)ID$/.exec(field)?.[1];
-  if (object) return `${cause}${object}: another version`;
-  const readable = values!.split(' → ').map((value) => valueText(field, value));
-  return `${cause}${field}: ${readable.join(' → ')}`;
-}
-
-/** The fields are those that the audit log leaves out. */
-function withoutValues(line: string): string {
-  const [, cause, field = '', values = ''] = difference.exec(line) ?? [];
-  if (field === 'ContainerSpec.Env') {
-    const names = [...values.matchAll(/(?:(?:^| )[+-]|[[,]")([A-Za-z_]\w*)=/g)].map(([, name]) => name);
-    return `${cause}${field}: ${[...new Set(names), '(hidden)'].join(' ')}`;
-  }
-  const mayBeSecret =
-    /\b(Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver/.test(field) ||
-    /"(Test|Options|DriverOpts)"/.test(values) ||
-    (/Mounts|Networks|Healthcheck/.test(field) && values.includes('…'));
-  return mayBeSecret ? `${cause}${field}: (hidden)` : line;
-}
-
-/** An entry of a history, with a line for each difference. */
-export function changeLines(what: string, showsValues: boolean): string[] {
-  return what.split(separator).map((line) => readableDifference(showsValues ? line : withoutValues(line)));
 }

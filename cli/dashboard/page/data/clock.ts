@@ -1,7 +1,7 @@
 /** The page's only use of time and timers. */
 import { signal } from '@preact/signals';
 
-/** In ms since the epoch; changes each second. */
+/** The current time in ms since the epoch, updated every second. */
 export const now = signal(Date.now());
 setInterval(() => {
   now.value = Date.now();

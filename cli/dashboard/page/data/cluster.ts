@@ -1,4 +1,4 @@
-/** The cluster as the page knows it, kept current by the overview's stream. */
+/** The page's copy of the cluster state, which the overview stream keeps up to date. */
 
 import { batch, computed, type Signal, signal } from '@preact/signals';
 import type {
@@ -10,14 +10,14 @@ import type {
   TaskRow,
 } from '../../../../proto/api/overview.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
-import { call, chunksOf, open, repeat } from './api.ts';
+import { call, open, readChunks, repeat } from './api.ts';
 import { now } from './clock.ts';
 import { problems } from './problems.ts';
 import { naturalOrder } from './text.ts';
 
 export type SecretRow = Rows['secret'];
 
-/** The daemon sends a line each 2 s. */
+/** The stream counts as broken after this long without data. The daemon sends a line every 2 s. */
 const silenceMs = 10_000;
 
 export const byId: { [K in RowKind]: Signal<ReadonlyMap<string, Rows[K]>> } = {
@@ -27,19 +27,19 @@ export const byId: { [K in RowKind]: Signal<ReadonlyMap<string, Rows[K]>> } = {
   network: signal(new Map()),
   secret: signal(new Map()),
 };
-/** Undefined until the cluster has been read once. */
+/** The logged-in user. Undefined until the cluster state has been loaded. */
 export const user = signal<Caller | undefined>(undefined);
 const failure = signal('');
 let heardAt = now.value;
 
-/** Why what is shown may be out of date; empty while it is not. */
+/** The reason why the shown data may be out of date. Empty while the data is current. */
 export const connectionProblem = computed(() => {
   const isSilent = now.value - heardAt > silenceMs && !document.hidden;
   const cause = failure.value || (isSilent ? 'The manager does not answer.' : '');
   return cause && `${cause}${otherManagersAdvice()}`;
 });
 
-/** The page has a connection to one manager only, and can't log in to another. */
+/** Suggests opening another manager's dashboard, because the page can't connect to other managers itself. */
 function otherManagersAdvice(): string {
   const managers = nodes.value.filter(({ Role }) => Role !== 'worker');
   if (managers.length < 2) return '';
@@ -110,7 +110,7 @@ async function follow(signal: AbortSignal): Promise<void> {
   const messages: OverviewMessage[] = [];
   let rest = '';
   let isFirst = true;
-  for await (const chunk of chunksOf(response)) {
+  for await (const chunk of readChunks(response)) {
     heardAt = now.value;
     const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
     rest = lines.pop()!;
@@ -120,7 +120,7 @@ async function follow(signal: AbortSignal): Promise<void> {
     batch(() => {
       for (const kind of Object.keys(byId)) apply(kind as RowKind, complete, isFirst);
       const listed = complete.findLast(({ Problems }) => Problems)?.Problems;
-      if (listed || isFirst) problems.value = listed;
+      if (listed || isFirst) problems.value = listed ?? [];
       user.value = me;
       failure.value = '';
     });

@@ -1,11 +1,11 @@
-/** The state of an object in a word, and how much attention it needs. Where the managers report a problem, it decides. */
+/** Summarizes an object's state as one word and a level of urgency. A problem that the managers report takes precedence. */
 
 import type { Rows } from '../../../../proto/api/overview.ts';
 import type { Problem, ProblemKind } from '../../../../proto/api/problems.ts';
 import { stateText, type VolumeState } from '../../../../proto/api/volumes.ts';
 import { problemsOf } from './problems.ts';
 
-/** The most urgent first. */
+/** The levels of urgency, the most urgent first. */
 const tones = ['bad', 'busy', 'good', 'idle'] as const;
 
 export interface Health {
@@ -18,7 +18,7 @@ export function worst(all: readonly Health[]): Health | undefined {
   return all.find((one) => one.tone === tone);
 }
 
-/** Other kinds are shown as they are, with spaces. */
+/** Labels for kinds of problems. Kinds that are not listed are shown by their name, written with spaces. */
 const problemWords: Partial<Record<ProblemKind, string>> = {
   'node-down': 'down',
   backup: 'backup problem',
@@ -38,7 +38,7 @@ export function problemHealth({ Kind, IsPlanned }: Problem): Health {
   };
 }
 
-/** An object's most urgent problem that is not planned. An update that goes as it should is still called an update. */
+/** Returns an object's most urgent unplanned problem. Planned problems are skipped, so a normal update is still shown as an update. */
 export function mainProblem(id: string): Problem | undefined {
   return problemsOf(id).find(({ IsPlanned }) => !IsPlanned);
 }
@@ -47,7 +47,7 @@ export function serviceReason({ ID, Reason }: Rows['service']): string | undefin
   return mainProblem(ID)?.Cause ?? Reason;
 }
 
-/** Of a task's state, a run's outcome or a request's result. */
+/** Returns the health for a task's state, a run's outcome or a request's result. */
 export function stateHealth(word: string): Health {
   if (['failed', 'rejected', 'orphaned', 'refused'].includes(word)) return { tone: 'bad', word };
   if (['running', 'complete', 'done'].includes(word)) return { tone: 'good', word };
@@ -82,6 +82,8 @@ export function isJob({ Mode }: Rows['service']): boolean {
   return Mode.endsWith('Job');
 }
 
+export const notRunning: Health = { tone: 'bad', word: 'not running' };
+
 export function serviceHealth(service: Rows['service']): Health {
   const { Update, Running, Desired } = service;
   const problem = mainProblem(service.ID);
@@ -93,19 +95,14 @@ export function serviceHealth(service: Rows['service']): Health {
   const [planned] = problemsOf(service.ID);
   if (planned) return problemHealth(planned);
   if (Desired === 0) return { tone: 'idle', word: 'stopped' };
-  if (Running === 0) return { tone: 'bad', word: 'not running' };
+  if (Running === 0) return notRunning;
   return Running < Desired ? { tone: 'busy', word: 'degraded' } : stateHealth('running');
-}
-
-/** Daemons of 0.2.0 tell a failure only by the text of the reason. */
-function hasFailed({ HasFailed, Reason }: Rows['service']): boolean {
-  return HasFailed ?? Reason?.startsWith('last failure') === true;
 }
 
 function jobHealth(job: Rows['service']): Health {
   const { Running, Completed, Desired, Cron } = job;
   if (Running > 0) return stateHealth('running');
-  if (Cron?.LastOutcome === 'failed' || hasFailed(job)) return stateHealth('failed');
+  if (Cron?.LastOutcome === 'failed' || job.HasFailed) return stateHealth('failed');
   if (Cron && Cron.LastOutcome !== 'running') return { tone: 'idle', word: 'scheduled' };
   return stateHealth(Completed >= Desired ? 'complete' : 'waiting');
 }

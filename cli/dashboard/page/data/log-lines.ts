@@ -1,7 +1,7 @@
 /** Parses a stream of logs that was requested with timestamps and details. Pure. */
 
 export interface LogLine {
-  /** RFC 3339; empty for a message of the manager. */
+  /** The line's time in RFC 3339. Empty for a message from the manager. */
   readonly time: string;
   readonly taskId: string;
   readonly text: string;
@@ -12,7 +12,7 @@ const headBytes = 8;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: colours and cursor movements begin with ESC
 const escapeSequences = /\x1b\[[0-?]*[ -/]*[@-~]/g;
 
-/** Returns a function that gets each chunk and returns the lines that it completes. Terminals have no frames. */
+/** Returns a function that takes each chunk and returns the completed lines. The logs of a container with a TTY have no frames. */
 export function logParser(hasFrames: boolean): (chunk: Uint8Array) => LogLine[] {
   const decoder = new TextDecoder();
   let rest = new Uint8Array();

@@ -3,16 +3,15 @@
 import { computed, signal } from '@preact/signals';
 import type { Problem } from '../../../../proto/api/problems.ts';
 
-/** Undefined with a daemon of 0.2.0. */
-export const problems = signal<readonly Problem[] | undefined>(undefined);
+export const problems = signal<readonly Problem[]>([]);
 
-const byObject = computed(() => Map.groupBy(byUrgency(problems.value ?? []), (problem) => problem.Object.ID));
+const byObject = computed(() => Map.groupBy(byUrgency(problems.value), (problem) => problem.Object.ID));
 
 export function problemsOf(id: string): readonly Problem[] {
   return byObject.value.get(id) ?? [];
 }
 
-/** Only the first problems are shown, so causes come before the replicas that they leave missing, and before advice. */
+/** Sorts causes before the missing replicas that result from them, and before advice, because only the first problems are shown. */
 export function byUrgency(all: readonly Problem[]): Problem[] {
   const rankOf = ({ Kind, IsPlanned }: Problem) => {
     if (IsPlanned) return 4;

@@ -1,6 +1,9 @@
-/** Values as text. Pure. */
+/** Formats values as text. Pure. */
 
-/** Made on first use: loading its locale would delay the page's first request. */
+import { formatSize } from '../../../../proto/syntax/quantity.ts';
+import { plural } from '../../../../proto/syntax/wording.ts';
+
+/** The collator is created on first use, because loading its locale would delay the page's first request. */
 let collator: Intl.Collator | undefined;
 
 export function naturalOrder(left: string, right: string): number {
@@ -8,25 +11,24 @@ export function naturalOrder(left: string, right: string): number {
   return collator.compare(left, right);
 }
 
-/** For numbers with at most three decimals. */
+/** Formats a number that has at most three decimals. */
 export function formatCount(count: number): string {
   return String(count).replace(/\B(?=(\d{3})+\b)/g, ',');
 }
 
 export function counted(count: number, noun: string): string {
-  return `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
+  return `${formatCount(count)} ${plural(count, noun)}`;
 }
 
 export function formatBytes(bytes: number): string {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${Number((bytes / 1024 ** power).toFixed(1))} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+  return formatSize(bytes, 1);
 }
 
 export function formatCpus(nanoCpus: number): string {
   return formatCount(Number((nanoCpus / 1e9).toFixed(nanoCpus < 1e8 ? 3 : 2)));
 }
 
-/** `5 min ago` or `in 3 h`. */
+/** Formats a time relative to now, such as `5 min ago` or `in 3 h`. */
 export function relativeTime(aheadMs: number): string {
   const seconds = Math.abs(aheadMs) / 1000;
   const units = [
@@ -41,14 +43,14 @@ export function relativeTime(aheadMs: number): string {
   return aheadMs > 0 ? `in ${amount}` : `${amount} ago`;
 }
 
-/** A line that a shell splits into these words. */
+/** Joins words into a shell command line, quoting them where needed. */
 export function shellLine(words: readonly string[]): string {
   return words
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
     .join(' ');
 }
 
-/** A test for texts that contain each word of `search`, in any case. */
+/** Returns a predicate for texts that contain every word of `search`, ignoring case. */
 export function matcher(search: string): (text: string) => boolean {
   const words = search.toLowerCase().split(/\s+/).filter(Boolean);
   return (text) => words.every((word) => text.toLowerCase().includes(word));
@@ -60,12 +62,12 @@ export function labelsText(labels: Readonly<Record<string, string>>): string {
     .join('\n');
 }
 
-/** The items to show, and the number of the others. "and 1 more" would take the place of that item. */
+/** Returns the items to show and the number of hidden items. A single extra item is shown, because "and 1 more" needs as much space. */
 export function cutOff<T>(items: readonly T[], most: number): [readonly T[], number] {
   return items.length > most + 1 ? [items.slice(0, most), items.length - most] : [items, 0];
 }
 
-/** In the browser's time zone: `14:03:05`, or `Dec 24 2026 14:03:05` on another day. */
+/** Formats a time in the browser's time zone: `14:03:05` for today, or `Dec 24 2026 14:03:05` for another day. */
 export function localTime(at: string, nowMs: number): string {
   const time = new Date(at);
   const day = time.toDateString();

@@ -7,12 +7,12 @@ import { user } from '../data/cluster.ts';
 import { formatBytes } from '../data/text.ts';
 import { Checkbox, Field, TextArea } from '../parts/elements.tsx';
 import { checkLabels, flagIf, parseLabels, repeated } from './form-text.ts';
-import { Choice, OptionalField } from './forms.tsx';
+import { Choice } from './forms.tsx';
 
-/** Above the managers' limits, which they report themselves. The page would freeze on a file of gigabytes. */
+/** This limit only keeps a huge file from freezing the page. The managers enforce and report their own, lower limits. */
 const maxFileBytes = 2 * 2 ** 20;
 
-/** The fields for name and labels. A user who is limited to stacks can only create objects in one of them. */
+/** Provides the name and label fields. A user who is limited to certain stacks can create objects only in those stacks. */
 function useNaming() {
   const stacks = user.value?.Stacks ?? [];
   const [stack, setStack] = useState(stacks[0]);
@@ -52,7 +52,7 @@ export function CreateData({ kind, onCreated }: { kind: 'secret' | 'config'; onC
   const run = async () => {
     if (!file === !text) throw new Error(`Either enter the ${noun.toLowerCase()} or choose a file.`);
     if (file && file.size > maxFileBytes)
-      throw new Error(`${file.name} has ${formatBytes(file.size)}, which is too large for a ${kind}.`);
+      throw new Error(`${file.name} is ${formatBytes(file.size)}, which is too large for a ${kind}.`);
     const bytes = new Uint8Array(await (file ?? new Blob([text])).arrayBuffer());
     const Data = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
     await call('POST', `/${kind}s/create`, { ...spec(), Data });
@@ -112,7 +112,7 @@ export function CreateNetwork() {
       run={run}
     >
       {nameFields}
-      <OptionalField label="Subnet" hint="chosen by the cluster" value={typedSubnet} onInput={setSubnet} />
+      <Field label="Subnet" hint="chosen by the cluster" value={typedSubnet} onInput={setSubnet} />
       <div>
         <Checkbox
           label="Attachable: containers outside of services can join"

@@ -1,12 +1,12 @@
-/** Reads the text of forms, and writes it as flags. Pure. */
+/** Parses the text of form fields, and formats it as command-line flags. Pure. */
 import type { Labels } from '../../../../proto/objects/objects.ts';
 
-/** The words of a list with commas or spaces. */
-export function wordsOf(text: string): string[] {
+/** Splits a list that is separated by commas or spaces. */
+export function splitList(text: string): string[] {
   return text.split(/[\s,]+/).filter(Boolean);
 }
 
-/** `--flag A --flag B` */
+/** Repeats a flag for each value, as in `--flag A --flag B`. */
 export function repeated(flag: string, values: readonly string[]): string[] {
   return values.flatMap((value) => [flag, value]);
 }
@@ -15,7 +15,7 @@ export function flagIf(isSet: boolean, ...words: string[]): string[] {
   return isSet ? words : [];
 }
 
-/** From lines of KEY=VALUE or KEY. Lines that start with # are comments. */
+/** Parses lines of KEY=VALUE or KEY. Lines that start with # are comments. */
 export function parseLabels(text: string): Map<string, string> {
   const lines = text.split('\n').map((line) => line.trim());
   return new Map(
@@ -32,14 +32,14 @@ export function checkLabels(labels: ReadonlyMap<string, unknown>): void {
   if (labels.has('')) throw new Error('A label has no key. Write each label as KEY=VALUE.');
 }
 
-/** The labels that differ between two texts, with their new values; undefined for those that were removed. */
+/** Returns the labels that differ between two texts, with their new values. Removed labels map to undefined. */
 export function labelEdits(before: string, after: string): Map<string, string | undefined> {
   const [was, is] = [parseLabels(before), parseLabels(after)];
   const keys = [...new Set([...was.keys(), ...is.keys()])].filter((key) => was.get(key) !== is.get(key));
   return new Map(keys.map((key) => [key, is.get(key)]));
 }
 
-/** `present` with the edits, and the edited keys to which someone else has given another value since `seen`. */
+/** Applies the edits to `present`. Also returns the edited keys whose values someone else has changed since `seen`. */
 export function mergeLabels(seen: Labels, present: Labels, edits: ReadonlyMap<string, string | undefined>) {
   const [was, labels] = [new Map(Object.entries(seen)), new Map(Object.entries(present))];
   const conflicts: string[] = [];

@@ -1,39 +1,18 @@
-/** Fields and dialogs that the actions on several kinds of objects use. */
+/** Form fields and dialogs that are shared by the actions on several kinds of objects. */
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import { openDialog } from '../actions/dialog.tsx';
 import { mayDeploy } from '../data/cluster.ts';
-import type { Parent } from '../parts/elements.tsx';
+import type { InputProps, Parent } from '../parts/elements.tsx';
 import type { Column } from '../parts/table.tsx';
 
-interface FieldProps {
-  label: string;
-  value: string;
-  onInput: (value: string) => void;
-}
-
-export function OptionalField({ label, value, onInput, hint }: FieldProps & { hint: string }) {
-  return (
-    <label>
-      {label}
-      <input
-        placeholder={hint}
-        spellcheck={false}
-        autocapitalize="off"
-        value={value}
-        onInput={(event) => onInput(event.currentTarget.value)}
-      />
-    </label>
-  );
-}
-
-/** `of`: the value and the text of each option. */
+/** A selection field. `of` lists the value and the text of each option. */
 export function Choice({
   label,
   value,
   onInput,
   of,
-}: FieldProps & { of: readonly (readonly [string, string])[] }) {
+}: InputProps & { of: readonly (readonly [string, string])[] }) {
   return (
     <label>
       {label}
@@ -70,7 +49,7 @@ export function InfoDialog({ title, children }: Parent & { title: string }) {
   );
 }
 
-/** The column with a row's buttons; none for users who may only look. */
+/** The column with a row's buttons. Read-only users don't get it. */
 export function actionColumn<T>(buttons: (row: T) => ComponentChildren): Column<T>[] {
   const show = (row: T) => <div class="row-buttons">{buttons(row)}</div>;
   return mayDeploy.value ? [{ title: 'Action', value: () => '', show }] : [];

@@ -1,4 +1,4 @@
-/** A node's labels and removal, and the command that adds a node. For admins. */
+/** Dialogs for admins: edit a node's labels, remove a node, and show the command that adds a node. */
 import { useRef, useState } from 'preact/hooks';
 import type { NodeRow } from '../../../../proto/api/overview.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
@@ -50,7 +50,7 @@ function EditLabels({ node }: { node: NodeRow }) {
       if (conflicts.length > 0) {
         seen.current = spec.Labels;
         throw new Error(
-          `Nothing was saved, because someone else has ${conflicts.join(' and ')} meanwhile. Save again to overwrite that.`,
+          `Nothing was saved, because someone else has ${conflicts.join(' and ')} meanwhile. Save again to overwrite their changes.`,
         );
       }
       spec.Labels = labels;

@@ -2,18 +2,18 @@
 import { useState } from 'preact/hooks';
 import type { VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
 import { Action } from '../actions/dialog.tsx';
+import { PlannedDialog } from '../actions/planned-dialog.tsx';
 import { call } from '../data/api.ts';
-import { href } from '../data/route.ts';
+import { href } from '../data/view-path.ts';
 import { Checkbox, Field, type Parent } from '../parts/elements.tsx';
 import { flagIf } from './form-text.ts';
-import { PlannedDialog } from './planned-dialog.tsx';
 
 interface Props extends Parent {
   kind: 'node' | 'network' | 'secret' | 'config' | 'volume' | 'user';
-  /** Without it, the name is used. A rotation would leave the id of a secret with an earlier version. */
+  /** The object's id. If absent, the name is used. Secrets need that, because after a rotation their id refers to an old version. */
   id?: string;
   name: string;
-  /** What the command line calls the object, if its name is ambiguous. */
+  /** How the command line refers to the object when its name is ambiguous. */
   reference?: string;
   /** The label of a checkbox for --force. */
   force?: string | false;
@@ -32,7 +32,7 @@ function Removal({ kind, name, id = name, reference = name, force, onRemoved, ch
     if (DeletesData && typed.trim() !== name) throw new Error(`Type ${name} to delete its data.`);
     await call('DELETE', `${path}?force=${isForced}&planVersion=${Version}`);
     onRemoved?.();
-    // The object's own page would only say that it is missing.
+    // Leave the removed object's page, which would only say that the object is missing.
     if (location.hash.startsWith(`${href(`${kind}s`)}/`)) location.hash = href(`${kind}s`);
     return `The ${kind} ${name} was removed.`;
   };
@@ -40,7 +40,8 @@ function Removal({ kind, name, id = name, reference = name, force, onRemoved, ch
     <PlannedDialog<VolumeRemovalPlan>
       title={`Remove ${kind} ${name}`}
       verb="Remove"
-      planPath={`${path}/remove/plan?force=${isForced}`}
+      makePlan={() => call('POST', `${path}/remove/plan?force=${isForced}`)}
+      inputs={isForced}
       command={() => [kind, 'rm', ...flagIf(isForced, '--force'), reference]}
       run={run}
       above={(plan) => (

@@ -6,9 +6,9 @@ import { dockerContext } from '../../../../proto/pki/docker-context.ts';
 import { Dialog, openDialog } from '../actions/dialog.tsx';
 import { call } from '../data/api.ts';
 import { shellLine } from '../data/text.ts';
-import { Checkbox, CommandLine, Field, Time } from '../parts/elements.tsx';
-import { flagIf, repeated, wordsOf } from './form-text.ts';
-import { Choice, InfoDialog, OptionalField } from './forms.tsx';
+import { Checkbox, CommandLine, Field, Sentence, Time } from '../parts/elements.tsx';
+import { flagIf, repeated, splitList } from './form-text.ts';
+import { Choice, InfoDialog } from './forms.tsx';
 import { makeUserKey } from './user-key.ts';
 
 type Rights = Omit<Caller, 'Name'>;
@@ -29,8 +29,8 @@ function useRights(start?: Rights) {
   const isLimited = Role !== 'admin' && !hasAll;
   const rights: Rights = {
     Role,
-    Stacks: isLimited ? wordsOf(stacks) : [],
-    Grants: Role === 'deploy' ? wordsOf(grants) : [],
+    Stacks: isLimited ? splitList(stacks) : [],
+    Grants: Role === 'deploy' ? splitList(grants) : [],
   };
   const check = () => {
     if (isLimited && rights.Stacks.length === 0) throw new Error('Name a stack, or choose all stacks.');
@@ -46,7 +46,7 @@ function useRights(start?: Rights) {
       )}
       {Role === 'deploy' && (
         <div>
-          <OptionalField label="Grants" hint="none" value={grants} onInput={setGrants} />
+          <Field label="Grants" hint="none" value={grants} onInput={setGrants} />
           <small>
             {grantForms}. With bind-mounts, docker-socket, engine or privileges, a user can become an admin.
           </small>
@@ -67,7 +67,7 @@ function useCertificate(endpointHint: string, onIssued: () => void) {
     const request = { ...body, Request: requestPem, Expiry: hours * 3600e9, ...(Endpoint && { Endpoint }) };
     const issued = await call<IssuedResponse>('POST', path, request);
     onIssued();
-    openDialog.value = <Credentials issued={issued} keyPem={keyPem} />;
+    openDialog.value = <Credentials issued={issued} archive={await dockerContext(issued, keyPem)} />;
     return undefined;
   };
   const flags = [
@@ -77,7 +77,7 @@ function useCertificate(endpointHint: string, onIssued: () => void) {
   const fields = (
     <div class="fields">
       <Field label="Days until the certificate expires" value={days} onInput={setDays} />
-      <OptionalField
+      <Field
         label="Manager address (HOST:PORT)"
         hint={endpointHint}
         value={typedEndpoint}
@@ -187,14 +187,12 @@ export function ChangeUser({ user, onChanged }: UserProps) {
   );
 }
 
-/** The key exists only while this dialog is open, so the link stays for a download that has failed. */
-function Credentials({ issued, keyPem }: { issued: IssuedResponse; keyPem: string }) {
+/** The key exists only while this dialog is open, so the link stays visible in case the download has failed. */
+function Credentials({ issued, archive }: { issued: IssuedResponse; archive: BlobPart }) {
   const file = `${issued.Name}.dockercontext`;
   const link = useRef<HTMLAnchorElement>(null);
   const [url] = useState(() =>
-    URL.createObjectURL(
-      new Blob([Uint8Array.from(dockerContext(issued, keyPem))], { type: 'application/octet-stream' }),
-    ),
+    URL.createObjectURL(new Blob([archive], { type: 'application/octet-stream' })),
   );
   useEffect(() => {
     link.current?.click();
@@ -213,7 +211,7 @@ function Credentials({ issued, keyPem }: { issued: IssuedResponse; keyPem: strin
       </p>
       {issued.Warnings.map((warning) => (
         <p key={warning} class="note busy">
-          Warning: {warning}
+          Warning: <Sentence text={warning} />
         </p>
       ))}
       <a ref={link} href={url} download={file}>

@@ -1,4 +1,4 @@
-/** Makes a user's key in the browser, as `shoal user create` does on the client. Only the request is sent. */
+/** Generates a user's key in the browser, as `shoal user create` does on the client. Only the certificate request is sent. */
 
 /** A DER element of less than 256 bytes. */
 function der(tag: number, ...parts: Iterable<number>[]): number[] {

@@ -19,7 +19,7 @@ function certificateHealth({ ExpiresAt, HasFormerRoot }: UserResponse): Health {
 }
 
 export function Users() {
-  // Each refused request would add a record to the audit log.
+  // Only admins request the list, because each refused request adds a record to the audit log.
   if (isAdmin.value) return <UserList />;
   return (
     <>

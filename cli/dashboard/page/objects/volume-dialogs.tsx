@@ -1,20 +1,21 @@
 /** Starts and cancels the move, backup and restore of a volume. The volume's page shows their progress. */
 import { useState } from 'preact/hooks';
 import type { ListedSnapshot, RestoreVolumeResponse } from '../../../../proto/api/backups.ts';
+import type { ActionPlan } from '../../../../proto/api/services.ts';
 import type { InspectedVolume, MovePlan } from '../../../../proto/api/volumes.ts';
 import { shortId } from '../../../../proto/backup/snapshot-tags.ts';
 import type { VolumeOperation } from '../../../../proto/objects/volume.ts';
 import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
 import { Dialog } from '../actions/dialog.tsx';
 import { nodeReference } from '../actions/node-actions.tsx';
+import { PlannedDialog } from '../actions/planned-dialog.tsx';
 import { call } from '../data/api.ts';
 import { byId, nodes } from '../data/cluster.ts';
-import { href } from '../data/route.ts';
 import { formatBytes } from '../data/text.ts';
-import { Checkbox, Field, Time } from '../parts/elements.tsx';
+import { href } from '../data/view-path.ts';
+import { Checkbox, Field, Sentence, Time } from '../parts/elements.tsx';
 import { flagIf } from './form-text.ts';
-import { Choice, OptionalField } from './forms.tsx';
-import { PlannedDialog } from './planned-dialog.tsx';
+import { Choice } from './forms.tsx';
 
 export function volumePath(name: string): string {
   return `/swarm/volumes/${encodeURIComponent(name)}`;
@@ -46,7 +47,10 @@ export function MoveVolume({ volume: { ID, Name, Copies } }: { volume: Inspected
               checked={target.ID === (Node || plan.NodeID)}
               onChange={() => setNode(target.ID)}
             />
-            <b>{target.Name}</b> <small>{target.Refusal}</small>
+            <b>{target.Name}</b>{' '}
+            <small>
+              <Sentence text={target.Refusal} />
+            </small>
           </label>
         ))}
       </fieldset>
@@ -63,8 +67,8 @@ export function MoveVolume({ volume: { ID, Name, Copies } }: { volume: Inspected
     <PlannedDialog<MovePlan>
       title={`Move ${Name}`}
       verb="Move"
-      planPath={`${volumePath(ID)}/move/plan`}
-      body={{ Node, Force }}
+      makePlan={() => call('POST', `${volumePath(ID)}/move/plan`, { Node, Force })}
+      inputs={{ Node, Force }}
       command={(plan) => ['volume', 'move', ...flagIf(Force, '--force'), Name, referenceOf(plan?.NodeID)]}
       run={run}
       above={targets}
@@ -113,9 +117,10 @@ export function RestoreVolume({ name, snapshot }: { name: string; snapshot: List
   const [typedName, setTypedName] = useState(snapshot.Mode === 'dump' ? `${name}_dump` : '');
   const [Alone, setAlone] = useState(false);
   const As = typedName.trim() === name ? '' : typedName.trim();
-  // The plan says which data is replaced. A mistyped name must not replace that of another volume.
+  // Force only a restore under the same name, whose plan says which data is replaced. A mistyped name must not overwrite another
+  // volume.
   const body = { Snapshot: snapshot.ID, Node, As, Alone, Force: As === '' };
-  const run = async ({ Version }: { Version: string }) => {
+  const run = async ({ Version }: ActionPlan) => {
     const path = `${volumePath(name)}/restore?planVersion=${Version}`;
     const started = await call<RestoreVolumeResponse>('POST', path, body);
     location.hash = href('volumes', As || name);
@@ -136,7 +141,7 @@ export function RestoreVolume({ name, snapshot }: { name: string; snapshot: List
         {formatBytes(snapshot.Size)}.
       </p>
       <div class="fields">
-        <OptionalField
+        <Field
           label="As a new volume"
           hint={`no, replace ${name}`}
           value={typedName}
@@ -153,8 +158,8 @@ export function RestoreVolume({ name, snapshot }: { name: string; snapshot: List
     <PlannedDialog
       title={`Restore ${name}`}
       verb="Restore"
-      planPath={`${volumePath(name)}/restore/plan`}
-      body={body}
+      makePlan={() => call<ActionPlan>('POST', `${volumePath(name)}/restore/plan`, body)}
+      inputs={body}
       command={() => ['volume', 'restore', ...flags, name, shortId(snapshot.ID)]}
       run={run}
       above={fields}
@@ -162,7 +167,7 @@ export function RestoreVolume({ name, snapshot }: { name: string; snapshot: List
   );
 }
 
-/** Backups outlive their volume, which is then in no list. */
+/** Finds snapshots by volume name, because backups outlive their volume and a removed volume is in no list. */
 export function FindSnapshots() {
   const [name, setName] = useState('');
   const run = async () => {

@@ -1,4 +1,4 @@
-/** One volume: its state, the progress of its operation, its copies and its snapshots. */
+/** Shows a volume's state, the progress of its operation, its copies and its snapshots. */
 import { useEffect, useState } from 'preact/hooks';
 import type { ListedSnapshot } from '../../../../proto/api/backups.ts';
 import { type InspectedVolume, userName } from '../../../../proto/api/volumes.ts';
@@ -10,18 +10,18 @@ import { Action } from '../actions/dialog.tsx';
 import { call, open, repeat } from '../data/api.ts';
 import { byId, mayDeploy, user } from '../data/cluster.ts';
 import { volumeHealth } from '../data/health.ts';
+import { useLoaded } from '../data/loading.ts';
 import { problems } from '../data/problems.ts';
-import { href } from '../data/route.ts';
 import { formatBytes } from '../data/text.ts';
-import { Facts, Heading, Problem, Time } from '../parts/elements.tsx';
+import { href } from '../data/view-path.ts';
+import { Facts, Heading, Problem, Sentence, Time } from '../parts/elements.tsx';
 import { AdviceList, ProblemList } from '../parts/problem-list.tsx';
 import { Table, timeColumn } from '../parts/table.tsx';
 import { actionColumn } from './forms.tsx';
-import { useLoaded } from './loading.ts';
 import { Remove } from './removal.tsx';
 import { BackUpVolume, CancelOperation, MoveVolume, RestoreVolume, volumePath } from './volume-dialogs.tsx';
 
-/** Read each second, for the progress. Without sizes, that asks no node. */
+/** Fetches the volume every second to show progress. Sizes are not requested, so no node is queried. */
 function useVolume(name: string) {
   const [state, setState] = useState<{ volume?: InspectedVolume; isMissing?: boolean; error?: string }>({});
   useEffect(() => {
@@ -31,7 +31,7 @@ function useVolume(name: string) {
       } catch (error) {
         if (!isShoalError(error) || !['not-found', 'permission-denied'].includes(error.code)) throw error;
         setState(error.code === 'not-found' ? { isMissing: true } : { error: error.message });
-        // Each refused request would add a record to the audit log.
+        // Stop polling, because each refused request adds a record to the audit log.
         if (error.code === 'permission-denied') stop();
       }
     };
@@ -80,8 +80,7 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
     call<InspectedVolume>('GET', `${volumePath(Name)}?size=true`),
   ).value?.Size;
   const lastBackup = Backup?.LastSuccess ? <Time at={Backup.LastSuccess.At} /> : 'never';
-  const listed =
-    problems.value?.filter((one) => one.Object.Type === 'volume' && one.Object.Name === Name) ?? [];
+  const listed = problems.value.filter((one) => one.Object.Type === 'volume' && one.Object.Name === Name);
   const sizeText = size !== undefined && formatBytes(size);
   const copies = [
     ...volume.Copies.filter(({ Status }) => Status !== 'current').map(
@@ -122,7 +121,7 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
       {!Operation && Outcome && (
         <p class={`note ${Outcome.Error ? 'bad' : 'good'}`} role="status">
           The {Outcome.Kind} {Outcome.Error ? 'failed' : 'succeeded'} (<Time at={Outcome.EndedAt} />)
-          {Outcome.Error ? `: ${Outcome.Error}` : '.'}
+          <Sentence text={Outcome.Error ? `: ${Outcome.Error}` : '.'} />
         </p>
       )}
       <Facts
@@ -181,7 +180,7 @@ function Progress({
   );
 }
 
-/** A node runs restic for the list, so it is read again only after a backup. */
+/** Listing snapshots runs restic on a node, so the list is reloaded only after a backup. */
 function Snapshots({ name, version }: { name: string; version: string | undefined }) {
   const { value, error } = useLoaded([version], () =>
     call<ListedSnapshot[]>('GET', `${volumePath(name)}/snapshots`),

@@ -15,7 +15,7 @@ function timeRange(first: number, last: number): [number, number] {
 
 export function makeChart(element: HTMLElement, format: (value: number) => string, isBytes: boolean) {
   const clockTime = (seconds: number) => new Date(seconds * 1000).toTimeString().slice(0, 8);
-  /** The legend shows the point under the pointer, else the last one. */
+  /** The legend shows the data point under the pointer, or else the latest data point. */
   const legend =
     (text: typeof format): uPlot.Series.Value =>
     (plot, value, series, index) => {
@@ -28,7 +28,7 @@ export function makeChart(element: HTMLElement, format: (value: number) => strin
       height,
       cursor: { y: false, drag: { x: false } },
       scales: {
-        // uPlot would widen a single point to days.
+        // Without this, uPlot would stretch the axis around a single point to several days.
         x: { range: ({ data: [times] }) => timeRange(times[0] ?? 0, times[times.length - 1] ?? 0) },
         y: { range: (_, _min, max) => [0, Math.max(1.15 * max, isBytes ? 2 ** 20 : 1e7)] },
       },
@@ -49,7 +49,7 @@ export function makeChart(element: HTMLElement, format: (value: number) => strin
   const observer = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height }));
   observer.observe(element);
   return {
-    /** The line is interrupted where nothing was measured. */
+    /** Draws the values, leaving gaps in the line where nothing was measured. */
     show(times: number[], values: number[], periodMs: number): void {
       const gapSeconds = 3 * Math.max(60, periodMs / 1000);
       const points = times.flatMap((time, at): [number, number | null][] =>

@@ -3,8 +3,8 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { now } from '../data/clock.ts';
 import type { Health } from '../data/health.ts';
-import { href, route } from '../data/route.ts';
 import { localTime, relativeTime, withLocalTimes } from '../data/text.ts';
+import { href, viewPath } from '../data/view-path.ts';
 
 export interface Parent {
   children?: ComponentChildren;
@@ -52,7 +52,7 @@ export function Badge({ tone, word }: Health) {
 export function Problem({ text }: { text: string | undefined }) {
   return text ? (
     <p class="note bad" role="alert">
-      {text}
+      <Sentence text={text} />
     </p>
   ) : null;
 }
@@ -66,12 +66,18 @@ export function Time({ at }: { at: string | undefined }) {
   );
 }
 
-/** A sentence of the managers, with its times in the user's time zone. */
+/** Converts the times in a manager's message to the user's time zone. */
 export function readable(text: string): string {
   return withLocalTimes(text, now.peek());
 }
 
-/** Empty values are left out. */
+/** Shows a message with its times in the user's time zone. Text between backticks is shown as code. */
+export function Sentence({ text = '' }: { text: string | undefined }) {
+  const parts = readable(text).split(/`([^`\n]+)`/);
+  return <span>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</span>;
+}
+
+/** Shows a list of named values, omitting empty values. */
 export function Facts({ of }: { of: Record<string, ComponentChildren> }) {
   return (
     <dl class="facts card">
@@ -87,9 +93,9 @@ export function Facts({ of }: { of: Record<string, ComponentChildren> }) {
   );
 }
 
-/** Each tab has an address of its own. */
+/** Each tab has its own URL. */
 export function Tabs({ of }: { of: Record<string, ComponentChildren> }) {
-  const [section = '', name = '', wanted] = route.value;
+  const [section = '', name = '', wanted] = viewPath.value;
   const titles = Object.keys(of).filter((title) => of[title]);
   const pathOf = (title: string) => title.toLowerCase().replaceAll(' ', '-');
   const current = titles.find((title) => pathOf(title) === wanted) ?? titles[0]!;
@@ -109,10 +115,10 @@ export function Tabs({ of }: { of: Record<string, ComponentChildren> }) {
   );
 }
 
-interface InputProps {
+export interface InputProps<Value = string> {
   label: string;
-  value: string;
-  onInput: (value: string) => void;
+  value: Value;
+  onInput: (value: Value) => void;
 }
 
 export function Search({ label, value, onInput }: InputProps) {
@@ -127,12 +133,14 @@ export function Search({ label, value, onInput }: InputProps) {
   );
 }
 
-export function Field({ label, value, onInput }: InputProps) {
+/** A field with a `hint` is optional, and shows the hint while it is empty. */
+export function Field({ label, value, onInput, hint }: InputProps & { hint?: string }) {
   return (
     <label>
       {label}
       <input
-        required
+        required={hint === undefined}
+        placeholder={hint}
         spellcheck={false}
         autocapitalize="off"
         value={value}
@@ -158,15 +166,7 @@ export function TextArea({ label, value, onInput, rows }: InputProps & { rows: n
   );
 }
 
-export function Checkbox({
-  label,
-  value,
-  onInput,
-}: {
-  label: string;
-  value: boolean;
-  onInput: (value: boolean) => void;
-}) {
+export function Checkbox({ label, value, onInput }: InputProps<boolean>) {
   return (
     <label class="checkbox">
       <input type="checkbox" checked={value} onChange={(event) => onInput(event.currentTarget.checked)} />

@@ -1,6 +1,6 @@
 /** The live logs of a service or task. */
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { chunksOf, open, repeat } from '../data/api.ts';
+import { open, readChunks, repeat } from '../data/api.ts';
 import { delay } from '../data/clock.ts';
 import { byId, taskName } from '../data/cluster.ts';
 import { type LogLine, logParser } from '../data/log-lines.ts';
@@ -13,7 +13,7 @@ const shownLines = 500;
 type Line = LogLine & { readonly key: number; readonly source: string };
 
 export function Logs({ path, name, taskCount }: { path: string; name: string; taskCount: number }) {
-  // The API counts the lines for each task.
+  // The API applies `tail` to each task separately.
   const [tail] = useState(Math.min(1_000, Math.ceil(keptLines / taskCount)));
   const { lines, error } = useLogs(path, tail);
   const [search, setSearch] = useState('');
@@ -78,12 +78,12 @@ function useLogs(path: string, tail: number) {
       setError('');
       let kept: Line[] = [];
       let key = 0;
-      for await (const chunk of chunksOf(response)) {
+      for await (const chunk of readChunks(response)) {
         const added = parse(chunk).map((line) => {
           const task = byId.task.value.get(line.taskId);
           return { ...line, key: key++, source: task ? taskName(task) : line.taskId.slice(0, 12) };
         });
-        // Nodes send their past lines independently of each other.
+        // Sort by time, because nodes send their past lines independently of each other.
         kept = kept.concat(added).sort(byTime).slice(-keptLines);
         setLines(kept);
         await delay(50);

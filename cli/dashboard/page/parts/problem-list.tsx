@@ -1,4 +1,4 @@
-/** Problems with their causes and remedies. */
+/** Shows a list of problems with their causes and remedies. */
 import { useState } from 'preact/hooks';
 import {
   type Advised,
@@ -10,9 +10,9 @@ import { adviceOf, remedyLine, remedySentence } from '../../../../proto/problems
 import { now } from '../data/clock.ts';
 import { problemHealth } from '../data/health.ts';
 import { byUrgency } from '../data/problems.ts';
-import { href } from '../data/route.ts';
 import { cutOff, formatCount } from '../data/text.ts';
-import { Badge, CommandLine, readable, Time } from './elements.tsx';
+import { href } from '../data/view-path.ts';
+import { Badge, CommandLine, Sentence, Time } from './elements.tsx';
 
 const mostAtFirst = 4;
 const mostAdded = 50;
@@ -59,7 +59,9 @@ function Item(problem: Problem) {
         </small>
         {TaskID && <a href={href('tasks', TaskID, 'logs')}>Logs</a>}
       </div>
-      <p>{readable(Cause)}</p>
+      <p>
+        <Sentence text={Cause} />
+      </p>
       <AdviceList of={problem} />
     </li>
   );
@@ -71,7 +73,7 @@ export function AdviceList({ of }: { of: Advised }) {
       {adviceOf(of).map((remedy) => (
         <div key={remedyLine(remedy)} class="remedy">
           <small>
-            {readable(remedySentence(remedy, remedy.DataFrom ? now.value : undefined))}
+            <Sentence text={remedySentence(remedy, remedy.DataFrom ? now.value : undefined)} />
             {remedy.Command && ':'}
           </small>
           {remedy.Command && <CommandLine line={remedy.Command} />}

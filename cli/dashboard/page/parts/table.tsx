@@ -2,19 +2,19 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Health } from '../data/health.ts';
-import { href } from '../data/route.ts';
 import { formatCount, matcher, naturalOrder } from '../data/text.ts';
-import { Badge, readable, Search, Time } from './elements.tsx';
+import { href } from '../data/view-path.ts';
+import { Badge, Search, Sentence, Time } from './elements.tsx';
 
 export interface Column<T> {
   readonly title: string;
-  /** What is filtered and sorted, and shown unless there is `show`. */
+  /** The value used for filtering and sorting. It is also displayed, unless `show` is set. */
   readonly value: (row: T) => string | number | undefined;
   readonly show?: (row: T) => ComponentChildren;
 }
 
 interface Props<T> {
-  /** The rows' name in the plural. */
+  /** The plural noun for the rows, such as "services". */
   noun: string;
   rows: readonly T[];
   keyOf: (row: T) => string | number;
@@ -23,7 +23,7 @@ interface Props<T> {
 }
 
 const pageSize = 50;
-/** Columns with these titles have sentences of the managers, or only links and buttons. */
+/** The titles of columns that contain managers' messages, and of columns that contain only links and buttons. */
 const sentenceTitles = ['Reason', 'Message'];
 const controlTitles = ['Open', 'Action'];
 
@@ -118,7 +118,8 @@ export function Table<T>({ noun, rows, keyOf, columns, hasFilter = true }: Props
 
 function cellOf<T>({ title, value, show }: Column<T>, row: T): ComponentChildren {
   if (show) return show(row);
-  return sentenceTitles.includes(title) ? readable(String(value(row) ?? '')) : value(row);
+  const cell = value(row);
+  return cell && sentenceTitles.includes(title) ? <Sentence text={String(cell)} /> : cell;
 }
 
 function Pages({ first, count, onPage }: { first: number; count: number; onPage: (page: number) => void }) {

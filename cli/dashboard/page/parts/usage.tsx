@@ -1,4 +1,4 @@
-/** Processor and memory: now as bars, and the last hour as charts. */
+/** Shows CPU and memory usage: the current values as bars, and the last hour as charts. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Amounts, Usage } from '../../../../proto/api/overview.ts';
 import { useApi } from '../data/api.ts';

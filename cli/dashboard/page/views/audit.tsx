@@ -1,10 +1,9 @@
-/** The audit log. The daemon filters it, so that older records are found too. */
+/** The view of the audit log. The daemon does the filtering, so that a search also finds older records. */
 import { useState } from 'preact/hooks';
 import type { AuditRecord } from '../../../../proto/objects/access.ts';
 import { useApi } from '../data/api.ts';
-import { readableDifference } from '../data/change-text.ts';
 import { stateHealth } from '../data/health.ts';
-import { Heading, Problem } from '../parts/elements.tsx';
+import { Heading, Problem, Sentence } from '../parts/elements.tsx';
 import { type Column, healthColumn, Table, timeColumn } from '../parts/table.tsx';
 
 const limit = 500;
@@ -22,10 +21,12 @@ const columns: Column<AuditRecord>[] = [
         {Changes.map(({ Action, Kind, Name, Difference }) => (
           <div key={`${Action} ${Kind} ${Name}`}>
             {Action} {Kind} <b>{Name}</b>
-            <pre>{Difference.map(readableDifference).join('\n')}</pre>
+            <pre>{Difference.join('\n')}</pre>
           </div>
         ))}
-        <p>{Reason}</p>
+        <p>
+          <Sentence text={Reason} />
+        </p>
         <small>{Request}</small>
       </div>
     ),

@@ -9,7 +9,7 @@ import { useApi } from '../data/api.ts';
 import { changeLines } from '../data/change-text.ts';
 import { mayDeploy } from '../data/cluster.ts';
 import { stateHealth } from '../data/health.ts';
-import { href } from '../data/route.ts';
+import { href } from '../data/view-path.ts';
 import { Checkbox, Problem, readable } from '../parts/elements.tsx';
 import { healthColumn, Table, timeColumn } from '../parts/table.tsx';
 
@@ -17,7 +17,7 @@ export function History({ kind, name, version }: Target & { version: number }) {
   const { value, error } = useApi<HistoryEntry[]>(`/${kind}s/${encodeURIComponent(name)}/history`, version);
   const [showsValues, setShowsValues] = useState(false);
   if (!value) return <Problem text={error} />;
-  // A rollback of a service creates no revision, so its entry has the number of an earlier one.
+  // A service's rollback creates no revision, so its history entry repeats the number of an earlier entry.
   const isReturn = (entry: HistoryEntry) => {
     const older = value.slice(value.indexOf(entry) + 1).map((one) => one.Number);
     return older[0] !== entry.Number && older.some((number) => number >= entry.Number);
@@ -30,7 +30,7 @@ export function History({ kind, name, version }: Target & { version: number }) {
       entry === value.findLast((one) => one.Number === entry.Number);
     return isOffered && <RollBackAction kind={kind} name={name} to={entry.Number} />;
   };
-  const linesOf = ({ What }: HistoryEntry) => changeLines(What, showsValues).map(readable).join('\n');
+  const linesOf = (entry: HistoryEntry) => changeLines(entry, showsValues).map(readable).join('\n');
   return (
     <>
       {mayDeploy.value && (

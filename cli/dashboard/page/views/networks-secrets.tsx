@@ -7,11 +7,11 @@ import { Action } from '../actions/dialog.tsx';
 import { RotateSecret } from '../actions/secret-rotation.tsx';
 import { call, useApi } from '../data/api.ts';
 import { networks, type SecretRow, secrets, services, user } from '../data/cluster.ts';
-import { href } from '../data/route.ts';
+import { useLoaded } from '../data/loading.ts';
 import { formatBytes, labelsText, naturalOrder } from '../data/text.ts';
+import { href } from '../data/view-path.ts';
 import { CreateData, CreateNetwork } from '../objects/creation.tsx';
 import { actionColumn, InfoDialog } from '../objects/forms.tsx';
-import { useLoaded } from '../objects/loading.ts';
 import { Remove } from '../objects/removal.tsx';
 import { Heading, Problem } from '../parts/elements.tsx';
 import { type Column, Table, timeColumn } from '../parts/table.tsx';
@@ -50,7 +50,7 @@ function usersColumn(usersOf: UsersOf): Column<{ ID: string }> {
   };
 }
 
-/** A limited user also sees objects that a grant shares. The names in a stack begin with the stack's name. */
+/** A user limited to stacks also sees objects shared by a grant. A stack's own objects have names that begin with the stack's name. */
 function isOwn(name: string): boolean {
   const stacks = user.value?.Stacks ?? [];
   return stacks.length === 0 || stacks.some((stack) => name.startsWith(`${stack}_`));

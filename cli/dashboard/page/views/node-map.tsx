@@ -1,11 +1,11 @@
-/** The nodes with their tasks as a picture: a card for each node, or a square when there are many. */
+/** Draws the nodes with their tasks. Each node is a card, or a small square when there are many nodes. */
 import { Component } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Amounts, NodeRow, Usage } from '../../../../proto/api/overview.ts';
 import { nodes, reservedOn, taskName, tasksOn } from '../data/cluster.ts';
 import { nodeHealth, taskHealth } from '../data/health.ts';
-import { href } from '../data/route.ts';
 import { counted, cutOff, labelsText, matcher, naturalOrder } from '../data/text.ts';
+import { href } from '../data/view-path.ts';
 import { Badge, readable, Search } from '../parts/elements.tsx';
 import { Meter, resources } from '../parts/usage.tsx';
 
@@ -115,7 +115,7 @@ function squareOf(node: NodeRow) {
   };
 }
 
-/** Only blocks with a change are drawn again. */
+/** A block of squares, which is rendered again only when one of its squares changes. */
 class Block extends Component<{ squares: ReturnType<typeof squareOf>[] }> {
   override shouldComponentUpdate({ squares }: Block['props']): boolean {
     const shown = this.props.squares;

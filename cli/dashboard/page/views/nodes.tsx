@@ -1,4 +1,4 @@
-/** The list of nodes, and one node. */
+/** The node list and the detail view of a node. */
 
 import type { NodeRow, Usage } from '../../../../proto/api/overview.ts';
 import { NodeActions } from '../actions/node-actions.tsx';
@@ -7,7 +7,7 @@ import { mainProblem, nodeHealth } from '../data/health.ts';
 import { problemsOf } from '../data/problems.ts';
 import { labelsText } from '../data/text.ts';
 import { AddNode, NodeButtons } from '../objects/node-dialogs.tsx';
-import { Facts, Heading, Missing, Problem, readable } from '../parts/elements.tsx';
+import { Facts, Heading, Missing, Problem } from '../parts/elements.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
@@ -72,7 +72,7 @@ export function NodeView({ name: id }: { name: string }) {
         <NodeButtons node={node} />
       </Heading>
       <ProblemList problems={problemsOf(id)} />
-      {!mainProblem(id) && <Problem text={node.Reason && readable(node.Reason)} />}
+      {!mainProblem(id) && <Problem text={node.Reason} />}
       <Facts of={{ Role, Availability, Address, Engine, ...load, Labels: labelsText(node.Labels) }} />
       <TaskTable rows={tasksOn(node)} />
       <VolumesOf node={[id]} />

@@ -1,18 +1,16 @@
-/** The first view: problems, totals, load, and the nodes with their tasks. */
+/** The dashboard's start view, which shows problems, totals, load, and the nodes with their tasks. */
 
 import type { Usage } from '../../../../proto/api/overview.ts';
 import { DeployAction } from '../actions/stack-deploy.tsx';
 import { byId, nodes, reservedOn, services, sum, tasks } from '../data/cluster.ts';
-import { isJob, nodeHealth, serviceHealth, taskHealth } from '../data/health.ts';
+import { isJob, taskHealth } from '../data/health.ts';
 import { problems } from '../data/problems.ts';
-import { href } from '../data/route.ts';
-import { cutOff, formatCount } from '../data/text.ts';
-import { Badge, Heading, readable } from '../parts/elements.tsx';
+import { formatCount } from '../data/text.ts';
+import { href } from '../data/view-path.ts';
+import { Heading } from '../parts/elements.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
 import { NodeMap } from './node-map.tsx';
-
-const mostProblems = 5;
 
 export function Overview() {
   const usage = useUsage();
@@ -21,7 +19,7 @@ export function Overview() {
       <Heading title="Overview">
         <DeployAction />
       </Heading>
-      {problems.value ? <ProblemList problems={problems.value} /> : <Attention />}
+      <ProblemList problems={problems.value} />
       <Totals usage={usage.value} />
       <NodeMap usage={usage.value} />
       <UsageCharts {...usage} />
@@ -69,33 +67,5 @@ function Totals({ usage }: { usage: Usage | undefined }) {
         </div>
       ))}
     </div>
-  );
-}
-
-/** For daemons of 0.2.0, which have no list of problems. */
-function Attention() {
-  const all = [
-    ...nodes.value.map((row) => ({ row, health: nodeHealth(row), link: ['nodes', row.ID] })),
-    ...services.value.map((row) => ({ row, health: serviceHealth(row), link: ['services', row.Name] })),
-  ];
-  const [shown, more] = cutOff(
-    ['bad', 'busy'].flatMap((tone) => all.filter(({ health }) => health.tone === tone)),
-    mostProblems,
-  );
-  if (shown.length === 0) return null;
-  return (
-    <section class="card column" aria-label="Needs attention">
-      <h2>Needs attention</h2>
-      <ul class="problems">
-        {shown.map(({ row, health, link }) => (
-          <li key={row.ID}>
-            <div class="toolbar">
-              <Badge {...health} /> <a href={href(...link)}>{row.Name}</a> {readable(row.Reason ?? '')}
-            </div>
-          </li>
-        ))}
-      </ul>
-      {more > 0 && <small>and {formatCount(more)} more under Services, Jobs and Nodes</small>}
-    </section>
   );
 }

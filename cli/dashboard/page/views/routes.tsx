@@ -1,5 +1,5 @@
 /** The routes of the cluster or of a service, with their certificates. */
-import type { ListedRoute } from '../../../../proto/routes/listing.ts';
+import type { ListedRoute } from '../../../../proto/api/routes.ts';
 import { now } from '../data/clock.ts';
 import { services } from '../data/cluster.ts';
 import type { Health } from '../data/health.ts';
@@ -51,7 +51,7 @@ export function Routes() {
   return (
     <>
       <Heading title="Routes" />
-      <ProblemList problems={problems.value?.filter(({ Kind }) => Kind === 'route') ?? []} />
+      <ProblemList problems={problems.value.filter(({ Kind }) => Kind === 'route')} />
       <Table noun="routes" rows={rows} keyOf={nameOf} columns={columns} />
     </>
   );

@@ -1,4 +1,4 @@
-/** Lists of services and jobs, and one service. */
+/** The lists of services and jobs, and the detail view of a service. */
 
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import { addressText } from '../../../../proto/networks/port-addresses.ts';
@@ -8,8 +8,8 @@ import { useApi } from '../data/api.ts';
 import { byId, services, tasks } from '../data/cluster.ts';
 import { isJob, mainProblem, serviceHealth, serviceReason } from '../data/health.ts';
 import { problemsOf } from '../data/problems.ts';
-import { href } from '../data/route.ts';
-import { Facts, Heading, Missing, Problem, readable, Tabs, Time } from '../parts/elements.tsx';
+import { href } from '../data/view-path.ts';
+import { Facts, Heading, Missing, Problem, readable, Sentence, Tabs, Time } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
 import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
@@ -98,7 +98,7 @@ export function ServiceView({ name }: { name: string }) {
               max={service.Desired}
             />
           )}
-          {readable(Reason)}
+          <Sentence text={Reason} />
         </div>
       )}
       <Facts

@@ -1,10 +1,10 @@
-/** The list of stacks, and one stack. */
+/** The stack list and the detail view of a stack. */
 
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import { RemoveAction } from '../actions/planned-change.tsx';
 import { DeployAction } from '../actions/stack-deploy.tsx';
 import { stacks, tasks } from '../data/cluster.ts';
-import { isJob, serviceHealth, serviceReason, worst } from '../data/health.ts';
+import { isJob, notRunning, serviceHealth, serviceReason, worst } from '../data/health.ts';
 import { problemsOf } from '../data/problems.ts';
 import { Heading, Missing, Tabs } from '../parts/elements.tsx';
 import { ProblemList } from '../parts/problem-list.tsx';
@@ -18,10 +18,10 @@ function stackHealth(services: readonly ServiceRow[]) {
   const health = worst(services.map(serviceHealth))!;
   const runs = services.some(({ Running }) => Running > 0);
   if (runs && health.tone === 'good') return { ...health, word: 'running' };
-  return runs && health.word === 'not running' ? { ...health, word: 'degraded' } : health;
+  return runs && health === notRunning ? { ...health, word: 'degraded' } : health;
 }
 
-/** The reason of the service that gives the stack its state, else of the first that has one. */
+/** Explains a stack's state with the reason from the service that determines it, or else from the first service with a reason. */
 function stackReason(services: readonly ServiceRow[]) {
   const explained = services.filter(serviceReason);
   const word = worst(explained.map(serviceHealth))?.word;

@@ -1,4 +1,4 @@
-/** Lists of tasks, and one task. */
+/** The task lists and the detail view of a task. */
 
 import type { TaskRow } from '../../../../proto/api/overview.ts';
 import type { ServiceWhy, TaskWhy } from '../../../../proto/api/services.ts';
@@ -7,12 +7,12 @@ import { Terminal } from '../actions/terminal.tsx';
 import { useApi } from '../data/api.ts';
 import { byId, mayDeploy, nodeName, services, taskName, tasks } from '../data/cluster.ts';
 import { stateHealth, taskHealth } from '../data/health.ts';
-import { href } from '../data/route.ts';
-import { Facts, Heading, Problem, readable, Tabs } from '../parts/elements.tsx';
+import { href } from '../data/view-path.ts';
+import { Facts, Heading, Problem, Sentence, Tabs } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 
-/** Of the response of GET /tasks/ID. */
+/** The fields of the response of GET /tasks/ID that are used here. */
 interface InspectedTask {
   readonly Spec: { ContainerSpec?: { Image: string } };
   readonly NetworksAttachments?: { Network: { Spec: { Name: string } }; Addresses?: string[] }[];
@@ -108,7 +108,11 @@ export function TaskView({ name: id }: { name: string }) {
     <>
       <Heading title={task.Name} health={row ? taskHealth(row) : stateHealth(task.State)} />
       <Problem text={error} />
-      {task.Reason && <p class="note busy">{readable(task.Reason)}</p>}
+      {task.Reason && (
+        <p class="note busy">
+          <Sentence text={task.Reason} />
+        </p>
+      )}
       <Facts
         of={{
           Service: <a href={href('services', service)}>{service}</a>,

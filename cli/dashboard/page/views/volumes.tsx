@@ -62,7 +62,7 @@ export function Volumes() {
   );
 }
 
-/** Shows nothing without volumes, or with a daemon that does not record them. */
+/** Shows the matching volumes. Renders nothing when there are none, or when the daemon doesn't record volumes. */
 export function VolumesOf(filters: Filters) {
   const { rows = [] } = useVolumes(filters);
   if (rows.length === 0) return null;

@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { ImagePush, ListedImage, MissingBlobsRequest } from '../../../../proto/api/images.ts';
 import { clusterHost, clusterNameOf, isDigest } from '../../../../proto/images/cluster-images.ts';
-import { blobsOf, manifestOf, manifestType, pushAgain } from '../../../../proto/images/manifest.ts';
+import { blobsOf, formatManifest, manifestType, pushAgain } from '../../../../proto/images/manifest.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { Image } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -29,9 +29,9 @@ const pushSchema = z.strictObject({
   IsTagged: z.boolean(),
 });
 
-export function imageRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/swarm/images', async (request, response) => {
+export function imageHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/swarm/images', async (request, response) => {
     const { store, images } = await managedCluster(host, request);
     const copiesOf =
       strictFlag(request, 'copies') && store.count('image') > 0 && (await images.countCopies());
@@ -42,11 +42,11 @@ export function imageRoutes(host: ApiHost): Router {
     });
     response.json(store.list('image').map(entryOf));
   });
-  routes.post('/swarm/images/missing', async (request, response) => {
+  router.post('/swarm/images/missing', async (request, response) => {
     const { Digests } = check<MissingBlobsRequest>(missingSchema, jsonBody(request), 'the request');
     response.json({ Missing: await missingBlobs(host, request, Digests) });
   });
-  routes.post('/swarm/images', async (request, response) => {
+  router.post('/swarm/images', async (request, response) => {
     const push = check<ImagePush>(pushSchema, jsonBody(request), 'the request');
     const { cluster, image } = await storeImage(host, request, response, {
       ...push,
@@ -54,10 +54,10 @@ export function imageRoutes(host: ApiHost): Router {
     });
     response.json(listed(visibleStore(cluster, request), scopeOf(request).caller, image));
   });
-  routes.delete('/swarm/images', async (request, response) => {
+  router.delete('/swarm/images', async (request, response) => {
     response.json(await retryOnConflict(() => remove(host, request)));
   });
-  routes.get(`/distribution/${clusterHost}/*name/json`, async (request, response) => {
+  router.get(`/distribution/${clusterHost}/*name/json`, async (request, response) => {
     const { store } = await managedCluster(host, request);
     const given = `${clusterHost}/${(request.params.name as string[]).join('/')}`;
     const name = nameIn(given);
@@ -65,11 +65,11 @@ export function imageRoutes(host: ApiHost): Router {
     const image = images.find((one) => isTrusted(scopeOf(request).caller, one)) ?? images[0];
     if (!image) throw new ShoalError('not-found', `the cluster keeps no image ${name}: ${pushAgain(name)}`);
     response.json({
-      Descriptor: { mediaType: manifestType, digest: image.Digest, size: manifestOf(image).length },
+      Descriptor: { mediaType: manifestType, digest: image.Digest, size: formatManifest(image).length },
       Platforms: [{ architecture: image.Platform.Architecture, os: image.Platform.OS }],
     });
   });
-  return routes;
+  return router;
 }
 
 function nameIn(text: string): string {
@@ -81,7 +81,7 @@ function nameIn(text: string): string {
   );
 }
 
-/** Whether an admin or the caller has pushed it. */
+/** Whether an admin or the caller pushed the image. */
 function isTrusted({ Role, Name }: Caller, { PushedBy }: Image): boolean {
   return PushedBy === '' || (Role !== 'admin' && PushedBy === Name);
 }
@@ -105,7 +105,7 @@ function listed(view: View, caller: Caller, image: Image): ListedImage {
   };
 }
 
-/** A name with a digest stands for that image alone, and so does the beginning of a digest. */
+/** Removes images by name. If the name includes a digest or a digest prefix, only the image with that digest is removed. */
 async function remove(host: ApiHost, request: Request) {
   const cluster = await managedCluster(host, request);
   const given = query(request, 'name');
@@ -121,7 +121,7 @@ async function remove(host: ApiHost, request: Request) {
   if (images.length === 0)
     throw new ShoalError(
       'not-found',
-      `the cluster keeps no image ${given}: \`shoal image ls\` lists its images`,
+      `the cluster keeps no image ${given}: \`shoal image ls\` lists the stored images`,
     );
   const { answer, changes } = removalChanges(cluster.store, images, visibleStore(cluster, request));
   if (changes.length > 0) await commit(cluster, changes);

@@ -1,6 +1,6 @@
 /**
- * The steps of a push. A user who is limited to stacks has to send each blob that none of those stacks has, so that a
- * digest alone neither reveals nor gives access to the layers of others.
+ * The steps of an image push. A user who is limited to stacks must upload every blob that those stacks don't have yet, so that
+ * knowing a digest neither reveals other users' layers nor gives access to them.
  */
 import { createHash } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
@@ -10,9 +10,9 @@ import { createGunzip } from 'node:zlib';
 import { type Request, Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { ImagePush } from '../../../../proto/api/images.ts';
-import { piecesOf } from '../../../../proto/bulk/pieces.ts';
-import { checkStackName } from '../../../../proto/compose/compose.ts';
-import { blobsOf, manifestOf } from '../../../../proto/images/manifest.ts';
+import { checkStackName } from '../../../../proto/api/stacks.ts';
+import { readPieces } from '../../../../proto/bulk/pieces.ts';
+import { blobsOf, formatManifest } from '../../../../proto/images/manifest.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { ImageId } from '../../../../proto/objects/ids.ts';
 import { type Image, type ImageBlob, stackLabel } from '../../../../proto/objects/objects.ts';
@@ -28,7 +28,7 @@ import {
   commit,
   idMaker,
   managedCluster,
-  pathOf,
+  pathParameter,
   query,
   requireOwnStack,
   scopeOf,
@@ -38,17 +38,17 @@ import { whenClosed } from '../../http/response-stream.ts';
 const maxConfigBytes = 4 * 2 ** 20;
 const unpackedPieceBytes = 256 * 1024;
 
-/** Must come before the middleware that limits and reads other requests' bodies. */
-export function blobUploadRoutes(host: ApiHost): Router {
-  const routes = Router();
-  return routes.put('/swarm/images/blobs/:digest', async (request, response) => {
+/** These handlers must be installed before the middleware that limits and reads request bodies. */
+export function blobUploadHandlers(host: ApiHost): Router {
+  const router = Router();
+  return router.put('/swarm/images/blobs/:digest', async (request, response) => {
     try {
       const { images } = await clusterForPush(host, request);
       const size = query(request, 'size');
       if (!/^\d{1,15}$/.test(size))
-        throw new ShoalError('invalid-argument', 'size: write the number of bytes of the uncompressed blob');
-      const blob = { Digest: pathOf(request, 'digest'), Size: Number(size) };
-      await images.upload(blob, piecesOf(unpacked(request), host.clock), scopeOf(request).caller.Name);
+        throw new ShoalError('invalid-argument', 'size: expected the uncompressed size of the blob in bytes');
+      const blob = { Digest: pathParameter(request, 'digest'), Size: Number(size) };
+      await images.upload(blob, readPieces(unpacked(request), host.clock), scopeOf(request).caller.Name);
     } catch (error) {
       if (String((error as NodeJS.ErrnoException).code).startsWith('Z_'))
         throw new ShoalError('invalid-argument', `the body is not valid gzip data: ${messageOf(error)}`);
@@ -71,7 +71,7 @@ export async function missingBlobs(host: ApiHost, request: Request, digests: rea
   return digests.filter((_, at) => sizes[at] === undefined);
 }
 
-/** `push` has the name under which the cluster keeps the image. */
+/** Stores the pushed image in the cluster under the name in `push`. */
 export async function storeImage(
   host: ApiHost,
   request: Request,
@@ -90,7 +90,7 @@ export async function storeImage(
     ...newMeta(idMaker(host)<ImageId>()),
     ...content,
     Spec,
-    Digest: `sha256:${createHash('sha256').update(manifestOf(content)).digest('hex')}`,
+    Digest: `sha256:${createHash('sha256').update(formatManifest(content)).digest('hex')}`,
     IsTagged: push.IsTagged,
     PushedAt: new Date(host.clock.now()).toISOString(),
     PushedBy: caller.Role === 'admin' ? '' : caller.Name,
@@ -103,13 +103,13 @@ export async function storeImage(
   });
 }
 
-/** Refuses before anything is sent. */
+/** Returns the cluster for a push. A push that is not allowed is refused here, before the client uploads anything. */
 async function clusterForPush(host: ApiHost, request: Request): Promise<ManagedCluster> {
   const cluster = await managedCluster(host, request);
   if (canStore(cluster.store, 'image')) return cluster;
   throw new ShoalError(
     'failed-precondition',
-    'the cluster keeps images once all its managers run Shoal 0.3.0 or newer: upgrade them (docs/upgrade.md), or use a registry',
+    'the cluster can store images only when all its managers run Shoal 0.3.0 or newer: upgrade them (docs/upgrade.md), or use a registry',
   );
 }
 
@@ -127,7 +127,7 @@ function labelsOf({ Stack }: ImagePush, { Name, Stacks }: Caller): Record<string
   if (Stack === undefined && Stacks.length > 1) {
     throw new ShoalError(
       'invalid-argument',
-      `user ${Name} has several stacks: say with --stack which of ${Stacks.join(', ')} the image belongs to`,
+      `user ${Name} has several stacks: use --stack to specify which of ${Stacks.join(', ')} the image belongs to`,
     );
   }
   const stack = Stack ?? Stacks[0];
@@ -136,7 +136,7 @@ function labelsOf({ Stack }: ImagePush, { Name, Stacks }: Caller): Record<string
   return { [stackLabel]: stack };
 }
 
-/** The result gives the size of a blob that this manager has and the caller may use, and keeps it for the push. */
+/** Returns a function that gets a blob's size and retains the blob for the push, if it is here and the caller may use it. */
 function sizesFor({ store, images }: ManagedCluster, caller: Caller) {
   const own = store.list('image').filter((image) => hasStack(caller, stackByLabel(image)));
   const known = new Set(own.flatMap(blobsOf).map(({ Digest }) => Digest));
@@ -157,7 +157,7 @@ async function contentOf(cluster: ManagedCluster, caller: Caller, config: string
   if (Config.Size > maxConfigBytes)
     throw new ShoalError(
       'too-large',
-      `the configuration of an image may have ${maxConfigBytes} bytes at most`,
+      `the configuration of an image must not be larger than ${maxConfigBytes} bytes`,
     );
   const { layers, ...described } = readImageConfig(await text(await cluster.images.read(config)));
   return { ...described, Config, Layers: await Promise.all(layers.map(blobOf)) };

@@ -1,4 +1,4 @@
-/** Checks a request for a webhook, and chooses its name and format. No error repeats the URL. Pure. */
+/** Validates a request to create a webhook, and chooses the webhook's name and format. Errors never include the URL. Pure. */
 import type { WebhookFormat, WebhookRequest } from '../../../../proto/api/notifications.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { Webhook } from '../../../model/kinds/webhooks.ts';
@@ -25,7 +25,7 @@ export function newWebhook(
   if (others.length >= maxWebhooks) {
     throw new ShoalError(
       'failed-precondition',
-      `a cluster can have ${maxWebhooks} webhooks: remove one with "shoal notify rm"`,
+      `a cluster can have at most ${maxWebhooks} webhooks: remove one with "shoal notify rm"`,
     );
   }
   const host = url.hostname.replace(/[^\w.-]+/g, '-').replace(/^\W+|\W+$/g, '') || 'webhook';
@@ -40,7 +40,7 @@ function parsedUrl(text: string): URL {
   if (!/^https?:\/\/\S+$/i.test(text))
     throw invalid('it must begin with https:// or http:// and have no spaces');
   if (!URL.canParse(text)) throw invalid(`check its host and port; ${encode}`);
-  if (text.includes('#')) throw invalid('what follows # would not be sent; write %23 for this character');
+  if (text.includes('#')) throw invalid('the text after # would not be sent; write %23 for this character');
   const url = new URL(text);
   try {
     decodeURIComponent(`${url.username}:${url.password}`);

@@ -1,4 +1,4 @@
-/** /swarm/webhooks: who is notified of problems. A URL comes in a request's body and is in no response. */
+/** /swarm/webhooks: the receivers of notifications about problems. URLs arrive in request bodies and never appear in responses. */
 import { Router } from 'express';
 import * as z from 'zod';
 import {
@@ -13,7 +13,7 @@ import { type Change, newMeta } from '../../../model/change.ts';
 import { deliveryField, type Webhook } from '../../../model/kinds/webhooks.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
-import { jsonBody, managedCluster, pathOf, query } from '../../http/request.ts';
+import { jsonBody, managedCluster, pathParameter, query } from '../../http/request.ts';
 import { check } from '../../validation/fields.ts';
 import { newWebhook } from './new-webhook.ts';
 
@@ -29,13 +29,13 @@ const addRequest = z.strictObject({
   Format: z.enum(webhookFormats).optional(),
 });
 
-export function notificationRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/swarm/webhooks', async (request, response) => {
+export function notificationHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/swarm/webhooks', async (request, response) => {
     const { store } = await managedCluster(host, request);
     response.json(store.list('webhook').map(listed));
   });
-  routes.post('/swarm/webhooks', async (request, response) => {
+  router.post('/swarm/webhooks', async (request, response) => {
     const body = check<WebhookRequest>(addRequest, jsonBody(request), 'Webhook');
     const cluster = await managedCluster(host, request);
     const id = newId<WebhookId>(host.random);
@@ -43,7 +43,7 @@ export function notificationRoutes(host: ApiHost): Router {
     await cluster.propose([{ op: 'create', kind: 'webhook', object }]);
     response.status(201).json(listed(cluster.store.get('webhook', id) ?? object));
   });
-  routes.post('/swarm/webhooks/test', async (request, response) => {
+  router.post('/swarm/webhooks/test', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const name = query(request, 'name');
     const webhooks = name ? [named(cluster.store, name)] : cluster.store.list('webhook');
@@ -72,14 +72,14 @@ export function notificationRoutes(host: ApiHost): Router {
       ),
     );
   });
-  routes.delete('/swarm/webhooks/:name', async (request, response) => {
+  router.delete('/swarm/webhooks/:name', async (request, response) => {
     const cluster = await managedCluster(host, request);
     await cluster.propose([
-      { op: 'remove', kind: 'webhook', id: named(cluster.store, pathOf(request, 'name')).ID },
+      { op: 'remove', kind: 'webhook', id: named(cluster.store, pathParameter(request, 'name')).ID },
     ]);
     response.status(204).end();
   });
-  return routes;
+  return router;
 }
 
 function named(view: View, name: string): Webhook {

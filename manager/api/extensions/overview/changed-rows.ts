@@ -1,25 +1,25 @@
-/** Which rows of the overview one client has yet to get. Pure. */
+/** Tracks which rows of the overview still have to be sent to one client. Pure. */
 
 import type { OverviewMessage, RowKind, Rows } from '../../../../proto/api/overview.ts';
 import type { Problem } from '../../../../proto/api/problems.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
 import type { Commit } from '../../../model/store-event.ts';
 import type { View } from '../../../model/view.ts';
-import { rowKinds, rowOf } from './rows.ts';
+import { buildRow, rowKinds } from './rows.ts';
 
-/** This many rows take a few milliseconds. */
+/** Building a batch of this many rows takes a few milliseconds. */
 const batchSize = 500;
 
 export class ChangedRows {
   readonly #view: View;
   #outdated = new Map<string, RowKind>();
-  /** The reasons of rows that have one. Reasons also change with time and with other objects. */
+  /** The last reason text of each row. A reason can change without its row's object, as time passes or other objects change. */
   readonly #reasons = new Map<string, { readonly kind: RowKind; readonly text: string }>();
   readonly #readProblems: () => readonly Problem[];
   #problems: readonly Problem[];
   #sentProblems: readonly Problem[] | undefined;
 
-  /** At first all rows are to be sent. */
+  /** Initially, all rows are marked for sending. */
   constructor(view: View, problems: () => readonly Problem[]) {
     this.#readProblems = problems;
     this.#problems = problems();
@@ -34,7 +34,7 @@ export class ChangedRows {
   note({ events }: Extract<Commit, { kind: 'changed' }>): void {
     for (const { kind, op, object } of events) {
       if (rowKinds.includes(kind as RowKind)) this.#outdated.set(object.ID, kind as RowKind);
-      // For a user with stacks, a service that is moved into one of them is new, with all its tasks.
+      // When a service moves into the stack of a user who is limited to stacks, that user sees the service and its tasks as new.
       const affectsTasks = kind === 'node' || (kind === 'service' && op === 'create');
       const tasks = kind === 'task' ? [object] : affectsTasks ? this.#view.find('task', kind, object.ID) : [];
       for (const { ID, ServiceID } of tasks) this.#outdated.set(ID, 'task').set(ServiceID, 'service');
@@ -47,11 +47,11 @@ export class ChangedRows {
     for (const { ID } of this.#view.find('service', index, key)) this.#outdated.set(ID, 'service');
   }
 
-  /** Looks at one batch of the reasons, those first that were not looked at for the longest time. */
+  /** Checks whether the reasons of one batch of rows have changed, starting with the least recently checked rows. */
   checkReasons(now: number): void {
     for (const [id, reason] of [...this.#reasons].slice(0, batchSize)) {
       this.#reasons.delete(id);
-      if (reasonIn(rowOf(this.#view, reason.kind, id, now)) === reason.text) this.#reasons.set(id, reason);
+      if (reasonIn(buildRow(this.#view, reason.kind, id, now)) === reason.text) this.#reasons.set(id, reason);
       else this.#outdated.set(id, reason.kind);
     }
   }
@@ -60,7 +60,7 @@ export class ChangedRows {
     this.#problems = this.#readProblems();
   }
 
-  /** At least one message. Changes that are noted in the meantime belong to the next call. */
+  /** Yields at least one message. Changes that are recorded while it runs are left for the next call. */
   *take(now: number): Generator<OverviewMessage> {
     const outdated = [...this.#outdated];
     this.#outdated = new Map();
@@ -72,7 +72,7 @@ export class ChangedRows {
         More: start + batchSize < outdated.length,
       };
       for (const [id, kind] of outdated.slice(start, start + batchSize)) {
-        const row = rowOf(this.#view, kind, id, now);
+        const row = buildRow(this.#view, kind, id, now);
         const lists: Partial<Record<RowKind, unknown[]>> = row ? message.Changed : message.Removed;
         lists[kind] ??= [];
         lists[kind].push(row ?? id);

@@ -11,13 +11,13 @@ import { looseFlag, managedCluster } from '../../http/request.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
 import { ChangedRows } from './changed-rows.ts';
 
-/** Changes within this time share a message. */
+/** Changes within this interval are sent in one message. */
 const coalesceMs = 50;
 const heartbeatMs = 2_000;
 
-export function overviewRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/swarm/overview', async (request, response) => {
+export function overviewHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/swarm/overview', async (request, response) => {
     const { store, problems } = await managedCluster(host, request);
     const rows = new ChangedRows(store, problems);
     await streamResponse(response, async (stream) => {
@@ -26,10 +26,10 @@ export function overviewRoutes(host: ApiHost): Router {
       else await send(host.clock, stream, rows);
     });
   });
-  return routes;
+  return router;
 }
 
-/** Ends when changes may have been missed: the client then starts again. */
+/** Streams changed rows. The stream ends when changes may have been missed, and the client then starts over. */
 async function follow(
   host: ApiHost,
   request: Request,
@@ -50,14 +50,14 @@ async function follow(
     const isHeartbeat = clock.monotonicMs() >= heartbeatAtMs;
     if (isHeartbeat) {
       heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
-      // To a manager that is cut off, the cluster would only look quiet.
+      // The read barrier fails if this manager is cut off from the leader. Without it, the cluster would just seem idle.
       managedCluster(host, request).catch(end);
       rows.checkReasons(clock.now());
       rows.checkProblems();
     }
     const startMs = clock.monotonicMs();
     if (isHeartbeat || !rows.isEmpty) await send(clock, stream, rows);
-    // Messages that are costly to make are sent less often.
+    // Messages that are expensive to build are sent less often.
     await delay(clock, Math.min(heartbeatMs, coalesceMs + clock.monotonicMs() - startMs));
   }
 }

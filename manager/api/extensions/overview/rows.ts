@@ -2,6 +2,7 @@
 
 import type { RowKind, Rows } from '../../../../proto/api/overview.ts';
 import { addressedPorts } from '../../../../proto/networks/port-addresses.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
 import {
   type ClusterNode,
   type Network,
@@ -16,9 +17,9 @@ import { hasRoutes } from '../../../../proto/routes/route.ts';
 import { listedRoutesOf } from '../../../model/routes/route-listing.ts';
 import { dirtyTest } from '../../../model/services/dirty-task.ts';
 import { type IdOf, modeName, type ObjectOf } from '../../../model/tables.ts';
-import { reasonOf } from '../../../model/task-reason.ts';
+import { explainTask } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
-import { statusOf } from '../../http/object-responses.ts';
+import { buildServiceStatus } from '../../http/object-responses.ts';
 import { waitingReasons } from '../why.ts';
 
 const rowMakers: { [K in RowKind]: (object: ObjectOf[K], view: View, now: number) => Rows[K] | null } = {
@@ -32,8 +33,8 @@ const rowMakers: { [K in RowKind]: (object: ObjectOf[K], view: View, now: number
 
 export const rowKinds = Object.keys(rowMakers) as RowKind[];
 
-/** Null for an object that does not exist, and for a task that has ended or whose service was removed. */
-export function rowOf<K extends RowKind>(view: View, kind: K, id: string, now: number): Rows[K] | null {
+/** Builds an object's row. Returns null if the object doesn't exist, or is a task that has ended or lost its service. */
+export function buildRow<K extends RowKind>(view: View, kind: K, id: string, now: number): Rows[K] | null {
   const object = view.get(kind, id as IdOf<K>);
   return object ? rowMakers[kind](object, view, now) : null;
 }
@@ -44,7 +45,7 @@ function nodeRow({ ID, Spec, Description, Status, ManagerStatus, Problems }: Clu
     ManagerStatus?.Reachability === 'unreachable' ? 'the leader can’t reach this manager' : undefined;
   return {
     ID,
-    Name: Description.Hostname || ID,
+    Name: nodeName({ Description, ID }),
     Role: ManagerStatus?.Leader ? ('leader' as const) : Spec.Role,
     State: Status.State,
     Availability: Spec.Availability,
@@ -63,7 +64,7 @@ function nodeRow({ ID, Spec, Description, Status, ManagerStatus, Problems }: Clu
 function serviceRow(service: Service, view: View, now: number) {
   const { ID, Spec, UpdateStatus, Private } = service;
   const { ContainerSpec, Networks = [] } = Spec.TaskTemplate;
-  const status = statusOf(view, service);
+  const status = buildServiceStatus(view, service);
   const iteration = service.JobStatus?.JobIteration.Index;
   const tasks = view.find('task', 'service', ID).filter((task) => task.JobIteration?.Index === iteration);
   const cron = cronOptions(Spec.Labels);
@@ -113,7 +114,7 @@ function serviceRow(service: Service, view: View, now: number) {
   };
 }
 
-/** For a task that keeps failing, the failure says more than the restart delay that its successor waits for. */
+/** When a task keeps failing, its failure is more informative than the restart delay that its successor waits for. */
 function missingTasksReason(
   view: View,
   tasks: readonly Task[],
@@ -123,13 +124,13 @@ function missingTasksReason(
     ({ DesiredState, NodeID }) =>
       DesiredState === 'running' && view.get('node', NodeID)?.Status.State === 'down',
   );
-  if (lost) return { text: reasonOf(view, lost, now) };
+  if (lost) return { text: explainTask(view, lost, now) };
   const waiting = tasks.findLast(({ Status }) => Status.State !== 'running' && !isTerminal(Status.State));
   if (waiting && (waiting.Status.Err || waiting.Private.Cause !== 'failure'))
-    return { text: reasonOf(view, waiting, now) };
+    return { text: explainTask(view, waiting, now) };
   const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
-  if (failed) return { text: `last failure: ${reasonOf(view, failed, now)}`, isFailure: true };
-  return waiting ? { text: reasonOf(view, waiting, now) } : {};
+  if (failed) return { text: `last failure: ${explainTask(view, failed, now)}`, isFailure: true };
+  return waiting ? { text: explainTask(view, waiting, now) } : {};
 }
 
 function taskRow(task: Task, view: View, now: number) {
@@ -145,7 +146,7 @@ function taskRow(task: Task, view: View, now: number) {
     State: Status.State,
     Since: Status.Timestamp,
     Reserved: NanoCPUs || MemoryBytes ? { NanoCPUs, MemoryBytes } : undefined,
-    Reason: reasonOf(view, task, now) || undefined,
+    Reason: explainTask(view, task, now) || undefined,
   };
 }
 

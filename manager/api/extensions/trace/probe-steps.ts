@@ -1,4 +1,4 @@
-/** Adds the results of probes to a trace as steps, and decides which of its paths are good. Pure. */
+/** Adds the results of probes to a trace as steps, and decides which of the trace's paths work. Pure. */
 
 import { type NetworkTrace, outcomeOf, type TraceStep } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
@@ -9,11 +9,11 @@ type Way = NetworkTrace['Ways'][number];
 /** A TCP connection that was tried. */
 export interface Attempt {
   readonly node: string;
-  /** In words: `from the task`. */
+  /** Where the connection started, as text such as `from the task`. */
   readonly origin: string;
   readonly address: string;
   readonly port: number;
-  /** As in NetworkProbeResult. */
+  /** The outcome, with the same values as in NetworkProbeResult. */
   readonly outcome: string;
 }
 
@@ -45,13 +45,13 @@ export function lookupStep(
   const query = `a DNS query for ${name} from the task to ${dns_server}`;
   if (lookup !== 'answered') return { Node, Text: `${query} ${lookupWords[lookup] ?? lookup}`, Breaks: true };
   const isExpected = Ways.some(({ Address }) => addresses.includes(Address));
-  const Text = `${query} was answered with ${addresses.join(', ')}${isExpected ? '' : ', which is not the address above'}`;
+  const Text = `${query} was answered with ${addresses.join(', ')}${isExpected ? '' : ', which is not the expected address'}`;
   return { Node, Text, Breaks: !isExpected };
 }
 
 /**
- * `attempts`: the connections to tasks, by address. `entryOf`: the connection to a way's virtual address or published
- * port, 'direct' where the way has none, and undefined where it was not tried.
+ * Adds connection attempts to a trace. `attempts` has the connections to tasks, by address. `entryOf` returns the connection to a
+ * way's virtual address or published port, 'direct' if the way has neither, or undefined if no connection was tried.
  */
 export function withAttempts(
   trace: NetworkTrace,
@@ -63,7 +63,8 @@ export function withAttempts(
     const entry = entryOf(way);
     const direct = way.Ends.map(({ Address, Reached }) => (Reached ? attempts.get(Address) : undefined));
     const entryStep = typeof entry === 'object' ? stepOf(entry) : undefined;
-    // The connection may have gone to a task that can't be reached directly either, which says nothing of the others.
+    // If a task is also unreachable directly, it may have caused the failed connection, which then says nothing about other
+    // tasks.
     const isExplained = direct.some((attempt) => attempt !== undefined && !isAccepted(attempt));
     const isEntryBroken = entryStep?.Breaks === true && !isExplained;
     const isEntryTested = entry === 'direct' || entryStep?.Breaks === false;

@@ -1,7 +1,7 @@
 /**
- * Tests a trace with a real DNS query and real TCP connections. In: a trace from the state of the kernels. Out: the same
- * with the results as further steps. Only addresses that the trace has found in the cluster are contacted, and only for
- * a caller who could connect to them from a task anyway.
+ * Tests a trace with a real DNS query and real TCP connections. In: a trace built from the kernels' state. Out: the same trace
+ * with the results as extra steps. Only addresses that the trace found in the cluster are contacted, and only for a caller who
+ * could connect to those addresses from a task anyway.
  */
 
 import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
@@ -20,10 +20,10 @@ import type { DataPlanes } from '../../api-host.ts';
 import { type Attempt, lookupStep, withAttempts, withNote } from './probe-steps.ts';
 import { type Destination, tracedPort } from './traced-port.ts';
 
-/** The kernel sends a SYN three times within this time, which leaves a busy node half of the time for a query. */
+/** This timeout allows three SYN attempts, and leaves a busy node half of the query's time limit for its response. */
 const timeoutMs = 4_000;
 const maxConnections = 256;
-const udpNote = 'no datagram was sent, because UDP has no handshake that would prove the path';
+const udpNote = 'no datagram was sent, because UDP has no handshake to confirm that the path works';
 
 export interface ProbeContext {
   readonly view: View;
@@ -45,7 +45,7 @@ export async function probeFromTask(
     return untested(`a probe needs the right to run commands in the task: ${refusal}`);
   const pid = task.Status.ContainerStatus?.PID ?? 0;
   if (pid === 0) return untested('the node has not reported the task’s process');
-  // A virtual address that leads to a broken path fails by chance, which would prove nothing.
+  // A virtual address with a broken path is not probed, because its connections fail at random and would prove nothing.
   const virtual = trace.Ways.filter(({ Ends }) => Ends.length > 0 && Ends.every(({ Reached }) => Reached));
   const addresses = [...new Set([...virtual.map(({ Address }) => Address), ...reachedAddresses(trace)])];
   const targets = protocol === 'tcp' ? addresses.slice(0, maxConnections) : [];
@@ -60,7 +60,7 @@ export async function probeFromTask(
   return protocol === 'udp' ? withNote(tested, nodeName(node), udpNote) : tested;
 }
 
-/** Connects to the published port from another node, which passes the firewall, and from the node to each task. */
+/** Connects from another node to the published port, which tests the firewall, and from the traced node to each task. */
 export async function probeFromOutside(
   { view, dataPlanes, caller }: ProbeContext,
   trace: NetworkTrace,
@@ -70,7 +70,7 @@ export async function probeFromOutside(
   if (trace.Outcome === 'broken') return trace;
   const note = (to: NetworkTrace, text: string) => withNote(to, nodeName(node), text);
   if (protocol === 'udp') return note(trace, udpNote);
-  // These connections come from the hosts themselves, which firewalls trust more than tasks.
+  // Only admins may probe from the hosts themselves, because firewalls trust hosts more than tasks.
   if (caller.Role !== 'admin') {
     return note(trace, `nothing was sent: ${needsRole(caller, 'a connection from a host', 'admin')}`);
   }
@@ -83,7 +83,8 @@ export async function probeFromOutside(
   const targets = reachedAddresses(trace)
     .filter((address) => !hostAddresses.has(address))
     .slice(0, maxConnections);
-  // On another node, any other address may mean that node itself, or a machine outside the cluster.
+  // Other nodes probe only the node's own address. Any other address could lead to the sender or to a machine outside the
+  // cluster.
   const others = address === node.Status.Addr ? view.list('node') : [];
   const client = others.find((other) => other.ID !== node.ID && isClientFor(other, address)) ?? node;
   const hasFamily = address.includes(':') === isIpv6;
@@ -99,7 +100,7 @@ export async function probeFromOutside(
     () => entry,
   );
   const error = inside.error || outside?.error;
-  if (error) return note(tested, `not every connection was made: ${error}`);
+  if (error) return note(tested, `some test connections were not attempted: ${error}`);
   if (hasFamily) return tested;
   const family = isIpv6 ? 'IPv6' : 'IPv4';
   return note(
@@ -117,9 +118,7 @@ function whyNoProbes(node: ClusterNode): string | undefined {
   if (!hasCapability(node.Description.Engine.Labels, 'network-probes')) {
     return `node ${nodeName(node)} needs shoald 0.3.0 or newer for probes`;
   }
-  return dataPlaneOf(node).kind === 'vxlan'
-    ? undefined
-    : `node ${nodeName(node)} has no networks between hosts`;
+  return dataPlaneOf(node).kind === 'vxlan' ? undefined : `node ${nodeName(node)} has no overlay networks`;
 }
 
 function reachedAddresses({ Ways }: NetworkTrace): string[] {
@@ -139,7 +138,7 @@ async function send(
   try {
     return (
       (await dataPlanes.ask(node.ID, { probe })).probe ?? {
-        error: 'the leader runs a version without probes',
+        error: 'the leader runs a version that doesn’t support probes',
       }
     );
   } catch (failure) {

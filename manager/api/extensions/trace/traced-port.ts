@@ -1,4 +1,4 @@
-/** Finds what a connection to a published port of a node goes to. Pure. */
+/** Finds the service that receives connections to a node's published port. Pure. */
 import { hasAddress, obeysAddresses } from '../../../../proto/networks/node-addresses.ts';
 import { addressedPorts, isLoopback } from '../../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../../proto/networks/published-ports.ts';
@@ -13,7 +13,7 @@ export interface Destination {
   readonly isIpv6: boolean;
 }
 
-/** The port in ingress mode, with the address that says most about `node` if it has several; or why there is none. */
+/** Returns the matching ingress port, or why there is none. If the port has several addresses, picks the best one for `node`. */
 export function tracedPort(
   view: View,
   node: ClusterNode,
@@ -37,7 +37,9 @@ export function tracedPort(
   }
   if (addresses.length === 0) return first;
   if (!obeysAddresses(node))
-    return { fault: `${what}, and the node keeps it closed: it needs shoald 0.3.0 or newer` };
+    return {
+      fault: `${what}, but the node keeps the port closed: ports on specific addresses need shoald 0.3.0 or newer`,
+    };
   const ofFamily = addresses.filter((address) => isIpv6(address) === to.isIpv6);
   const own = ofFamily.filter((address) => hasAddress(node, address));
   const HostIP = own.find((address) => !isLoopback(address)) ?? own[0] ?? ofFamily[0];

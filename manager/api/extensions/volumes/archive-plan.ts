@@ -1,4 +1,4 @@
-/** Decides whether an import or an export may start, and makes the change that starts it. Pure. Refusals are thrown. */
+/** Decides whether an import or an export may start, and returns the change that starts it. Pure. Refusals are thrown. */
 import type { NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
@@ -19,7 +19,7 @@ import { lookupVolume, requireNoOperation } from './volume-lookup.ts';
 
 export interface ArchiveStart {
   readonly name: string;
-  /** Of the operation. */
+  /** The operation's id. */
   readonly id: string;
   /** The manager that has the client's connection. */
   readonly relay: NodeId;
@@ -27,10 +27,10 @@ export interface ArchiveStart {
 }
 
 export interface ImportOptions {
-  /** Absent: the owner. For a new name, the node that has data of that name, or else the relay. */
+  /** Defaults to the volume's owner. A new volume defaults to the node that has data of that name, or else to `relay`. */
   readonly node: ClusterNode | undefined;
   readonly isForced: boolean;
-  /** For a name without a record. */
+  /** The id to use if the volume has no record yet. */
   readonly newId: VolumeId;
 }
 
@@ -55,7 +55,7 @@ export function importChange(
   else checkUnrecorded(view, name, holders, node);
   if (!isForced && (holders.length > 0 || (recorded && !recorded.IsReserved)))
     refuse(
-      `volume ${name} exists. Add --force to replace its data: its tasks are stopped for that, and the former data is kept ${recorded?.Path ? keptAs(recorded) : 'for a week'}`,
+      `volume ${name} exists. Add --force to replace its data: its tasks are stopped during the import, and the former data is kept ${recorded?.Path ? keptAs(recorded) : 'for a week'}`,
     );
   const target =
     node ??
@@ -85,7 +85,7 @@ export function importChange(
   return { op: recorded ? 'update' : 'create', kind: 'volume', object: { ...volume, Operation } };
 }
 
-/** A record would stop the tasks on other nodes at once, even if the import then failed. */
+/** Checks an import into a volume without a record. A new record would stop the tasks on other nodes even if the import fails. */
 export function checkUnrecorded(
   view: View,
   name: string,
@@ -117,7 +117,7 @@ export function exportChange(
   const hasWriter = tasks.some(({ ServiceID }) => !readers.some(({ service }) => service.ID === ServiceID));
   if (hasWriter && !stopsUsers && !isLive)
     refuse(
-      `a task writes to volume ${name}, so a copy could be inconsistent. Add --stop to stop its tasks during the export, or --live if it has only plain files`,
+      `a task writes to volume ${name}, so a copy could be inconsistent. Add --stop to stop its tasks during the export, or --live if the volume has only plain files`,
     );
   const Operation: ExportOperation = {
     ID: id,
@@ -127,7 +127,7 @@ export function exportChange(
     Source: volume.NodeID,
     Relay: relay,
     ...(isLive && { IsLive: true }),
-    // Without tasks, this only keeps new ones from starting.
+    // If the volume has no tasks, StopsUsers only keeps new tasks from starting.
     ...((stopsUsers || (!isLive && tasks.length === 0)) && { StopsUsers: true }),
   };
   return { op: 'update', kind: 'volume', object: { ...volume, Operation } };

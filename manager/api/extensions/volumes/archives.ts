@@ -1,6 +1,6 @@
 /**
- * Imports and exports volumes as tar archives. The request's or the response's body is streamed to or from the node's
- * connection to this manager. A client that leaves cancels its operation.
+ * Imports and exports volumes as tar archives. The request or response body is streamed through the node's connection to this
+ * manager. The operation is cancelled when its client disconnects.
  */
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
@@ -20,7 +20,7 @@ import type { Change } from '../../../model/change.ts';
 import { volumesOfOperation, withOperation } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
-import { commit, idMaker, managedCluster, pathOf, query, strictFlag } from '../../http/request.ts';
+import { commit, idMaker, managedCluster, pathParameter, query, strictFlag } from '../../http/request.ts';
 import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
 import { type ArchiveStart, exportChange, importChange } from './archive-plan.ts';
 import { cancelOperation } from './moves.ts';
@@ -28,10 +28,10 @@ import { volumeNameOf } from './volume-lookup.ts';
 
 const outcomeWaitMs = 3_000;
 
-/** Must come before the middleware that limits and reads other requests' bodies. */
-export function volumeArchiveRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post('/swarm/volumes/:name/import', async (request, response) => {
+/** These handlers must be installed before the middleware that limits and reads request bodies. */
+export function volumeArchiveHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/swarm/volumes/:name/import', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const start = startOf(host, cluster, request);
     const node = query(request, 'node') ? lookupNode(cluster, query(request, 'node')) : undefined;
@@ -46,7 +46,7 @@ export function volumeArchiveRoutes(host: ApiHost): Router {
       await stream.send(`${JSON.stringify(started)}\n`);
     });
   });
-  routes.post('/swarm/volumes/:name/export', async (request, response) => {
+  router.post('/swarm/volumes/:name/export', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const start = startOf(host, cluster, request);
     const options = { stopsUsers: strictFlag(request, 'stop'), isLive: strictFlag(request, 'live') };
@@ -58,17 +58,17 @@ export function volumeArchiveRoutes(host: ApiHost): Router {
           response.setHeader(operationHeader, start.id);
           stream.begin('application/x-tar');
           for await (const bytes of socket) await stream.send(bytes);
-          // Only the outcome says whether tar has read all files.
+          // Wait for the operation's outcome, because only that shows whether tar has read all files.
           await transfer.ended;
         },
       );
     });
   });
-  return routes;
+  return router;
 }
 
 function startOf(host: ApiHost, { store, nodeId }: ManagedCluster, request: Request): ArchiveStart {
-  const name = volumeNameOf(store, pathOf(request, 'name'));
+  const name = volumeNameOf(store, pathParameter(request, 'name'));
   return { name, id: idMaker(host)(), relay: nodeId, now: host.clock.now() };
 }
 
@@ -86,7 +86,7 @@ async function upload(request: Request, socket: Duplex, transfer: ClientTransfer
   if (!volume?.Operation) await transfer.ended;
 }
 
-/** An import or export, for as long as its client is connected. */
+/** Tracks an import or export while its client is connected. */
 class ClientTransfer {
   /** Resolves when the operation has succeeded, and rejects with its error. */
   ended: Promise<void> = Promise.resolve();
@@ -123,7 +123,7 @@ class ClientTransfer {
     try {
       await carry(await this.during(connected));
     } catch (error) {
-      // The node's own error says more than that of the connection that it closed.
+      // The node's own error is more informative than the error of the connection that the node closed.
       const cause = await within(this.#clock, outcomeWaitMs, this.ended).catch((failure: unknown) => failure);
       await cancelOperation(cluster, this.#id).catch(() => {});
       throw cause ?? error;
@@ -133,12 +133,12 @@ class ClientTransfer {
     return { ID: this.#id, Volumes: [Spec.Name], Node: node ? nodeName(node) : Target };
   }
 
-  /** The result of `work`, unless the operation fails or the client leaves before. */
+  /** Resolves with the result of `work`, unless the operation fails or the client disconnects first. */
   during<T>(work: Promise<T>): Promise<T> {
     return untilAborted(Promise.race([work, this.ended.then(() => work)]), this.#stream.signal);
   }
 
-  /** Resolves with the record when `condition` holds for it or it is gone. */
+  /** Resolves with the volume's record once `condition` holds, or with undefined once the record is removed. */
   until(condition: (volume: Volume) => boolean): Promise<Volume | undefined> {
     const { store } = this.#cluster;
     const reached = new Promise<Volume | undefined>((resolve) => {

@@ -1,4 +1,4 @@
-/** Decides what `shoal volume assign` changes: which node's copy is the data of a volume from now on. Pure. */
+/** Decides what `shoal volume assign` changes: which node's copy becomes the volume's current data. Pure. */
 
 import { type AssignResponse, userName } from '../../../../proto/api/volumes.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
@@ -24,11 +24,10 @@ import {
 } from '../../../model/volumes/copies.ts';
 import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
-import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newVolume, nextGeneration, withEndedGeneration } from '../../../model/volumes/records.ts';
-import { boundUsersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
+import { boundUsersOf, namesPlacedWith, presentUsersOf, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
-import { otherCopy } from './copies/listing.ts';
+import { otherCopy } from './copy-listing.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 
 /** The engine's rule for the names of local volumes. */
@@ -38,7 +37,7 @@ export interface Assignment {
   readonly name: string;
   readonly node: ClusterNode;
   readonly isEmpty: boolean;
-  /** For a name without a record. */
+  /** The id to use if the volume has no record yet. */
   readonly newId: VolumeId;
   readonly now: number;
 }
@@ -49,15 +48,15 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   const volume = volumeNamed(view, name);
   checkUsers(view, name);
   if (!volume) checkNewName(view, name, node);
-  // No operation can end without the volume's node.
+  // An operation whose node was removed can never finish, so it doesn't block the assignment.
   else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
-  // The node of a directory is asked for it afterwards.
+  // A host directory is not checked here, because its node is queried for it afterwards.
   if (!isSlotPin(name) && !volume?.Path && reportsVolumes(node)) checkCopy(view, assignment);
   if (!volume)
     return [
       { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
     ];
-  // Before the managers have seen a volume, only its node knows that it was lost.
+  // If the managers have never seen the volume in a report, only its node can know whether the volume was lost.
   const mayBeLost = damageOf(view, volume) || (!volume.Seen && !isSlotPin(name) && reportsVolumes(node));
   if (volume.NodeID === node.ID && !mayBeLost) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
@@ -65,7 +64,7 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   return [{ op: 'update', kind: 'volume', object: { ...next, AssignedGeneration: next.Generation } }];
 }
 
-/** The leader would remove the record at once. */
+/** Throws if all services of the volume have turned `sticky` off, because the leader would remove the record at once. */
 function checkUsers(view: View, name: string): void {
   const users = usersOf(view, name);
   if (
@@ -79,12 +78,12 @@ function checkUsers(view: View, name: string): void {
   );
 }
 
-/** Throws unless a record may be created for the name. `holder`: the node whose copy becomes the data. */
+/** Throws unless a record may be created for the name. `holder` is the node whose copy becomes the volume's data. */
 export function checkNewName(view: View, name: string, holder?: ClusterNode): void {
   if (isDirectoryName(name) && !copyOn(holder, name)?.Path)
     throw new ShoalError(
       'failed-precondition',
-      `${name} is the name of a directory of a host, and the cluster has no record of it. Directories are recorded when \`shoal compose up\` has started a service that writes to them. To get at its snapshots, restore them with --as NAME (docs/directories.md)`,
+      `${name} is the name of a host directory, and the cluster has no record of it. Directories are recorded when \`shoal compose up\` has started a service that writes to them. To access the directory's snapshots, restore them with --as NAME (docs/directories.md)`,
     );
   if (isSlotPin(name) ? boundUsersOf(view, name).length > 0 : validName.test(name)) return;
   if (isSlotPin(name)) throw new ShoalError('not-found', `volume ${name} not found`);
@@ -101,7 +100,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
   };
   if (copy?.IsExternal)
     refuse(
-      `volume ${name} on node ${host} has a driver or a network server, so its data is not tied to a node. Use a constraint to choose the node of its services`,
+      `volume ${name} on node ${host} uses a volume driver or a network server, so its data is not tied to a node. Use a constraint to choose the node of its services`,
     );
   if (isEmpty && mayHoldData(copy))
     refuse(
@@ -125,7 +124,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
   refuse(`node ${host} has no copy of volume ${name}: ${ways.join(', or ')}`);
 }
 
-/** `shoal volume rm --node` removes only left-over copies, and only on a node that is up. */
+/** Returns the command that removes a copy. `shoal volume rm --node` works only for leftover copies on a node that is up. */
 function copyRemoval(view: View, node: ClusterNode, copy: VolumeCopy): string {
   const { Name, Node, Status, IsNodeDown, IsLastResort } = otherCopy(view, node, copy);
   if (volumeNamed(view, Name)?.NodeID === node.ID || Status === 'in-use' || IsNodeDown)
@@ -133,7 +132,7 @@ function copyRemoval(view: View, node: ClusterNode, copy: VolumeCopy): string {
   return `\`shoal volume rm ${IsLastResort ? '--force ' : ''}--node ${Node} ${Name}\``;
 }
 
-/** What the user is told about `changes`, which have not been applied to `view`. */
+/** Describes `changes` for the user. `view` is the state before the changes. */
 export function assignmentResponse(
   view: View,
   assignment: Assignment,
@@ -166,9 +165,9 @@ function nodeWarnings({ name, node, isEmpty }: Assignment): string[] {
     node.Status.State === 'down'
       ? 'is down'
       : Availability !== 'active' && `has the availability ${Availability}`;
-  const unchecked = `node ${host} does not report its volumes, because it is a stock engine or runs an older shoald. Tasks use its volume ${name} if it has one${isEmpty ? ', even with --empty,' : ''} and otherwise start without data`;
+  const unchecked = `node ${host} does not report its volumes, because it is a stock engine or runs an older shoald. If the node has a volume ${name}, tasks use it${isEmpty ? ', even with --empty' : ''}; otherwise they start without data`;
   return [
-    ...(obstacle ? [`node ${host} ${obstacle}, so tasks that use ${name} wait`] : []),
+    ...(obstacle ? [`node ${host} ${obstacle}, so tasks that use ${name} can't start`] : []),
     ...(isSlotPin(name) || reportsVolumes(node) ? [] : [unchecked]),
   ];
 }
@@ -193,7 +192,7 @@ function constraintWarnings(view: View, { name, node }: Assignment): string[] {
     .map(({ service, slot }) => userName({ Service: service.Spec.Name, ...(slot && { Slot: slot }) }))
     .map(
       (user) =>
-        `the constraints of ${user} exclude node ${nodeName(node)}, so it waits until they are changed`,
+        `the constraints of ${user} exclude node ${nodeName(node)}, so its tasks wait until the constraints are changed`,
     );
 }
 

@@ -14,21 +14,21 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { clusterObject } from '../../http/lookup.ts';
 import { commit, managedCluster, query } from '../../http/request.ts';
 
-/** Longer than a scheduled run that is in progress and the requested one may take. */
+/** This timeout allows for a scheduled backup that is still running, followed by the requested backup. */
 const uploadWaitMs = 61 * 60_000;
 
-export function backupUploadRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post('/swarm/backups', async (request, response) => {
+export function backupUploadHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/swarm/backups', async (request, response) => {
     const cluster = await managedCluster(host, request);
     // Incomplete settings are the caller's mistake, and are not stored as a failed backup.
     requireClusterKey(backupCredentials(cluster.store), backupSettings(cluster.store).secret);
     response.json(await upload(host, cluster, requestedCheck(cluster.store, query(request, 'check'))));
   });
-  return routes;
+  return router;
 }
 
-/** Asks the leader through the store, and waits for its result. */
+/** Requests the upload from the leader through the store, and waits for the result. */
 async function upload(
   { clock }: ApiHost,
   cluster: ManagedCluster,

@@ -23,14 +23,14 @@ import {
 } from '../../../model/volumes/backup-policy.ts';
 import { refusalOfHost } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
-import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { lookupNode } from '../../http/lookup.ts';
+import { actionPlan, requireShownPlan } from '../../http/plans.ts';
 import {
   commit,
   idMaker,
   jsonBody,
   managedCluster,
-  pathOf,
+  pathParameter,
   query,
   scopeOf,
   unrestrictedCluster,
@@ -56,17 +56,19 @@ import {
   volumeNameOf,
 } from './volume-lookup.ts';
 
-export function volumeBackupRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post('/swarm/volumes/:name/backup', async (request, response) => {
+export function volumeBackupHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/swarm/volumes/:name/backup', async (request, response) => {
     const cluster = await managedCluster(host, request);
     response.json(
-      await retryOnConflict(() => backUp(host, cluster, pathOf(request, 'name'), query(request, 'check'))),
+      await retryOnConflict(() =>
+        backUp(host, cluster, pathParameter(request, 'name'), query(request, 'check')),
+      ),
     );
   });
-  routes.get('/swarm/volumes/:name/snapshots', async (request, response) => {
+  router.get('/swarm/volumes/:name/snapshots', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    const name = volumeNameOf(cluster.store, pathOf(request, 'name'));
+    const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const wanted = query(request, 'node');
     const node = wanted
       ? lookupNode(cluster, wanted)
@@ -74,14 +76,14 @@ export function volumeBackupRoutes(host: ApiHost): Router {
     const snapshots = await snapshotsOf(host, request, name, node);
     response.json(snapshots.map(listedSnapshot));
   });
-  routes.post('/swarm/volumes/:name/restore', async (request, response) => {
+  router.post('/swarm/volumes/:name/restore', async (request, response) => {
     response.json(await restore(host, request, readRestoreRequest(jsonBody(request))));
   });
-  routes.post('/swarm/volumes/:name/restore/plan', async (request, response) => {
+  router.post('/swarm/volumes/:name/restore/plan', async (request, response) => {
     const { intent, start } = await prepareRestore(host, request, readRestoreRequest(jsonBody(request)));
     response.json(actionPlan(intent(), start));
   });
-  return routes;
+  return router;
 }
 
 async function backUp(
@@ -106,8 +108,8 @@ async function backUp(
 }
 
 /**
- * The snapshots that were made for the caller's stacks. A name alone does not prove that: `shop_eu_db` counts as a name
- * of `shop` once the stack `shop_eu` is gone.
+ * Returns the snapshots that were created for the caller's stacks. The name alone doesn't prove ownership: `shop_eu_db` counts as
+ * a name of the stack `shop` once the stack `shop_eu` is gone.
  */
 async function snapshotsOf(
   host: ApiHost,
@@ -116,7 +118,7 @@ async function snapshotsOf(
   node: ClusterNode,
 ): Promise<Snapshot[]> {
   volumeRepository(name);
-  // The caller may use the credentials, but not see them.
+  // The unrestricted store is needed because the caller may use the backup credentials but not see them.
   const { store, volumeHosts } = await unrestrictedCluster(host);
   const { access } = backupCredentials(store);
   const refusal = refusalOfHost(node);
@@ -133,7 +135,7 @@ async function snapshotsOf(
 async function prepareRestore(host: ApiHost, request: Request, wanted: Required<RestoreVolumeRequest>) {
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
-  const from = volumeNameOf(store, pathOf(request, 'name'));
+  const from = volumeNameOf(store, pathParameter(request, 'name'));
   const to = wanted.As || from;
   volumeRepository(to);
   const { caller } = scopeOf(request);
@@ -162,7 +164,7 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
   const start = () => {
     const now = host.clock.now();
     const started = restoreChanges(store, restored, { ...options, now });
-    // This refusal comes last, so that the commands in it are not refused for another reason.
+    // This check comes last, so that the commands suggested in its error don't then fail for another reason.
     for (const one of wanted.Snapshot === 'latest' ? restored : [])
       requireObviousChoice(store, one, saved.get(one.from)!, wanted, now);
     return started;

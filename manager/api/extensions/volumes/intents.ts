@@ -1,4 +1,4 @@
-/** Describes what the removal, the move and the restore of a volume do. `view` has only what the caller may see. */
+/** Describes what removing, moving or restoring a volume would do. `view` contains only what the caller may see. */
 import { userName } from '../../../../proto/api/volumes.ts';
 import { type Snapshot, shortId } from '../../../../proto/backup/snapshot-tags.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -9,7 +9,7 @@ import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts'
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { hasData, keptAs } from '../../../model/volumes/operations.ts';
-import { about, type Intent } from '../../http/action-plans.ts';
+import { about, type Intent } from '../../http/plans.ts';
 
 function identityOf(volume: Volume | undefined) {
   return [volume?.ID, volume?.Generation, volume?.NodeID];
@@ -19,7 +19,7 @@ function userNames(view: View, names: readonly string[]): string[] {
   return names.flatMap((name) => listedUsers(view, name).map(userName));
 }
 
-/** `obstacle`: why the owner can't delete the data. */
+/** `obstacle` is the reason why the owner can't delete the data. */
 export function volumeRemoval(view: View, volume: Volume, obstacle: string | undefined): Intent {
   const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
   const identity = identityOf(volume);
@@ -95,7 +95,7 @@ export function volumeRestore(
         recorded && recorded.NodeID !== target.ID
           ? ` The volume leaves node ${ownerName(view, recorded)}.`
           : '';
-      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Later changes remain only ${recorded?.Path ? keptAs(recorded) : 'in an old copy, for a week'}.`;
+      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Changes made since the snapshot remain only ${recorded?.Path ? keptAs(recorded) : 'in an old copy, for a week'}.`;
     }),
     ...about(
       userNames(view, names),
@@ -103,7 +103,7 @@ export function volumeRestore(
     ),
     ...about(
       restored[0]!.snapshot.together.filter((name) => !restored.some(({ from }) => from === name)),
-      (list) => `Saved at the same time, but not restored: ${list}.`,
+      (list) => `These volumes were saved at the same time, but are not restored: ${list}.`,
     ),
   ];
   return { identity: [names.map((name) => identityOf(volumeNamed(view, name))), target.ID], effects };

@@ -19,9 +19,9 @@ import {
   withOperation,
 } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
-import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { lookupNode } from '../../http/lookup.ts';
-import { commit, jsonBody, managedCluster, pathOf } from '../../http/request.ts';
+import { actionPlan, requireShownPlan } from '../../http/plans.ts';
+import { commit, jsonBody, managedCluster, pathParameter } from '../../http/request.ts';
 import { volumeMove } from './intents.ts';
 import {
   isNames,
@@ -33,29 +33,29 @@ import {
 
 const shownRefusals = 5;
 
-export function moveRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post('/swarm/volumes/:name/move', async (request, response) => {
+export function moveHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/swarm/volumes/:name/move', async (request, response) => {
     const move = readMoveRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);
     response.json(await retryOnConflict(() => startMove(host, cluster, request, move)));
   });
-  routes.post('/swarm/volumes/:name/move/plan', async (request, response) => {
+  router.post('/swarm/volumes/:name/move/plan', async (request, response) => {
     const move = readMoveRequest(jsonBody(request));
     response.json(planMove(await managedCluster(host, request), request, move));
   });
-  routes.post('/swarm/volumes/:name/cancel', async (request, response) => {
+  router.post('/swarm/volumes/:name/cancel', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    const { Spec, Operation, Hostname } = lookupVolume(cluster.store, pathOf(request, 'name'));
+    const { Spec, Operation, Hostname } = lookupVolume(cluster.store, pathParameter(request, 'name'));
     if (!Operation) throw new ShoalError('conflict', `volume ${Spec.Name} has no operation to cancel`);
     const Volumes = volumesOfOperation(cluster.store, Operation.ID).map((volume) => volume.Spec.Name);
     await cancelOperation(cluster, Operation.ID);
     response.json({ ID: Operation.ID, Volumes, Node: Hostname } satisfies StartedOperation);
   });
-  return routes;
+  return router;
 }
 
-/** Does nothing when the operation has ended. Throws 'conflict' when it is too late. */
+/** Cancels an operation, unless it has already ended. Throws 'conflict' when it is too late to cancel. */
 export function cancelOperation(cluster: ManagedCluster, id: string): Promise<void> {
   return retryOnConflict(async () => {
     const volumes = volumesOfOperation(cluster.store, id);
@@ -64,7 +64,7 @@ export function cancelOperation(cluster: ManagedCluster, id: string): Promise<vo
     if (Operation.IsCommitted) {
       throw new ShoalError(
         'conflict',
-        `it is too late to cancel: volume ${Spec?.Name} has its new data on node ${Hostname}, which only has to activate it. If that node is lost, remove it with \`shoal node rm\`, and then use \`shoal volume assign\``,
+        `it is too late to cancel: the new data of volume ${Spec?.Name} is already on node ${Hostname}, and only needs to be activated. If that node is lost, remove it with \`shoal node rm\`, and then use \`shoal volume assign\``,
       );
     }
     await commit(cluster, withOperation(volumes, { ...Operation, IsCancelled: true }));
@@ -86,7 +86,7 @@ function readMoveRequest(body: unknown): MoveRequest {
   );
 }
 
-/** Throws when the move would take a directory of the host along, or leave one behind, without being asked to. */
+/** Throws if the move would include a host directory, or leave one behind, and the request didn't ask for that. */
 function requireWanted(
   view: View,
   request: Request,
@@ -110,7 +110,7 @@ function requireWanted(
 
 function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest): MovePlan {
   const { Node, Force = false } = move;
-  const volume = lookupVolume(cluster.store, pathOf(request, 'name'));
+  const volume = lookupVolume(cluster.store, pathParameter(request, 'name'));
   const volumes = volumesMovedWith(cluster.store, volume);
   const targets = cluster.volumeTransfers.targets(volumes, Force);
   const target = Node ? lookupNode(cluster, Node) : targets.find(({ refusal }) => !refusal)?.node;
@@ -118,7 +118,7 @@ function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest):
     throw new ShoalError('conflict', `volume ${volume.Spec.Name} is already on node ${nodeName(target)}`);
   const plan = actionPlan(volumeMove(visibleStore(cluster, request), volumes, target), () => {
     for (const one of volumes) requireNoOperation(one);
-    // The dashboard shows the plan for a node that it then names.
+    // Treat the planned target as chosen by the user, because the dashboard names that node in the move request that follows.
     requireWanted(cluster.store, request, volume, { ...move, Node: target?.ID ?? 'any' });
     requireSources(cluster.store, volumes);
     chooseTarget(targets, target, volume);
@@ -140,7 +140,7 @@ async function startMove(
   move: MoveRequest,
 ): Promise<StartedOperation> {
   const { Node, Force = false } = move;
-  const volume = lookupVolume(cluster.store, pathOf(request, 'name'));
+  const volume = lookupVolume(cluster.store, pathParameter(request, 'name'));
   const volumes = volumesMovedWith(cluster.store, volume);
   const Volumes = volumes.map(({ Spec }) => Spec.Name);
   for (const one of volumes) requireNoOperation(one);
@@ -173,7 +173,7 @@ export function requireSources(view: View, volumes: readonly Volume[]): void {
     if (!refusal) continue;
     const wayOut =
       view.get('node', volume.NodeID)?.Status.State === 'down'
-        ? `. Start the node, or see "shoal volume inspect --pretty ${volume.Spec.Name}" for ways to go on without it`
+        ? `. Start the node, or see "shoal volume inspect --pretty ${volume.Spec.Name}" for how to continue without it`
         : '';
     throw new ShoalError('failed-precondition', refusal + wayOut);
   }

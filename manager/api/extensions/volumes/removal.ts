@@ -1,12 +1,11 @@
 /**
- * DELETE /swarm/volumes/NAME. The leader removes the data and then the record, in an operation during which no task
- * starts on the volume. A service that is deployed meanwhile either prevents the removal or gets a new volume.
+ * DELETE /swarm/volumes/NAME. The leader removes the data and then the record, and no task starts on the volume meanwhile. A
+ * service that is deployed during the removal either prevents it or gets a new volume.
  */
 
 import { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
-import type { VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
-import { type RemoveResponse, userName } from '../../../../proto/api/volumes.ts';
+import { type RemoveResponse, userName, type VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import {
   type ClusterNode,
@@ -23,27 +22,26 @@ import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
 import { isRemovedCopy, nodesWithData, ownerName, reportsVolumes } from '../../../model/volumes/copies.ts';
 import { hasData, withOperation } from '../../../model/volumes/operations.ts';
-import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newRemovedVolume } from '../../../model/volumes/records.ts';
-import { liveTasksOf } from '../../../model/volumes/users.ts';
+import { liveTasksOf, presentUsersOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
-import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
-import { idMaker, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
-import { unusedCopyWarning } from './copies/routes.ts';
+import { actionPlan, requireShownPlan } from '../../http/plans.ts';
+import { idMaker, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
+import { unusedCopyWarning } from './copies.ts';
 import { volumeRemoval } from './intents.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
 
-/** Longer than the default stop grace period, so that `stack rm` can be followed by `volume rm` at once. */
+/** This wait is longer than the default stop grace period, so that `volume rm` can directly follow `stack rm`. */
 const stopWaitMs = 20_000;
 const removalWaitMs = 300_000;
 
-export function removalRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.post('/swarm/volumes/:name/remove/plan', async (request, response) => {
+export function removalHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/swarm/volumes/:name/remove/plan', async (request, response) => {
     const isForced = strictFlag(request, 'force');
     const cluster = await managedCluster(host, request);
     const [store, visible] = [cluster.store, visibleStore(cluster, request)];
-    const volume = lookupVolume(store, pathOf(request, 'name'));
+    const volume = lookupVolume(store, pathParameter(request, 'name'));
     const obstacle = obstacleOf(store, volume);
     const plan = actionPlan(volumeRemoval(visible, volume, obstacle), () =>
       requireOwner(store, requireUnused(store, visible, volume), isForced),
@@ -53,23 +51,23 @@ export function removalRoutes(host: ApiHost): Router {
       DeletesData: hasData(volume) && !volume.Path && !obstacle,
     } satisfies VolumeRemovalPlan);
   });
-  routes.delete('/swarm/volumes/:name', async (request, response) => {
+  router.delete('/swarm/volumes/:name', async (request, response) => {
     const isForced = strictFlag(request, 'force');
     const cluster = await managedCluster(host, request);
     const [store, visible] = [cluster.store, visibleStore(cluster, request)];
     const unused = () => {
-      const found = lookupVolume(store, pathOf(request, 'name'));
+      const found = lookupVolume(store, pathParameter(request, 'name'));
       requireShownPlan(request, () => volumeRemoval(visible, found, obstacleOf(store, found)));
       return requireUnused(store, visible, found);
     };
     const volume = unused();
-    // Tasks on a node that is down never end.
+    // Tasks on a down node never report that they have stopped, so the wait ignores them.
     const isSettled = () =>
       obstacleOf(store, volume) !== undefined || liveTasksOf(store, volume).length === 0;
     if (!isSlotPin(volume.Spec.Name)) await until(store, host.clock, stopWaitMs, isSettled);
     response.json(await retryOnConflict(() => remove(host, cluster, unused(), isForced)));
   });
-  return routes;
+  return router;
 }
 
 /** Throws 'in-use' or 'conflict'. The message names only the services in `visible`. */
@@ -82,12 +80,12 @@ function requireUnused(view: View, visible: View, volume: Volume): Volume {
       : 'Remove the services or their mounts first';
     throw new ShoalError('in-use', `volume ${Name} is in use by ${users}. ${remedy}`);
   }
-  // No operation can end without the volume's node.
+  // An operation whose node was removed can never finish, so it doesn't block the removal.
   if (view.get('node', volume.NodeID)) requireNoOperation(volume);
   return volume;
 }
 
-/** Why the owner can't remove the data. */
+/** Returns why the volume's node can't remove the data, or undefined if it can. */
 function obstacleOf(view: View, { NodeID }: Volume): string | undefined {
   const node = view.get('node', NodeID);
   if (!node) return 'is not in the cluster';
@@ -95,7 +93,7 @@ function obstacleOf(view: View, { NodeID }: Volume): string | undefined {
   return reportsVolumes(node) ? undefined : 'is a stock engine or runs an older shoald';
 }
 
-/** Throws when the owner can't remove the data, unless the removal is forced. Then it returns the reason. */
+/** Throws if the owner can't remove the data. For a forced removal, returns the reason instead of throwing. */
 function requireOwner(view: View, volume: Volume, isForced: boolean): string | undefined {
   const obstacle = hasData(volume) ? obstacleOf(view, volume) : undefined;
   if (!obstacle || isForced) return obstacle;
@@ -127,7 +125,9 @@ async function remove(
   if (volume.Path) {
     const nodes = [...new Set([owner, ...holders.map(nodeName)])].join(', ');
     return {
-      Warnings: [`the directory ${volume.Path} stays on ${nodes}, because the cluster never deletes one`],
+      Warnings: [
+        `the directory ${volume.Path} stays on ${nodes}, because the cluster never deletes host directories`,
+      ],
     };
   }
   const others = holders
@@ -151,8 +151,8 @@ async function remove(
 }
 
 /**
- * Remembers the removal if a copy may stay. After the first generation, a machine that has left may have one too.
- * `compose up` suspects a copy on each node that is down, unless it learns of the removal.
+ * Records the removal if a copy of the volume may remain. Once a volume is past its first generation, even a machine that has
+ * left the cluster may have a copy. Without this record, `compose up` must assume a copy on every node that is down.
  */
 function removalMemo(
   host: ApiHost,
@@ -182,7 +182,7 @@ async function removeWithData(
   if (task) {
     throw new ShoalError(
       'in-use',
-      `volume ${Name} is in use by task ${task.ID} on node ${ownerName(store, volume)}, which has not stopped yet. Try again when it has`,
+      `volume ${Name} is in use by task ${task.ID} on node ${ownerName(store, volume)}, which has not stopped yet. Try again when it has stopped`,
     );
   }
   const Operation: VolumeOperation = {
@@ -200,12 +200,12 @@ async function removeWithData(
   if (left.Operation?.ID === Operation.ID)
     throw new ShoalError(
       'timeout',
-      `volume ${Name} is still being removed; \`shoal volume ls\` shows when that has ended`,
+      `volume ${Name} is still being removed; \`shoal volume ls\` shows when the removal has finished`,
     );
   throw new ShoalError('failed-precondition', `volume ${Name} was not removed: ${left.Outcome?.Error}`);
 }
 
-/** Resolves when `condition` holds after a commit, or when the time is over. */
+/** Resolves when `condition` holds after a commit, or when the timeout expires. */
 async function until(
   store: ApiStore,
   clock: Clock,

@@ -1,4 +1,4 @@
-/** Decides what a restore replaces and where, and makes the changes that start it. Pure. Refusals are thrown. */
+/** Decides what a restore replaces and where, and returns the changes that start the restore. Pure. Refusals are thrown. */
 import type { RestoreVolumeRequest } from '../../../../proto/api/backups.ts';
 import { type Snapshot, shortId, snapshotsMatching } from '../../../../proto/backup/snapshot-tags.ts';
 import type { NewId, NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
@@ -22,7 +22,7 @@ import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 
-/** How many earlier series a refusal names. */
+/** The maximum number of earlier snapshot series that a refusal lists. */
 const namedSeries = 3;
 
 /** A snapshot of the volume `from`, and the volume that gets its data. */
@@ -36,7 +36,7 @@ function refuse(message: string): never {
   throw new ShoalError('failed-precondition', message);
 }
 
-/** The node of the first of the volumes that has one and is up; else the manager `self`. */
+/** Returns the first node that owns one of the volumes and is up, or else the manager `self`. */
 export function nodeForSnapshots(view: View, names: readonly string[], self: NodeId): ClusterNode {
   const owners = names.map(
     (name) => view.get('node', volumeNamed(view, name)?.NodeID) ?? nodesWithData(view, name)[0],
@@ -44,7 +44,7 @@ export function nodeForSnapshots(view: View, names: readonly string[], self: Nod
   return owners.find((node) => node && !refusalOfHost(node)) ?? view.get('node', self)!;
 }
 
-/** Where the volume `to` is restored without --node. A recorded volume never changes its node unasked. */
+/** Returns the node on which volume `to` is restored when --node is absent. A recorded volume stays on its node. */
 export function defaultTarget(view: View, from: string, to: string, self: NodeId): ClusterNode {
   const volume = volumeNamed(view, to);
   if (!volume) return nodeForSnapshots(view, [to, from], self);
@@ -64,7 +64,7 @@ export function chosenSnapshot(
   where: string,
 ): Snapshot {
   const [snapshot, another] = snapshotsMatching(all, wanted);
-  if (another) throw new ShoalError('invalid-argument', `${wanted} is the start of several snapshots' ids`);
+  if (another) throw new ShoalError('invalid-argument', `${wanted} matches the IDs of several snapshots`);
   if (snapshot) return snapshot;
   const fault =
     all.length === 0
@@ -74,8 +74,8 @@ export function chosenSnapshot(
 }
 
 /**
- * Throws when `snapshot`, which the user has not named, may lack the data of earlier ones: it is of a volume that has
- * started again, empty or from an older copy. `all` are the snapshots of the volume `name`.
+ * Throws if the automatically chosen `snapshot` may lack data that earlier snapshots have, because its volume started over, empty
+ * or from an older copy. `all` lists the snapshots of the volume `name`.
  */
 export function requireObviousChoice(
   view: View,
@@ -85,7 +85,7 @@ export function requireObviousChoice(
   now: number,
 ): void {
   const { Series, At = '' } = volumeNamed(view, name)?.Restored ?? {};
-  // A snapshot that Shoal did not make has no series.
+  // A snapshot that Shoal did not create has no series.
   if (snapshot.series === '' || (snapshot.series === Series && snapshot.time > At)) return;
   const others = all.filter(({ series }) => series !== '' && series !== snapshot.series);
   const lastOfSeries = others.filter((one) => one === others.findLast(({ series }) => series === one.series));
@@ -101,13 +101,13 @@ export function requireObviousChoice(
     `${shortId(id)}, made ${ago(time, now).toLowerCase()} on node ${node}: "shoal volume restore ${name} ${shortId(id)}${flags.filter(Boolean).join('')}"`;
   const earlier = lastOfSeries.slice(-namedSeries).reverse();
   refuse(
-    `the latest snapshot of volume ${name} may lack data that earlier ones have: the volume has started again between them, after "shoal volume assign", after its removal, or in another cluster. Name the snapshot that you want. The last one before that is ${earlier.map(choice).join('. The last one before an earlier start is ')}. The latest is ${choice(snapshot)}. "shoal volume snapshots ${name}" lists all of them`,
+    `the latest snapshot of volume ${name} may lack data that earlier snapshots have: in between, the volume started over after "shoal volume assign", after its removal, or in another cluster. Name the snapshot that you want. The last snapshot before that new start is ${earlier.map(choice).join('. The last snapshot before an earlier new start is ')}. The latest is ${choice(snapshot)}. "shoal volume snapshots ${name}" lists all of them`,
   );
 }
 
 /**
- * The service that loads the snapshot into `volume`; undefined when the snapshot's files are restored. A dump in the place
- * of a database's files would leave it without its data.
+ * Returns the service that loads the snapshot's dump into `volume`; undefined when the snapshot's files are restored. Replacing a
+ * database's files with a dump file would leave the database without its data.
  */
 function loaderOf(
   view: View,
@@ -138,8 +138,8 @@ function loaderOf(
 }
 
 /**
- * The volumes of the snapshot's run that tasks still mount together with `name`. The restore of an ordinary volume's files
- * on its own node leaves out the directories of the host that are not `named`, as it did in 0.3.0.
+ * Returns the volumes that were saved with the snapshot and that tasks still mount together with `name`. When the files of an
+ * engine volume are restored on the volume's own node, only the host directories in `named` are included, as in 0.3.0.
  */
 export function namesRestoredWith(
   view: View,
@@ -160,7 +160,7 @@ export function snapshotOfRun(name: string, all: readonly Snapshot[], { id, run 
   return (
     all.findLast((snapshot) => snapshot.run === run) ??
     refuse(
-      `volume ${name} was saved together with snapshot ${shortId(id)}, but its own snapshot of that time is missing: choose another snapshot, or add --alone`,
+      `volume ${name} was saved together with snapshot ${shortId(id)}, but its own snapshot from that time is missing: choose another snapshot, or add --alone`,
     )
   );
 }
@@ -192,7 +192,7 @@ export function restoreChanges(
         : `volumes ${replaced.join(', ')} were saved together, and have`;
     const directory = volumes.find(({ volume }) => volume.Path)?.volume;
     refuse(
-      `${subject} data. Add --force to replace it: the tasks are stopped for that, and the former data is kept ${directory ? keptAs(directory) : 'for a week'}. Or restore to a new volume with --as NAME`,
+      `${subject} data. Add --force to replace it: the tasks are stopped during the restore, and the former data is kept ${directory ? keptAs(directory) : 'for a week'}. Or restore to a new volume with --as NAME`,
     );
   }
   const refusal = volumes.map(({ volume }) => refusalOfOverwrite(volume, target, isForced)).find(Boolean);
@@ -213,7 +213,7 @@ export function restoreChanges(
     })),
     ...(isForced && { Force: true }),
     ...(Load && { Load }),
-    // A task that started meanwhile would write to an empty volume, which the restore then replaces.
+    // Keep tasks stopped, because a task that started meanwhile would write to an empty volume that the restore replaces.
     ...(volumes.some(({ volume }) => volume.IsReserved) && { StopsUsers: true }),
   };
   const changes = volumes.map(
@@ -226,7 +226,7 @@ export function restoreChanges(
   return { id: Operation.ID, changes };
 }
 
-/** A node that is down may have newer data than the snapshot. One that was removed, or has lost the volume, does not count. */
+/** A node that is down may still have newer data than the snapshot. A removed node, or one that lost the volume, has none. */
 function hasData(view: View, volume: Volume): boolean {
   if (volume.IsReserved) return nodesWithData(view, volume.Spec.Name).length > 0;
   return view.get('node', volume.NodeID) !== undefined && damageOf(view, volume) !== 'missing';

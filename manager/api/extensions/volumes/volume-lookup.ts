@@ -1,4 +1,4 @@
-/** Finds the volume that a request names. Beginnings of ids are not accepted, because they could be new names. */
+/** Finds the volume that a request names. Id prefixes are not accepted, because they could be the names of new volumes. */
 
 import type { Request } from 'express';
 import { asId, type VolumeId } from '../../../../proto/objects/ids.ts';
@@ -14,20 +14,20 @@ import { filteredStore } from '../../access/filtered-store.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 import { scopeOf } from '../../http/request.ts';
 
-/** The name of the record with the id `input`; else `input`. */
+/** Returns the name of the volume with the id `input`, or `input` itself if no volume has that id. */
 export function volumeNameOf(view: View, input: string): string {
   return view.get('volume', asId<VolumeId>(input))?.Spec.Name ?? input;
 }
 
-/** The record with a name or an id. Throws 'not-found'. */
+/** Finds a volume record by name or id. Throws 'not-found'. */
 export function lookupVolume(view: View, input: string): Volume {
   const volume = volumeNamed(view, volumeNameOf(view, input));
   if (volume) return volume;
   const nodes = nodesWithData(view, input).map(nodeName).sort();
   const hint =
     nodes.length === 0
-      ? ' (`shoal volume ls` lists them; those of a stack are named STACK_NAME)'
-      : ` in the cluster's records, but on the engine of ${nodes.join(', ')}. Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
+      ? ' (`shoal volume ls` lists the volumes; a stack’s volumes are named STACK_NAME)'
+      : ` in the cluster's records, but it exists on the engine of ${nodes.join(', ')}. Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
   throw new ShoalError('not-found', `volume ${input} not found${hint}`);
 }
 
@@ -36,18 +36,18 @@ export function requireNoOperation({ Spec, Operation }: Volume): void {
   if (!Operation) return;
   throw new ShoalError(
     'conflict',
-    `volume ${Spec.Name} is ${Operation.Description}; try again when that has ended (\`shoal volume inspect --pretty ${Spec.Name}\`)`,
+    `volume ${Spec.Name} is ${Operation.Description}; try again when the operation has finished (\`shoal volume inspect --pretty ${Spec.Name}\`)`,
   );
 }
 
-/** A request that changes something decides with all objects, but its messages must not name those of other stacks. */
+/** Returns the store filtered for the caller. Decisions use all objects, but messages must not name other stacks' objects. */
 export function visibleStore({ store }: ManagedCluster, request: Request): View {
   return filteredStore(store, scopeOf(request).caller, 'reading');
 }
 
 /**
- * Throws unless the caller may replace or move the directories of hosts among `names`, and has named each of them.
- * `otherwise`: another way to go on.
+ * Throws unless the caller may replace or move the host directories among `names`, and has named each directory. `otherwise` is
+ * an alternative that the error suggests.
  */
 export function requireNamedDirectories(
   view: View,
@@ -77,7 +77,7 @@ export function requireNamedDirectories(
   const paths = unnamed.map((name) => volumeNamed(view, name)?.Path).join(', ');
   throw new ShoalError(
     'failed-precondition',
-    `volume ${named[0]} is used together with ${paths} of its node, and a command has to name each directory that it changes. Add ${unnamed.map((name) => `--with ${name}`).join(' ')}${otherwise}`,
+    `volume ${named[0]} is used together with ${paths} on its node, and you must name each directory that the command changes. Add ${unnamed.map((name) => `--with ${name}`).join(' ')}${otherwise}`,
   );
 }
 

@@ -1,4 +1,4 @@
-/** Asks nodes for the sizes of their volumes. A node that is down, too old or too slow only leaves sizes unknown. */
+/** Queries nodes for the sizes of their volumes. If a node is down, too old or too slow, its sizes are simply unknown. */
 
 import type { VolumeSize } from '../../../../proto/api/volumes.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
@@ -9,12 +9,12 @@ import { reportsVolumes } from '../../../model/volumes/copies.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 
 export const listLimitMs = 2_000;
-/** Longer, because users choose between copies by their sizes. */
+/** Copies get a longer time limit, because users choose between copies by their sizes. */
 export const copiesLimitMs = 5_000;
-/** Several, so that a volume with millions of files doesn't leave all others of its node without a size. */
+/** Each node gets several requests, so that one volume with millions of files doesn't delay the sizes of all its other volumes. */
 const requestsPerNode = 4;
 
-/** `rows` with the size of the volume that `nameOf` names on each row's node. */
+/** Adds a volume size to each row. `nameOf` returns the name of the volume to measure on the row's node. */
 export async function withSizes<T extends VolumeSize & { readonly NodeID: string }>(
   { store, volumeHosts }: ManagedCluster,
   clock: Clock,
@@ -43,7 +43,7 @@ export async function withSizes<T extends VolumeSize & { readonly NodeID: string
       if (size) measured.set(row, { ...row, Size: size.bytes, ChangedAt: size.changedAt });
     }
   };
-  // A request's own limit does not cover the wait for a node's stream or for the leader.
+  // This outer timeout is needed because a request's own timeout excludes the wait for the node's stream or for the leader.
   await within(clock, timeoutMs, Promise.allSettled(batches.map(measure)));
   return rows.map((row) => measured.get(row) ?? row);
 }

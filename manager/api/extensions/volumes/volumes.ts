@@ -1,6 +1,6 @@
 /**
- * /swarm/volumes: the volumes that the cluster records. In: requests of `shoal volume` and the dashboard. Out: the
- * types of proto/api/volumes.ts, and changes of records. Each operation has a router of its own in this folder.
+ * /swarm/volumes: the volumes that the cluster records. In: requests of `shoal volume` and the dashboard. Out: the types of
+ * proto/api/volumes.ts, and changes of records. Each operation has its own router in this folder.
  */
 
 import { Router } from 'express';
@@ -15,45 +15,45 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
   type Filters,
+  filterValues,
+  filterWords,
   matchesExactly,
   matchesFilter,
   readFilters,
-  valuesOf,
-  wordsOf,
 } from '../../http/filters.ts';
 import { lookupNode } from '../../http/lookup.ts';
-import { commit, idMaker, jsonBody, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
+import { commit, idMaker, jsonBody, managedCluster, pathParameter, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
-import { backupUploadRoutes } from './backup-upload.ts';
-import { volumeBackupRoutes } from './backups.ts';
-import { hostPathRoutes } from './compose/host-paths.ts';
-import { imageVolumeRoutes } from './compose/image-volumes.ts';
-import { copyRoutes } from './copies/routes.ts';
-import { moveRoutes } from './moves.ts';
-import { removalRoutes } from './removal.ts';
+import { backupUploadHandlers } from './backup-upload.ts';
+import { volumeBackupHandlers } from './backups.ts';
+import { copyHandlers } from './copies.ts';
+import { hostPathHandlers } from './host-paths.ts';
+import { imageVolumeHandlers } from './image-volumes.ts';
+import { moveHandlers } from './moves.ts';
+import { removalHandlers } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
 import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
 const routers: readonly ((host: ApiHost) => Router)[] = [
-  readingRoutes,
-  assignRoutes,
-  removalRoutes,
-  copyRoutes,
-  moveRoutes,
-  volumeBackupRoutes,
-  backupUploadRoutes,
-  hostPathRoutes,
-  imageVolumeRoutes,
+  readingHandlers,
+  assignHandlers,
+  removalHandlers,
+  copyHandlers,
+  moveHandlers,
+  volumeBackupHandlers,
+  backupUploadHandlers,
+  hostPathHandlers,
+  imageVolumeHandlers,
 ];
 
-export function volumeRoutes(host: ApiHost): Router {
-  return Router().use(routers.map((routes) => routes(host)));
+export function volumeHandlers(host: ApiHost): Router {
+  return Router().use(routers.map((handlers) => handlers(host)));
 }
 
-function readingRoutes(host: ApiHost): Router {
-  const routes = Router();
-  routes.get('/swarm/volumes', async (request, response) => {
+function readingHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
     const volumes = withAdvice(cluster, listedVolumes(cluster.store).filter(volumeFilter(cluster, filters)));
@@ -63,9 +63,9 @@ function readingRoutes(host: ApiHost): Router {
       hasSizes ? await withSizes(cluster, host.clock, volumes, ({ Name }) => Name, listLimitMs) : volumes,
     );
   });
-  routes.get('/swarm/volumes/:name', async (request, response) => {
+  router.get('/swarm/volumes/:name', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    const name = volumeNameOf(cluster.store, pathOf(request, 'name'));
+    const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const found = inspectedVolume(cluster.store, name);
     if (!found) throw new ShoalError('not-found', `volume ${name} not found`);
     const volume = withAdvice(cluster, [found])[0]!;
@@ -77,7 +77,7 @@ function readingRoutes(host: ApiHost): Router {
     const { Size, ChangedAt } = Copies.find(({ Status }) => Status === 'current') ?? {};
     response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
   });
-  return routes;
+  return router;
 }
 
 function withAdvice<V extends Pick<ListedVolume, 'Name' | 'Problem'>>(
@@ -94,13 +94,13 @@ function withAdvice<V extends Pick<ListedVolume, 'Name' | 'Problem'>>(
   );
 }
 
-function assignRoutes(host: ApiHost): Router {
+function assignHandlers(host: ApiHost): Router {
   return Router().post('/swarm/volumes/:name/assign', async (request, response) => {
     const { Node, Empty } = readAssignRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);
     const { store } = cluster;
     const assignment: Assignment = {
-      name: volumeNameOf(store, pathOf(request, 'name')),
+      name: volumeNameOf(store, pathParameter(request, 'name')),
       node: lookupNode(cluster, Node),
       isEmpty: Empty === true,
       newId: idMaker(host)(),
@@ -118,7 +118,7 @@ function assignRoutes(host: ApiHost): Router {
   });
 }
 
-/** A node reports only the directories that it was asked for. With --empty, it creates a missing one. */
+/** Registers a host directory with its node, which reports only registered directories. --empty creates a missing directory. */
 async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, node, isEmpty }: Assignment) {
   const volume = volumeNamed(store, name);
   if (!volume?.Path) return;
@@ -146,13 +146,13 @@ function readAssignRequest(body: unknown): AssignRequest {
 
 function volumeFilter(cluster: ManagedCluster, filters: Filters): (volume: ListedVolume) => boolean {
   checkFilters(filters, ['name', 'node', 'service', 'stack', 'state', 'dangling']);
-  const states = wordsOf(filters, 'state', volumeStates);
-  const dangling = wordsOf(filters, 'dangling', ['true', '1', 'false', '0']).map((word) =>
+  const states = filterWords(filters, 'state', volumeStates);
+  const dangling = filterWords(filters, 'dangling', ['true', '1', 'false', '0']).map((word) =>
     /true|1/.test(word),
   );
-  // A removed node is no longer found, but its volumes have its name and id.
-  const nodes = valuesOf(filters, 'node').map((one) => (one === 'self' ? cluster.nodeId : one));
-  const services = valuesOf(filters, 'service');
+  // A removed node can't be looked up, but its volumes still record its name and id.
+  const nodes = filterValues(filters, 'node').map((one) => (one === 'self' ? cluster.nodeId : one));
+  const services = filterValues(filters, 'service');
   const allows = <T>(wanted: readonly T[], ...values: T[]) =>
     wanted.length === 0 || values.some((value) => wanted.includes(value));
   return ({ Name, NodeID, Node, Stack, State, Users }) =>

@@ -40,8 +40,8 @@ function begin(used = new Set<string>()) {
   return { attachments, clock, used, pass, ids, word, told: () => told };
 }
 
-describe('networks for plain containers', () => {
-  it('are requested, and returned with the address from the managers', async () => {
+describe('network attachments of standalone containers', () => {
+  it('are requested from the managers, and returned with the assigned address', async () => {
     const { attachments, ids, word, told } = begin();
     attachments.answered([]);
     const before = told();
@@ -55,7 +55,7 @@ describe('networks for plain containers', () => {
     assert.deepEqual(ids(), []);
   });
 
-  it('are rejected with the managers’ message, and no longer requested', async () => {
+  it('fail with the managers’ message when the managers refuse them, and are not requested again', async () => {
     const { attachments, ids } = begin();
     attachments.answered([]);
     const refused = assert.rejects(attachments.attach('front', []), (error) => {
@@ -66,7 +66,7 @@ describe('networks for plain containers', () => {
     assert.deepEqual(ids(), []);
   });
 
-  it('time out without managers, or without a bridge', async () => {
+  it('time out when no manager answers or the bridge is missing', async () => {
     const { attachments, pass, ids, word } = begin();
     const late = assert.rejects(attachments.attach('front', []), (error) =>
       isShoalError(error, 'unavailable'),
@@ -80,7 +80,7 @@ describe('networks for plain containers', () => {
     assert.deepEqual(ids(), []);
   });
 
-  it('are kept while a container has the address, or is being created', async () => {
+  it('are kept while a container has the address or is still being created', async () => {
     const { attachments, used, pass, ids, word } = begin();
     attachments.answered([]);
     const one = attachments.attach('front', []);
@@ -106,7 +106,7 @@ describe('networks for plain containers', () => {
     assert.equal(ids().length, 0, 'never made');
   });
 
-  it('of a previous process are restored from the managers’ response, before anything is requested', async () => {
+  it('are restored from the managers’ response after a restart, before anything is requested', async () => {
     const { attachments, used, pass, ids, word } = begin(new Set(['10.1.0.9']));
     assert.equal(attachments.requests(), undefined);
     attachments.answered([word('old', '10.1.0.9'), word('gone', '10.1.0.10')]);

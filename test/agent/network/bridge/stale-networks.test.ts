@@ -14,7 +14,7 @@ const held = 'shoal4097';
 const tryAgainMs = 30_000;
 const boundMs = 30_000;
 
-describe('an engine with the bridge of a network that it does not list', () => {
+describe('the cleanup of an engine’s stale networks', () => {
   let host: NetworkNamespace;
   let kernel: Kernel;
   let folder: string;
@@ -48,7 +48,7 @@ describe('an engine with the bridge of a network that it does not list', () => {
   const remembering = ({ clock }: { clock: Clock }) =>
     new StaleNetworks({ kernel, clock, log: silentLog, folder });
 
-  it('leaves no pair of interfaces from when it was killed, and all others stay', async function () {
+  it('removes veth pairs that a killed engine left behind, and keeps all other pairs', async function () {
     this.timeout(boundMs);
     const pairs = [
       ['vetha49f56f', 'vethf05ff63'],
@@ -65,7 +65,7 @@ describe('an engine with the bridge of a network that it does not list', () => {
     await kernel.ip(['veth1111111', 'veth-mine', 'bridge0'].map((name) => `link delete ${name}`));
   });
 
-  it('leaves no interface whose peer is in the namespace of a removed container; ports and interfaces with an address stay', async function () {
+  it('removes a veth whose peer is in a removed container’s namespace, but keeps bridge ports and interfaces with an address', async function () {
     this.timeout(boundMs);
     const elsewhere = await NetworkNamespace.start();
     const names = ['vethc29b6fb', 'veth3333333', 'veth4444444'];
@@ -85,7 +85,7 @@ describe('an engine with the bridge of a network that it does not list', () => {
     await elsewhere.end();
   });
 
-  it('is recorded, and reported when the node leaves, also by a later process', async () => {
+  it('records a stale bridge and reports it when the node leaves, even after a restart', async () => {
     await remembering({ clock: realClock }).recover(remembered);
     const later = remembering({ clock: realClock });
     await later.load();
@@ -98,7 +98,7 @@ describe('an engine with the bridge of a network that it does not list', () => {
     assert.deepEqual(await readdir(folder), []);
   });
 
-  it('can’t create it at its next start, and the network is retried after a while', async () => {
+  it('occupies a stale bridge’s name with a placeholder interface, and later tries again to create the network', async () => {
     let elapsedMs = 0;
     const clock = { ...realClock, monotonicMs: () => elapsedMs };
     const remnants = remembering({ clock });
@@ -109,20 +109,20 @@ describe('an engine with the bridge of a network that it does not list', () => {
     elapsedMs += tryAgainMs;
     assert.equal(await remnants.recover(inTheWay), true);
     assert.equal(await kindOf(), undefined);
-    // The engine was not restarted: it rejects the network again. A restarted agent does not know since when.
+    // The engine was not restarted, so it rejects the network again. A restarted agent doesn't know the placeholder's age.
     assert.equal(await remnants.recover(remembered), false);
     assert.equal(await remembering({ clock }).recover(inTheWay), true);
     assert.equal(await kindOf(), undefined);
   });
 
-  it('leaves another program’s interface with that name alone', async () => {
+  it('does not touch another program’s interface that has the stale bridge’s name', async () => {
     await kernel.ip([`link add ${held} type veth peer name other`]);
     const remnants = remembering({ clock: realClock });
     assert.equal(await remnants.recover(inTheWay), false);
     assert.equal(await kindOf(), 'veth');
   });
 
-  it('is reported with what to do', () => {
+  it('reports a stale bridge with a remedy', () => {
     for (const refusal of [remembered, inTheWay]) {
       assert.match(
         refusalMessage('front', refusal),

@@ -35,7 +35,7 @@ const on = (...networks: WireNetwork[]) =>
   networks.map((each) => ({ network: each, addresses: ['10.0.1.5/24'] }));
 
 describe('network plan', () => {
-  it('uses a name that is free, and appends the id to one that is not', () => {
+  it('uses a network’s name if it is free, and otherwise appends the id', () => {
     const fresh = engineNetwork(front, []);
     assert.deepEqual(fresh, {
       name: 'app_front',
@@ -49,7 +49,7 @@ describe('network plan', () => {
     assert.equal(engineNetwork(front, [{ name: 'app_front', labels: {} }, own]).name, own.name);
   });
 
-  it('passes on the options of bridges', () => {
+  it('passes bridge options on to the engine', () => {
     const options = { encrypted: '', 'com.docker.network.driver.mtu': '1400' };
     const spec = { annotations: { name: 'n' }, internal: true, driver_config: { name: 'overlay', options } };
     const made = engineNetwork({ ...front, spec }, []);
@@ -57,7 +57,7 @@ describe('network plan', () => {
     assert.equal(made.internal, true);
   });
 
-  it("passes the engine's own modes through", () => {
+  it("passes the engine's own network modes through", () => {
     for (const [name, driver, mode] of [
       ['host', '', 'host'],
       ['none', '', 'none'],
@@ -75,7 +75,7 @@ describe('network plan', () => {
     assert.equal(wantedAttachment(other).kind, 'networks');
   });
 
-  it('rejects Docker’s overlay and ingress networks with a reason, and nothing else', () => {
+  it('rejects only Docker’s overlay and ingress networks, with a reason', () => {
     const overlay = network('net2', 'far', { driver_state: { name: 'overlay', options: {} } });
     const task = (...networks: WireNetwork[]) => wireTask('a', 'web:1', { networks: on(...networks) });
     assert.throws(() => rejectDockerOverlay(task(front, overlay)), /network far can't be used here/);
@@ -95,7 +95,7 @@ describe('network plan', () => {
     });
   });
 
-  it('removes only networks with the id of a cluster network that no task uses', () => {
+  it('removes a network only when it has the id of a cluster network and no task uses it', () => {
     const existing = [
       { name: 'own', labels: {} },
       { name: 'used', labels: { [networkIdLabel]: 'a' } },
@@ -105,14 +105,14 @@ describe('network plan', () => {
   });
 });
 
-describe('networks', () => {
+describe('the engine’s networks for tasks', () => {
   const make = () => {
     const clock = new VirtualClock();
     const engine = new ControlledEngine({ clock, random: seededRandom(1) });
     return { clock, engine, networks: new TaskNetworks(engine, clock, silentLog) };
   };
 
-  it('are created once for many tasks, and removed some time after the last', async () => {
+  it('are created once for many tasks, and removed some time after the last task is gone', async () => {
     const { clock, engine, networks } = make();
     const tasks = ['t1', 't2', 't3'].map((id) => wireTask(id, '', { networks: on(front) }));
     const attached = await Promise.all(tasks.map((task) => networks.attach(task)));
@@ -134,7 +134,7 @@ describe('networks', () => {
     assert.deepEqual(await engine.listNetworks({}), []);
   });
 
-  it('with the same name in two clusters can exist together', async () => {
+  it('can coexist when two clusters use the same name', async () => {
     const { engine, networks } = make();
     await networks.attach(wireTask('t1', '', { networks: on(front) }));
     const other = new TaskNetworks(engine, new VirtualClock(), silentLog);
@@ -142,7 +142,7 @@ describe('networks', () => {
     assert.equal(attachment.kind === 'networks' && attachment.networks[0]!.name, 'app_front.net200000000');
   });
 
-  it('that another daemon removed are created again for a task that needs them', async () => {
+  it('are recreated for a task when another daemon has removed them', async () => {
     const node = await startNode({ pullMs: [1_000, 1_000] });
     node.managers.assign(wireTask('t1', 'web:1', { networks: on(front) }));
     await node.clock.run(500);
@@ -151,7 +151,7 @@ describe('networks', () => {
     assert.equal((await node.engine.listNetworks({})).length, 1);
   });
 
-  it('a start that fails because of a missing iptables chain is retried when the chain is restored', async () => {
+  it('a missing iptables chain is restored, and the container start that it broke is retried', async () => {
     const words = 'driver failed programming external connectivity: (iptables failed: iptables --wait …)';
     for (const [mendable, expected] of [
       [2, 'running'],
@@ -255,18 +255,18 @@ describe('a task that is stopped', () => {
     ['shut down', (driver: TaskController) => driver.update({ ...task, desired_state: 'SHUTDOWN' })],
     ['removed', (driver: TaskController) => driver.remove()],
   ] as const) {
-    it(`accepts its pending connections before: ${what}`, async () => {
+    it(`first accepts its pending connections when it is ${what}`, async () => {
       assert.deepEqual(await stopped('none', stop), ['took who waited', 'told to stop']);
     });
   }
 
-  it('is stopped at once when it is isolated, and when it is unhealthy', async () => {
+  it('is stopped immediately when it is isolated or unhealthy', async () => {
     assert.deepEqual(await stopped('none', (driver) => driver.isolate()), ['told to stop']);
     assert.deepEqual(await stopped('unhealthy', () => {}), ['told to stop']);
   });
 });
 
-describe('an overlay on an engine', () => {
+describe('an overlay network on an engine', () => {
   const overlay = {
     id: 'net1'.padEnd(25, '0'),
     name: 'front',
@@ -281,7 +281,7 @@ describe('an overlay on an engine', () => {
     peers: [],
   };
 
-  it('whose engine has a stale bridge: it is named, unless a network of the engine has it', async () => {
+  it('reports a conflicting bridge as stale unless the bridge belongs to one of the engine’s networks', async () => {
     for (const [why, bridge, expected] of [
       ['networks have same bridge name', 'shoal7', 'shoal7'],
       ['networks have overlapping IPv4', 'shoal3', 'shoal3'],
@@ -309,7 +309,7 @@ describe('an overlay on an engine', () => {
     }
   });
 
-  describe('that writes its rules with nftables', () => {
+  describe('an overlay on an engine that writes its rules with nftables', () => {
     const ingress = { ...overlay, name: 'ingress', isIngress: true };
     const modes = ['ipv4', 'ipv6'].map((family) => `com.docker.network.bridge.gateway_mode_${family}`);
 
@@ -325,7 +325,7 @@ describe('an overlay on an engine', () => {
       };
       const problems: string[] = [];
       const networks = new TaskNetworks(engine, clock, silentLog);
-      /** With this backend from now on. */
+      /** Simulates a restart of the engine with the given firewall backend. */
       const restart = (nftables: boolean) => {
         engine.describe = async () => ({ ...(await describe()), usesNftables: nftables });
       };
@@ -334,7 +334,7 @@ describe('an overlay on an engine', () => {
         engine,
         problems,
         restart,
-        /** The gateway modes in the last request for a network, after one for `network`. */
+        /** Ensures that `network` exists, and returns the gateway modes of the last creation request. */
         ensure: async (network = ingress) => {
           await clock.runFor(
             networks.ensureOverlay(network, (message) => problems.push(message)),
@@ -345,7 +345,7 @@ describe('an overlay on an engine', () => {
       };
     }
 
-    it('lets packets from outside pass to the ingress network, and only there', async () => {
+    it('accepts external packets only on the ingress network', async () => {
       const { ensure } = onEngine(true);
       assert.deepEqual(await ensure(), ['nat-unprotected', 'nat-unprotected']);
       assert.deepEqual(await ensure({ ...overlay, id: 'other'.padEnd(25, '0'), vxlanId: 8 }), [
@@ -355,7 +355,7 @@ describe('an overlay on an engine', () => {
       assert.deepEqual(await onEngine(false).ensure(), [undefined, undefined]);
     });
 
-    it('creates an older ingress network again once no container uses it', async () => {
+    it('recreates an ingress network that predates the switch to nftables, once no container uses that network', async () => {
       const { engine, problems, ensure, restart } = onEngine(false);
       await ensure();
       restart(true);
@@ -369,7 +369,7 @@ describe('an overlay on an engine', () => {
       assert.equal(problems.length, 1);
     });
 
-    it('keeps it when the engine returns to iptables', async () => {
+    it('keeps the ingress network when the engine returns to iptables', async () => {
       const { engine, ensure, restart } = onEngine(true);
       await ensure();
       restart(false);

@@ -108,7 +108,7 @@ describe('a DNS server', () => {
     );
   });
 
-  it('truncates answers that are too long for a datagram, and sends all of them over TCP or where the client allows it', async () => {
+  it('truncates answers that don’t fit a datagram, and sends them in full over TCP or when the client allows a larger size', async () => {
     await server.setState(state(many));
     const short = await udp(open, query('web'));
     assert.ok(short.flag_tc);
@@ -119,7 +119,7 @@ describe('a DNS server', () => {
     assert.equal((await tcp(open, query('web'))).answers?.length, many.length);
   });
 
-  it('begins answers with different records, so that clients spread over the tasks', async () => {
+  it('varies the first record of its answers, so that clients are spread across the tasks', async () => {
     await server.setState(state(many.slice(0, 3)));
     const questions = [{ type: 'A' as const, name: 'web' }];
     const answers = await Promise.all([1, 2, 3].map((id) => udp(open, packet.encode({ id, questions }))));
@@ -127,13 +127,13 @@ describe('a DNS server', () => {
     assert.deepEqual(firsts.sort(), many.slice(0, 3));
   });
 
-  it('reports when no upstream answers for a foreign name; on an internal network there is none', async () => {
+  it('fails a query for an external name when no upstream server answers, and never forwards from an internal network', async () => {
     assert.equal((await udp(open, query('example.com'))).rcode, 'SERVFAIL');
     assert.equal((await udp(inner, query('example.com'))).rcode, 'SERVFAIL');
     assert.equal((await udp(inner, query('web'))).rcode, 'SERVFAIL');
   });
 
-  it('forwards foreign names to the first upstream server that doesn’t refuse them, and none of the cluster’s', async function () {
+  it('forwards external names to the first upstream server that accepts the query, and never forwards cluster names', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const own = createSocket('udp4');
     const questions: (string | undefined)[] = [];
@@ -164,7 +164,7 @@ describe('a DNS server', () => {
     }
   });
 
-  it('survives messages that are no queries', async () => {
+  it('survives messages that are not queries', async () => {
     const socket = createSocket('udp4');
     for (const bytes of [Buffer.alloc(0), Buffer.from('x'), Buffer.alloc(600, 255)])
       socket.send(bytes, port, open);
@@ -172,7 +172,7 @@ describe('a DNS server', () => {
     socket.close();
   });
 
-  it('reports addresses that it can’t open, and follows changes of addresses', async () => {
+  it('reports addresses that it can’t listen on, and follows changes to the list of addresses', async () => {
     const elsewhere = desired([network(4097, { gateways: ['203.0.113.9/24'] })], []);
     const [problem] = await server.listen(elsewhere);
     assert.match(problem ?? '', /203\.0\.113\.9/);

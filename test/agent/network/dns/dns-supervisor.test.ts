@@ -33,7 +33,7 @@ function state(address: string) {
   );
 }
 
-/** The addresses of `web`; rejects without an answer. */
+/** Resolves the addresses of `web`. Rejects when no answer arrives. */
 async function webs(): Promise<unknown[]> {
   const socket = createSocket('udp4');
   try {
@@ -95,7 +95,7 @@ describe('a DNS process', function () {
     await waitFor('no process to be left', boundMs, () => !started.some(isAlive));
   });
 
-  it('continues without an agent; the next one reuses it and sends changes', async () => {
+  it('keeps running without an agent, and is reused and updated by the next agent', async () => {
     const first = agent();
     await first.setState(state('10.60.1.10'));
     assert.deepEqual(await first.listen(state('10.60.1.10')), []);
@@ -109,7 +109,7 @@ describe('a DNS process', function () {
     assert.equal(started.length, 1);
   });
 
-  it('receives changes, and answers from them when its agent is notified', async () => {
+  it('uses an update in its answers by the time the agent receives the confirmation', async () => {
     const one = agent();
     const base = state('10.60.1.10');
     await one.setState(base);
@@ -131,7 +131,7 @@ describe('a DNS process', function () {
     }
   });
 
-  it('of another version is replaced', async () => {
+  it('is replaced when it has another version', async () => {
     const first = agent('1');
     await first.setState(state('10.60.1.10'));
     await first.listen(state('10.60.1.10'));
@@ -146,7 +146,7 @@ describe('a DNS process', function () {
     assert.equal((await readdir(folder)).length, 1);
   });
 
-  it('that was killed is reported, and another one is started', async () => {
+  it('is reported and restarted when it was killed', async () => {
     const one = agent();
     await one.setState(state('10.60.1.10'));
     await one.listen(state('10.60.1.10'));
@@ -157,10 +157,10 @@ describe('a DNS process', function () {
     assert.equal(started.length, 2);
   });
 
-  it('that ends with unread messages is reported like any other', async () => {
+  it('is reported as lost when it exits with unread messages', async () => {
     const path = join(folder, 'names-1.sock');
     const accepted: Socket[] = [];
-    // It reads nothing, so with unread messages its end resets the connection instead of closing it.
+    // This server reads nothing, so closing it with unread messages resets the connection.
     const deaf = createServer({ pauseOnConnect: true }, (socket) => {
       accepted.push(socket);
       sendLine(socket, { kind: 'hello', version: '1', pid: 0 });
@@ -177,7 +177,7 @@ describe('a DNS process', function () {
     assert.deepEqual(await webs(), ['10.60.1.10']);
   });
 
-  it('that is ending while the agent connects is not awaited', async () => {
+  it('does not block the agent when the process exits while the agent is connecting', async () => {
     const path = join(folder, 'names-1.sock');
     const leaving = createServer((socket) => {
       socket.destroy();
@@ -190,7 +190,7 @@ describe('a DNS process', function () {
     assert.deepEqual(await webs(), ['10.60.1.10']);
   });
 
-  it('ends when there are no networks any more, and leaves no files', async () => {
+  it('exits when the last network is gone, and leaves no files', async () => {
     const one = agent();
     await one.setState(state('10.60.1.10'));
     await one.listen(state('10.60.1.10'));
@@ -201,7 +201,7 @@ describe('a DNS process', function () {
     assert.equal(lost, 0);
   });
 
-  it('reports addresses that it can’t listen on, and why a program can’t be started', async () => {
+  it('reports unusable listen addresses, and the reason when the program can’t be started', async () => {
     const elsewhere = desired([network(4097, { gateways: ['192.0.2.77/24'] })], []);
     const one = agent();
     await one.setState(elsewhere);
@@ -217,7 +217,7 @@ describe('a DNS process', function () {
     ['its socket’s file', (path: string) => rm(path)],
     ['the addresses that it answers on', async () => {}],
   ] as const) {
-    it(`ends by itself when no agent is connected and ${what} is gone`, async () => {
+    it(`exits by itself when no agent is connected and it loses ${what}`, async () => {
       const path = join(folder, 'names-1.sock');
       let ended = 0;
       let addresses = [gateway];

@@ -7,7 +7,7 @@ import { desired, endpoint, network, service } from '../desired-objects.ts';
 const front = 'net4097';
 const back = 'net4098';
 const probe = { networkId: front, address: '10.60.1.90' };
-/** A container on the network that is no task. */
+/** A standalone container on the network. */
 const stranger = { networkId: front, address: '10.60.1.200' };
 const outsider = { networkId: back, address: '10.60.2.90' };
 
@@ -57,7 +57,7 @@ function namesOf(from: DesiredDataPlane): DnsZone {
   return names;
 }
 
-/** An answer as text: the sorted addresses or targets, else its kind. */
+/** Formats an answer as its sorted addresses or targets, or as its kind when it has no records. */
 function line(answer: Answer): string {
   if (answer.kind !== 'records') return answer.kind;
   return answer.records
@@ -76,7 +76,7 @@ function ask(from: DesiredDataPlane, name: string, type: QuestionType = 'A', ask
   return line(namesOf(from).answer({ name, type }, asker));
 }
 
-describe('names of a network', () => {
+describe('the DNS names of a network', () => {
   const table: readonly [what: string, name: string, type: QuestionType, answer: string][] = [
     ['a service', 'app_web', 'A', '10.60.1.2'],
     ['in IPv6', 'app_web', 'AAAA', 'fd00:1::2'],
@@ -119,7 +119,7 @@ describe('names of a network', () => {
     it(`${what}: ${type} ${name}`, () => assert.equal(ask(state, name, type), answer));
   }
 
-  it('are those of the client’s own networks: of all networks of a task, of one for other containers', () => {
+  it('resolve on all of a task’s networks, but for other containers only on the network that the query came from', () => {
     assert.equal(ask(state, 'db.main', 'A', probe), '10.60.2.21');
     assert.equal(ask(state, 'db.main', 'A', stranger), 'foreign');
     assert.equal(ask(state, 'web', 'A', outsider), 'foreign');
@@ -127,7 +127,7 @@ describe('names of a network', () => {
     assert.equal(ask(state, '_http._tcp.web', 'SRV', outsider), 'foreign');
   });
 
-  it('are those of all networks of a task that is still starting, also when it asks on the ingress network', () => {
+  it('resolve on all networks of a starting task, even when the query arrives on the ingress network', () => {
     const names = namesOf(desired([network(4096, { isIngress: true }), ...state.networks], state.services));
     const starting = { networkId: 'net4096', address: '10.60.0.7' };
     const addresses = { net4096: [starting.address], [front]: ['10.60.1.7'], [back]: ['10.60.2.7'] };
@@ -138,7 +138,7 @@ describe('names of a network', () => {
     assert.deepEqual(both(), ['foreign', 'foreign']);
   });
 
-  it('lead a task with a health check to itself while no task of its service takes connections', () => {
+  it('a service’s name resolves to the querying task when that task has a health check and the service has no endpoints', () => {
     const own = (services: DesiredService[], checkedServiceId: string) => {
       const names = namesOf(desired(state.networks, services));
       names.setContainers('tasks', [
@@ -157,7 +157,7 @@ describe('names of a network', () => {
     ['is on an internal network only', [back], ['192.0.2.53'], []],
     ['is on an internal network and another one', [back, front], [], 'host'],
   ] as const) {
-    it(`that are foreign are looked up at ${JSON.stringify(expected)} when the client ${what}`, () => {
+    it(`are forwarded to ${JSON.stringify(expected)} when they are external and the client ${what}`, () => {
       const names = namesOf(desired([network(4097), network(4098, { isInternal: true })], []));
       const addresses = Object.fromEntries(networks.map((id) => [id, ['10.0.0.7']]));
       names.setContainers('others', [{ addresses, nameservers }]);
@@ -174,7 +174,7 @@ describe('names of a network', () => {
     assert.equal(ask(published, '21.2.60.10.in-addr.arpa', 'PTR', probe), 'foreign');
   });
 
-  it('include those of containers that are no tasks', () => {
+  it('include the names of standalone containers', () => {
     const containers = [{ names: ['plain', 'Nick'], addresses: ['10.60.1.201', 'fd00:1::201'] }];
     const before = { ...state, networks: [network(4097, { containers }), network(4098)] };
     assert.equal(ask(before, 'plain'), '10.60.1.201');
@@ -185,7 +185,7 @@ describe('names of a network', () => {
     assert.equal(line(names.answer({ name: 'plain', type: 'A' }, probe)), 'foreign');
   });
 
-  it('are after any changes the same as for a server that only got the last state', () => {
+  it('are the same after any sequence of updates as on a server that received only the final state', () => {
     const address = fc.integer({ min: 1, max: 4 });
     const someService = fc
       .record({
@@ -232,8 +232,8 @@ describe('names of a network', () => {
   });
 });
 
-describe('names on a network that stacks share', () => {
-  // `front` is shared, and answers before `back`, which only the stack blog has.
+describe('name resolution on a network that stacks share', () => {
+  // The shared network `front` is searched before the network `back`, which belongs only to the stack `blog`.
   const member = (name: string, number: number, on: string[], more: Partial<DesiredService> = {}) => {
     const [alias = '', stack = ''] = name.split('_').reverse();
     const at = (networkId: string, offset: number) =>
@@ -297,7 +297,7 @@ describe('names on a network that stacks share', () => {
     });
   }
 
-  it('knows the stack of a task that is not healthy yet, on whichever network it asks', () => {
+  it('knows the stack of a task that is not healthy yet, whichever network the task queries on', () => {
     const names = namesOf(shared);
     const addresses = { [front]: ['10.60.1.50'], [back]: ['10.60.2.50'] };
     names.setContainers('tasks', [{ addresses, nameservers: [], stack: 'blog' }]);

@@ -12,7 +12,7 @@ const host = parseResolvConf(
 );
 
 describe('the resolver settings of a container', () => {
-  it('come from the host’s file, where the last search list counts and options add up', () => {
+  it('come from the host’s resolv.conf, in which the last search list wins and options accumulate', () => {
     const options = ['edns0', 'ndots:2'];
     assert.deepEqual(host, { nameservers: ['192.0.2.1', '192.0.2.2'], search: ['a', 'b'], options });
   });
@@ -34,7 +34,7 @@ describe('the resolver settings of a container', () => {
       { nameservers: ['::1', '::2', '::3'], search: ['c'] },
     ],
   ] as const) {
-    it(`are replaced list by list when the engine has ${what}`, () => {
+    it(`override the host's lists individually when the engine has ${what}`, () => {
       assert.deepEqual(overridden(host, engineSettings(commandLine, config)), { ...host, ...expected });
     });
   }
@@ -44,7 +44,7 @@ describe('the resolver settings of a container', () => {
     assert.equal(engineConfigPath(['dockerd']), '/etc/docker/daemon.json');
   });
 
-  it('need a file from the agent only with the option ndots', () => {
+  it('require the agent to write a resolv.conf only when the ndots option is set', () => {
     assert.equal(ownResolvConf(host)?.text, 'nameserver 127.0.0.11\nsearch a b\noptions edns0 ndots:2\n');
     assert.equal(
       ownResolvConf({ ...host, search: ['.'] })?.text,

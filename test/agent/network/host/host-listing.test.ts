@@ -4,8 +4,8 @@ import { parseHost } from '../../../../agent/network/host/host-listing.ts';
 const listing = (...parts: string[][]) =>
   parseHost(parts.map((lines) => lines.join('\n')).join('\n== next ==\n'));
 
-describe('the listing of a host', () => {
-  it('has its addresses, gateways, resolvers and routes, and nothing of the data plane', () => {
+describe('the network listing of a host', () => {
+  it('includes the host’s addresses, gateways, resolvers and routes, and omits those that the data plane created', () => {
     const { networks, bridges } = listing(
       [
         '2: eth0    inet 10.0.0.11/16 brd 10.0.255.255 scope global eth0\\       valid_lft forever',

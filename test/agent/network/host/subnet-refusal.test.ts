@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { HostListing } from '../../../../agent/network/host/host-listing.ts';
-import { refusalOf } from '../../../../agent/network/host/subnet-refusal.ts';
+import { subnetRefusal } from '../../../../agent/network/host/subnet-refusal.ts';
 import { network } from '../desired-objects.ts';
 
 const networks: HostListing['networks'] = [
@@ -13,7 +13,7 @@ const networks: HostListing['networks'] = [
   { Kind: 'route', Address: '10.3.0.0/16', Device: 'tun0' },
 ];
 
-describe('the refusal of a subnet', () => {
+describe('the subnet check', () => {
   const cases: [string, string, 'always' | 'unless it is in use' | 'never', RegExp?][] = [
     [
       'contains the host’s address',
@@ -44,10 +44,10 @@ describe('the refusal of a subnet', () => {
     ['overlaps nothing', '10.57.0.0/24', 'never'],
   ];
   for (const [title, subnet, when, reason] of cases) {
-    it(`that ${title}: ${when}`, () => {
+    it(`refuses a subnet that ${title}: ${when}`, () => {
       const refusal = (vxlanId: number, bridge?: { isRefused: boolean }) => {
         const bridges = new Map(bridge ? [[`shoal${vxlanId}`, { ...bridge, hasAddress: true }]] : []);
-        return refusalOf(network(vxlanId, { subnets: [subnet] }), { networks, bridges }, ['10.4.0.9']);
+        return subnetRefusal(network(vxlanId, { subnets: [subnet] }), { networks, bridges }, ['10.4.0.9']);
       };
       const [unused, inUse] = [
         [refusal(5_700_001), refusal(5_700_001, { isRefused: true })],

@@ -5,8 +5,8 @@ import { isLoss, KernelMonitor, rulesChangedBy } from '../../../../agent/network
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
 
-describe('changes of other programs to the kernel’s network', () => {
-  it('are read from the output of nft and ip', () => {
+describe('other programs’ changes to the kernel’s network', () => {
+  it('are detected from the output of nft and ip', () => {
     assert.equal(rulesChangedBy('# new generation 12 by process 27090 (iptables-restor)'), 'iptables-restor');
     assert.equal(rulesChangedBy('delete rule inet shoal c handle 4'), undefined);
     const link = (flags: string, rest: string) => `3: vx4097: <${flags}> mtu 1450 qdisc noqueue ${rest}`;
@@ -27,7 +27,7 @@ describe('changes of other programs to the kernel’s network', () => {
     }
   });
 
-  /** A kernel whose tools' output the test defines. */
+  /** A kernel whose tool output is supplied by the test. */
   class TalkingKernel extends Kernel {
     readonly tell = new Map<string, (line: string) => void>();
     readonly end = new Map<string, (reason: string) => void>();
@@ -58,7 +58,7 @@ describe('changes of other programs to the kernel’s network', () => {
     return { clock, kernel, watch, looks, changed };
   }
 
-  it('are reported soon, and once for simultaneous ones', async () => {
+  it('are reported promptly, and simultaneous changes are reported once', async () => {
     const { clock, looks, changed, kernel } = watched();
     changed('iptables');
     changed('nft');
@@ -67,7 +67,7 @@ describe('changes of other programs to the kernel’s network', () => {
     assert.equal(looks.length, 1);
   });
 
-  it('are distinguished from the agent’s own', async () => {
+  it('are distinguished from the agent’s own changes', async () => {
     const { clock, looks, changed, kernel } = watched();
     kernel.made.set('nft', 2).set('iptables-restore', 1);
     changed('nft');
@@ -82,7 +82,7 @@ describe('changes of other programs to the kernel’s network', () => {
     assert.equal(looks.length, 1, 'one was not');
   });
 
-  it('are reported less and less often while they continue, and soon again after a pause', async () => {
+  it('are reported less and less often while they keep happening, and promptly again after a quiet period', async () => {
     const { clock, looks, changed } = watched();
     for (let second = 0; second < 300; second += 1) {
       changed('iptables');
@@ -96,7 +96,7 @@ describe('changes of other programs to the kernel’s network', () => {
     assert.equal(looks.length, before + 1);
   });
 
-  it('may have happened while the monitor was interrupted', async () => {
+  it('are assumed to have happened while the monitor was interrupted', async () => {
     const { clock, looks, kernel, watch } = watched();
     kernel.end.get('nft')!('nft: killed');
     await clock.run(10_000);
@@ -109,7 +109,7 @@ describe('changes of other programs to the kernel’s network', () => {
 });
 
 describe('iptables chains that the engine is missing', () => {
-  it('are those of the engine in its error message', () => {
+  it('are parsed from the engine’s error message', () => {
     const failed = (words: string) => `driver failed: (iptables failed: ${words} (exit status 2))`;
     for (const [words, expected] of [
       [

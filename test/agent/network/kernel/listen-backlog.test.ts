@@ -32,7 +32,7 @@ describe('pending connections', () => {
     assert.equal(pendingConnections([head, '']), 0);
   });
 
-  describe('of a process', function () {
+  describe('pending connections of a process', function () {
     this.timeout(60_000);
     const kernel = new Kernel();
     const started: ChildProcess[] = [];
@@ -47,7 +47,7 @@ describe('pending connections', () => {
       return child;
     }
 
-    /** A server that no longer accepts connections, with one that is pending. */
+    /** Starts a server that has stopped accepting connections and has one connection pending. */
     async function blocked(): Promise<ChildProcess> {
       const script = `ip link set lo up && exec "${process.execPath}" -e "$0"`;
       const child = start('unshare', '--net', 'sh', '-c', script, server);
@@ -70,12 +70,12 @@ describe('pending connections', () => {
       }
     });
 
-    it('are awaited until the program accepts them', async () => {
+    it('the agent waits until the program has accepted its pending connections', async () => {
       const child = await blocked();
       let looks = 0;
       const clock: Clock = {
         ...realClock,
-        // However long a check takes.
+        // Time stands still, so that a slow check can't cause a timeout.
         monotonicMs: () => 0,
         after: (waitMs, action) => {
           looks += 1;
@@ -89,7 +89,7 @@ describe('pending connections', () => {
       assert.match(String((await taken)[0]), /taken/);
     });
 
-    it('are not rejected when they arrive later: the client’s retry reaches another task', async () => {
+    it('late connections are dropped instead of rejected, so that the client’s retry reaches another task', async () => {
       const closing = `${server}; process.on('SIGTERM', () => process.exit())`;
       const stays = start('unshare', '--net', 'sh', '-c', 'echo ready; exec sleep 1000');
       await once(stays.stdout!, 'data');
@@ -110,7 +110,7 @@ describe('pending connections', () => {
       await once(door, 'exit');
       const ask = client.replace('127.0.0.1', '192.0.2.2');
       const asker = start('nsenter', `--net=/proc/${elsewhere.pid}/ns/net`, process.execPath, '-e', ask);
-      // Its first packet was sent, and not rejected.
+      // The client's first packet was sent and not rejected.
       await waitFor('an attempt', 20_000, async () =>
         / 02 /.test((await kernel.processFiles(elsewhere.pid!, ['tcp']))?.get('tcp') ?? ''),
       );
@@ -120,7 +120,7 @@ describe('pending connections', () => {
       assert.match(String((await once(asker.stdout!, 'data'))[0]), /connected/);
     });
 
-    it('are awaited until a timeout, and not at all when there is no such process', async () => {
+    it('the agent waits only until a timeout, and does not wait when the process is gone', async () => {
       const child = await blocked();
       let nowMs = 0;
       const clock: Clock = {

@@ -41,7 +41,7 @@ describe('an interactive nft session', function () {
     assert.match(await standing(), /chain c \{\s+accept/);
   });
 
-  it('names the command of a long transaction that failed', async () => {
+  it('names the failed command in a long transaction', async () => {
     const valid = Array.from({ length: 100 }, (_, index) => `add chain inet a valid${index}`);
     for (const failing of ['add rule inet a nowhere accept', 'add chain inet a accept']) {
       await assert.rejects(new Kernel({ prefix }).nft([...valid, failing, ...valid]), {
@@ -58,7 +58,7 @@ describe('an interactive nft session', function () {
     assert.match(await standing(), /chain d \{\s+drop/);
   });
 
-  it('handles many commands in sequence, and rejects those that are too long', async () => {
+  it('handles many commands in sequence, and rejects commands that are too long', async () => {
     assert.equal(await session.run(['add set inet a many { type ipv4_addr; }']), '');
     const address = (index: number) => `10.0.${Math.floor(index / 250)}.${index % 250}`;
     const elements = Array.from(
@@ -74,7 +74,7 @@ describe('an interactive nft session', function () {
     assert.equal((await standing()).match(/10\.1\.\d+\.\d+/g)?.length, 2_500);
   });
 
-  it('is restarted when it has ended, and counts as a change each time', async () => {
+  it('is restarted after it exits, and counts each request as a change', async () => {
     const kernel = new Kernel({ prefix });
     await kernel.nft(['add table inet b']);
     const { code } = await shells.run(['pkill', '-9', '-P', String(process.pid), '-x', 'nft'], '');

@@ -23,7 +23,7 @@ describe('a pool of shells', function () {
     );
   });
 
-  it('continues with the next program when one does not read its input', async () => {
+  it('continues with the next program when a program does not read its input', async () => {
     const much = 'exit 3\n'.repeat(100_000);
     for (const input of [much, 'exit 4\n', '']) {
       assert.deepEqual(await shells.run(['true'], input), { code: 0, output: '', errors: '' });
@@ -38,7 +38,7 @@ describe('a pool of shells', function () {
     assert.match(errors, /not found/);
   });
 
-  it('runs several programs at once, and starts a new shell when one has ended', async () => {
+  it('runs several programs at once, and replaces a shell that has exited', async () => {
     const both = ['one', 'two'].map((word) => shells.run(['cat'], word));
     assert.deepEqual(
       (await Promise.all(both)).map(({ output }) => output),
@@ -48,7 +48,7 @@ describe('a pool of shells', function () {
     assert.equal((await shells.run(['echo', 'again'], '')).output, 'again\n');
   });
 
-  it('neither keeps this process running nor outlives it', async () => {
+  it('does not keep the parent process running, and exits with the parent', async () => {
     const path = new URL('../../../../agent/network/kernel/shell-pool.js', import.meta.url).href;
     const program = `const { ShellPool } = await import('${path}');
       console.log((await new ShellPool().run(['sh', '-c', 'echo $PPID'], '')).output);`;

@@ -4,7 +4,7 @@ import { executePlan } from '../../../../agent/network/plan-executor.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
 describe('a plan for the ports of a bridge', () => {
-  it('succeeds when a container has ended meanwhile, and fails for other missing interfaces', async function () {
+  it('succeeds when an interface is gone because its container has exited, and fails for other missing interfaces', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const host = await NetworkNamespace.start();
     const kernel = new Kernel({ prefix: host.enter });

@@ -18,7 +18,7 @@ describe('UDP flows', () => {
   });
 
   const conntrack = (words: string) => kernel.run('sh', ['-c', `conntrack ${words} 2>/dev/null || true`]);
-  it('to an address that gets no new connections are deleted, and others are not, over IPv4 and IPv6, in any spelling of the address', async () => {
+  it('are deleted only for drained addresses, whether IPv4 or IPv6 and however the address is written', async () => {
     const flow = (from: string, to: string, task: string) =>
       conntrack(
         `-I -p udp -s ${from} -d ${to} --sport 2001 --dport 53 -r ${task} -q ${from} --reply-port-src 53 --reply-port-dst 2001 --timeout 100`,
@@ -34,7 +34,7 @@ describe('UDP flows', () => {
     );
   });
 
-  it('to a port of the host are deleted when it is published, but not those to tasks, other hosts or other ports', async () => {
+  it('are deleted for a newly published host port, while flows to tasks, other hosts and other ports are kept', async () => {
     await kernel.ip(['address add 192.0.2.1/24 dev lo', 'address add fd00::1/64 dev lo']);
     const flows = [
       ['192.0.2.10', '192.0.2.1', 514, '192.0.2.1'],

@@ -1,12 +1,12 @@
-/** Connections from the host itself to a published port, while the node of one task is lost. */
+/** Tests connections from the host itself to a published port while one task's node is lost. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { kernelRulesOf } from '../../../../agent/network/capability-probe.ts';
+import { probeKernelRules } from '../../../../agent/network/capability-probe.ts';
 import { bridgeName } from '../../../../agent/network/desired-state.ts';
 import { Kernel } from '../../../../agent/network/kernel/kernel.ts';
 import { rulesetCommands } from '../../../../agent/network/nftables/nft-syntax.ts';
-import { rulesetOf } from '../../../../agent/network/nftables/ruleset.ts';
+import { buildRuleset } from '../../../../agent/network/nftables/ruleset.ts';
 import { desired, endpoint, here, network, service } from '../desired-objects.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
@@ -41,8 +41,8 @@ describe('a client on the host', function () {
       'address add fd00:60:1::12/64 dev eth0 nodad',
       'link set eth0 up',
     ]);
-    const options = { ...(await kernelRulesOf(kernel)), nodeId: here };
-    await kernel.nft(rulesetCommands(new Map(), rulesetOf(desired([ingress], [web]), options)));
+    const options = { ...(await probeKernelRules(kernel)), nodeId: here };
+    await kernel.nft(rulesetCommands(new Map(), buildRuleset(desired([ingress], [web]), options)));
     const serve = `require('node:http').createServer((_, out) => out.end('ok')).listen(80, () => console.log('up'))`;
     const server = spawn('nsenter', [task.enter[1]!, process.execPath, '-e', serve]);
     stopServer = () => server.kill();
@@ -55,8 +55,8 @@ describe('a client on the host', function () {
   });
 
   for (const address of ['10.60.1.254', '[fd00:60:1::254]']) {
-    it(`reaches another task through ${address} when the first one’s address can’t be resolved`, async () => {
-      // Connections go to each task in turn, and the lost one is first.
+    it(`reaches another task through ${address} when the first task’s address can’t be resolved`, async () => {
+      // Connections go to the tasks in turn, starting with the lost task.
       const request = `curl -gsS --noproxy '*' -m 40 'http://${address}:8080/'`;
       assert.equal(await kernel.run('sh', ['-c', request]), 'ok');
     });

@@ -24,7 +24,7 @@ describe('our chains in a kernel’s iptables', () => {
 
   afterEach(() => host.end());
 
-  /** Applies the commands for `state` once, which must be enough. Resolves with the table's lines. */
+  /** Applies the commands for `state` in a single pass, which must reach that state. Resolves with the table's lines. */
   async function reconciled(state: DesiredDataPlane, tool: 'iptables' | 'ip6tables' = 'iptables') {
     const list = () => kernel.run(tool, ['-S']);
     const family = tool === 'iptables' ? 'ipv4' : 'ipv6';
@@ -46,7 +46,7 @@ describe('our chains in a kernel’s iptables', () => {
     ['DOCKER-USER', 'SHOAL-FORWARD', 'ufw-before-forward'],
     ['SHOAL-FORWARD', 'ufw-before-forward'],
   ]) {
-    it(`come after the administrator’s and before the engine’s: ${expected.join(', ')}`, async () => {
+    it(`come after the administrator’s rules and before the engine’s rules: ${expected.join(', ')}`, async () => {
       await withForward(...expected.filter((chain) => chain !== 'SHOAL-FORWARD'));
       assert.deepEqual(targets(await reconciled(plain), 'FORWARD'), expected);
       await run('iptables -D FORWARD -j SHOAL-FORWARD', 'iptables -A FORWARD -j SHOAL-FORWARD');
@@ -55,7 +55,7 @@ describe('our chains in a kernel’s iptables', () => {
     });
   }
 
-  it('pass packets to DOCKER-USER first when the engine has put its isolation before that chain', async () => {
+  it('pass packets to DOCKER-USER first when the engine has put its isolation rules before DOCKER-USER', async () => {
     await withForward('DOCKER-ISOLATION-STAGE-1', 'DOCKER-USER');
     const lines = await reconciled(plain);
     assert.deepEqual(targets(lines, 'FORWARD'), ['SHOAL-FORWARD', 'DOCKER-ISOLATION-STAGE-1', 'DOCKER-USER']);

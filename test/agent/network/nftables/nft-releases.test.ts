@@ -1,20 +1,20 @@
-/** The complete ruleset with the nft of each Debian release. deploy/setup.sh unpacks those that are not installed. */
+/** Tests the complete ruleset with the nft of each Debian release. deploy/setup.sh unpacks the releases that are not installed. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { machine, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { kernelRulesOf } from '../../../../agent/network/capability-probe.ts';
+import { probeKernelRules } from '../../../../agent/network/capability-probe.ts';
 import type { DesiredDataPlane } from '../../../../agent/network/desired-state.ts';
 import { Kernel } from '../../../../agent/network/kernel/kernel.ts';
 import { readKernelCounters } from '../../../../agent/network/nftables/kernel-counters.ts';
 import { parseRuleset, rulesetCommands } from '../../../../agent/network/nftables/nft-syntax.ts';
 import { listRuleset } from '../../../../agent/network/nftables/rule-sync.ts';
-import { type RulesetOptions, rulesetOf } from '../../../../agent/network/nftables/ruleset.ts';
+import { buildRuleset, type RulesetOptions } from '../../../../agent/network/nftables/ruleset.ts';
 import { repositoryRoot } from '../../../lab/lab.ts';
 import { here, network, sample } from '../desired-objects.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
-/** Every kind of rule: both families, weights, bound ports, encrypted and internal networks. */
+/** A state that needs every kind of rule: both families, weights, bound ports, and encrypted and internal networks. */
 const complete: DesiredDataPlane = {
   ...sample,
   networks: [...sample.networks, network(4099, { isEncrypted: true, isInternal: true })],
@@ -58,7 +58,7 @@ for (const [release, suite] of [
       if (root) writeFileSync(join(folder, 'nft'), launcher(root), { mode: 0o755 });
       host = await NetworkNamespace.start();
       kernel = new Kernel({ prefix: [...host.enter, 'env', `PATH=${folder}:${process.env.PATH}`] });
-      options = { ...(await kernelRulesOf(kernel)), nodeId: here };
+      options = { ...(await probeKernelRules(kernel)), nodeId: here };
     });
 
     after(async () => {
@@ -67,10 +67,10 @@ for (const [release, suite] of [
     });
 
     async function difference(state: DesiredDataPlane, of = options): Promise<string[]> {
-      return rulesetCommands(parseRuleset(await kernel.run('nft', listRuleset)), rulesetOf(state, of));
+      return rulesetCommands(parseRuleset(await kernel.run('nft', listRuleset)), buildRuleset(state, of));
     }
 
-    it('loads the complete ruleset, and lists it without a difference', async () => {
+    it('loads the complete ruleset, and lists it back unchanged', async () => {
       assert.ok(options.tcpTimeouts, 'timeouts are supported');
       for (const state of [complete, sample, complete]) {
         for (const of of [options, { ...options, lacksBridgeFilter: true }]) {
@@ -92,7 +92,7 @@ for (const [release, suite] of [
       assert.equal((await readKernelCounters(kernel)).drops.refused, 7);
     });
 
-    it('replaces a table of 0.2.0, which has an object that is named like a keyword', async () => {
+    it('replaces a table from Shoal 0.2.0 in which an object’s name is an nft keyword', async () => {
       const timeout = {
         family: 'inet',
         table: 'shoal',

@@ -4,7 +4,7 @@ import type { DesiredDataPlane, DesiredService } from '../../../../agent/network
 import { Kernel } from '../../../../agent/network/kernel/kernel.ts';
 import { rulesetCommands } from '../../../../agent/network/nftables/nft-syntax.ts';
 import { RuleSync } from '../../../../agent/network/nftables/rule-sync.ts';
-import { rulesetOf } from '../../../../agent/network/nftables/ruleset.ts';
+import { buildRuleset } from '../../../../agent/network/nftables/ruleset.ts';
 import { drainedAddresses, ruleChanges } from '../../../../agent/network/reconcile-plan.ts';
 import { realClock } from '../../../../cli/runtime.ts';
 import { desired, endpoint, here, network, service } from '../desired-objects.ts';
@@ -44,7 +44,7 @@ function made({
   });
 }
 
-/** The lines and their elements in a fixed order, to compare them. */
+/** Sorts the lines and their elements, so that they can be compared. */
 function shuffled(commands: readonly string[]): string[] {
   return commands
     .map((command) =>
@@ -53,7 +53,7 @@ function shuffled(commands: readonly string[]): string[] {
     .sort();
 }
 
-/** Addresses that get new connections, sorted. */
+/** Returns the sorted addresses that receive new connections. */
 function servingIn({ services }: DesiredDataPlane): string[] {
   return services
     .flatMap(({ endpoints }) => endpoints)
@@ -62,12 +62,12 @@ function servingIn({ services }: DesiredDataPlane): string[] {
 }
 
 describe('changes of rules', () => {
-  it('are the same when only changed services are compared', () => {
+  it('are the same whether all services or only changed services are compared', () => {
     const state = fc.uniqueArray(someService, { selector: ({ id }) => id, maxLength: 4 });
     fc.assert(
       fc.property(state, state, (before, after) => {
         const first = desired(networks, before.map(made));
-        // Unchanged items are the same objects, as in updates of the managers.
+        // Unchanged items keep their identity, as they do in updates from the managers.
         const services = after.map((one) => {
           const same = before.findIndex((other) => JSON.stringify(other) === JSON.stringify(one));
           return same < 0 ? made(one) : first.services[same]!;
@@ -80,20 +80,20 @@ describe('changes of rules', () => {
         );
         assert.deepEqual(
           shuffled(ruleChanges(first, second, options)),
-          shuffled(rulesetCommands(rulesetOf(first, options), rulesetOf(second, options))),
+          shuffled(rulesetCommands(buildRuleset(first, options), buildRuleset(second, options))),
         );
       }),
     );
   });
 
-  it('are complete when networks change', () => {
+  it('cover the whole ruleset when networks change', () => {
     const first = desired(networks, [
       made({ id: 1, endpoints: [1], draining: 0, isPublished: true, isFar: false }),
     ]);
     const second = { ...first, networks: networks.slice(0, 1) };
     assert.deepEqual(
       ruleChanges(first, second, options),
-      rulesetCommands(rulesetOf(first, options), rulesetOf(second, options)),
+      rulesetCommands(buildRuleset(first, options), buildRuleset(second, options)),
     );
   });
 });
@@ -130,7 +130,7 @@ describe('the DNS port', () => {
   }
 });
 
-/** Returns the ruleset when the test allows it; each change succeeds. */
+/** A kernel that returns the ruleset only when the test allows it. Every change succeeds. */
 class SlowKernel extends Kernel {
   readonly asked: (() => void)[] = [];
   carriedOut = 0;
@@ -144,14 +144,14 @@ class SlowKernel extends Kernel {
   }
 }
 
-describe('reading the rules', () => {
+describe('reading the rules from the kernel', () => {
   const turns = async () => {
     for (let turn = 0; turn < 20; turn += 1) await null;
   };
   const state = (slot: number) =>
     desired(networks, [made({ id: 1, endpoints: [slot], draining: 9, isPublished: false, isFar: false })]);
 
-  it('delays no change, also when it has to be repeated because of one', async () => {
+  it('does not delay changes, even when a change forces the read to be repeated', async () => {
     const kernel = new SlowKernel();
     const rules = new RuleSync(kernel, realClock, () => options);
     const begun = rules.sync(() => state(0), false);
@@ -174,7 +174,7 @@ describe('reading the rules', () => {
     await rules.stop();
   });
 
-  it('ends even if changes never pause', async () => {
+  it('finishes even when the rules change continuously', async () => {
     const kernel = new SlowKernel();
     const rules = new RuleSync(kernel, realClock, () => options);
     let isOver = false;

@@ -5,9 +5,9 @@ import {
   type KeySlot,
   type PublicKey,
   type PublicKeys,
+  planTunnels,
   tunnelAddress,
   tunnelName,
-  tunnelsOf,
 } from '../../../../agent/network/overlay/wireguard.ts';
 import { WireguardKeyring } from '../../../../agent/network/overlay/wireguard-keys.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
@@ -19,7 +19,7 @@ const hourMs = 3_600_000;
 const peerKeys = [7, 8].map((byte) => Buffer.alloc(32, byte).toString('base64'));
 
 /**
- * The output of `wg show all dump` for interfaces with both peers, of which those in `greeted` had a
+ * A kernel that fakes the output of `wg show all dump`. Each interface has both peers, and `greeted` lists the peers that had a
  * handshake.
  */
 class Wires extends Kernel {
@@ -53,7 +53,7 @@ class Wires extends Kernel {
   override async ip(): Promise<void> {}
 }
 
-/** A kernel with these WireGuard interfaces. */
+/** A kernel that creates bridges in place of WireGuard interfaces. */
 class Unencrypted extends Kernel {
   override async run(...[tool, parameters, input]: Parameters<Kernel['run']>): Promise<string> {
     return tool === 'sh' || tool === 'wg' ? '' : super.run(tool, parameters, input);
@@ -80,7 +80,7 @@ describe('keys of encrypted networks', () => {
       onChange,
     });
     const make = async () => {
-      for (const tunnel of tunnelsOf(encrypted, keyring.keys()).values())
+      for (const tunnel of planTunnels(encrypted, keyring.keys()).values())
         await keyring.apply({ kind: 'tunnel', tunnel, isNew: true, replaces: false });
     };
     await keyring.start();
@@ -92,7 +92,7 @@ describe('keys of encrypted networks', () => {
 
   const places = (keys: PublicKeys) => keys.map(({ slot }) => slot);
 
-  it('are announced when their interface exists, and used when all others had a handshake', async () => {
+  it('are announced once their interface exists, and used once all peers have completed a handshake', async () => {
     const { kernel, keyring, pass, state } = await started();
     const before = state();
     assert.deepEqual([places(before.from), places(before.to)], [[0], [0]]);
@@ -123,7 +123,7 @@ describe('keys of encrypted networks', () => {
     keyring.stop();
   });
 
-  it('wait ten minutes for a lost node', async () => {
+  it('are switched only after ten minutes when a lost node never completes its handshake', async () => {
     const { keyring, pass, state } = await started();
     await pass(hourMs + 9 * 60_000);
     assert.deepEqual(places(state().from), [0, 1]);
@@ -132,7 +132,7 @@ describe('keys of encrypted networks', () => {
     keyring.stop();
   });
 
-  it('are not used because a check failed', async () => {
+  it('are not switched when the check for handshakes fails', async () => {
     const { kernel, keyring, pass, state } = await started();
     await pass(hourMs + 60_000);
     kernel.isFailing = true;
@@ -145,7 +145,7 @@ describe('keys of encrypted networks', () => {
     keyring.stop();
   });
 
-  it('are restored during a rotation: the one that the others have is used until they have the new one', async () => {
+  it('survive a restart during a rotation, and the key that the peers know stays in use until the peers have the other key', async () => {
     for (const known of [0, 1] as const) {
       const { kernel, keyring, pass } = await started();
       await pass(hourMs + 60_000);
@@ -161,7 +161,7 @@ describe('keys of encrypted networks', () => {
     }
   });
 
-  it('use the route of their own interface, whichever was created first', async function () {
+  it('are each routed through their own interface, whichever interface was created first', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const host = await NetworkNamespace.start();
     const kernel = new Unencrypted({ prefix: host.enter });
@@ -178,9 +178,9 @@ describe('keys of encrypted networks', () => {
     const peer = tunnelAddress(peerKeys[0]!);
     const existing = new Set<string>();
     for (const order of [[0, 1] as const, [1, 0] as const, [0, 1] as const]) {
-      // Both have the same key and address: only the interface differs.
+      // Both slots have the same key and address, so only the interface differs.
       const own = order.map((slot) => ({ slot, key }));
-      for (const tunnel of tunnelsOf(encrypted, own).values()) {
+      for (const tunnel of planTunnels(encrypted, own).values()) {
         const isNew = !existing.has(tunnel.name);
         existing.add(tunnel.name);
         await keyring.apply({ kind: 'tunnel', tunnel, isNew, replaces: false });

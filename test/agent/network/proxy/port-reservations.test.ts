@@ -19,7 +19,7 @@ describe('reserved ports', () => {
     return { server, port: (server.address() as AddressInfo).port };
   }
 
-  it('are rejected while another program has them, with the reason, and reserved when that has ended', async () => {
+  it('can’t be reserved while another program uses them, with a reason, and are reserved once that program has exited', async () => {
     const { server, port } = await someonesPort();
     const refused = await ports.reserve([published(port), published(port, 'udp')]);
     assert.deepEqual([...refused.keys()], [`tcp/${port}`]);
@@ -32,7 +32,7 @@ describe('reserved ports', () => {
     assert.equal((await ports.reserve([published(port)])).size, 0);
   });
 
-  it('can’t be used by others, close connections, and are released when no longer wanted', async () => {
+  it('are unavailable to other programs, close incoming connections, and are released when no longer needed', async () => {
     const { server, port } = await someonesPort();
     server.close();
     await once(server, 'close');
@@ -55,7 +55,7 @@ describe('reserved ports', () => {
   ] as const) {
     const ipv6Only = family === 'IPv6';
 
-    it(`are reserved over ${family}, TCP and UDP, against other programs, and not taken from those that have them`, async () => {
+    it(`are reserved for TCP and UDP over ${family}, but never taken from a program that uses them`, async () => {
       const free = createServer().listen(0, address);
       await once(free, 'listening');
       const { port } = free.address() as AddressInfo;

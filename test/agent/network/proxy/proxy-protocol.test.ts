@@ -55,14 +55,14 @@ describe('a header of the PROXY protocol', () => {
     });
   }
 
-  it('is read as what was written, whatever the addresses and ports', () => {
+  it('is read back unchanged for any addresses and ports', () => {
     const port = fc.integer({ min: 0, max: 65_535 });
     const group = (address: string) =>
       address.split('.').map((one) => Number(one).toString(16).padStart(2, '0'));
     const ipv4 = fc.ipV4().map((address) => ({ address, digits: group(address).join('') }));
     const ipv6 = fc
       .array(fc.integer({ min: 0, max: 0xffff }), { minLength: 8, maxLength: 8 })
-      // In the range for documentation, which contains no mapped IPv4 address.
+      // Addresses are in the documentation range, which contains no mapped IPv4 address.
       .map((groups) => [0x2001, 0xdb8, ...groups.slice(2)])
       .map((groups) => ({
         address: groups
@@ -98,7 +98,7 @@ describe('a header of the PROXY protocol', () => {
     '1:2:3:4:5:6:7:8:9',
     'g::1',
   ]) {
-    it(`rejects ${JSON.stringify(address)}, which is no address`, () => {
+    it(`rejects the invalid address ${JSON.stringify(address)}`, () => {
       const other = { address: '::1', port: 1 };
       assert.throws(() => proxyProtocolHeader({ address, port: 1 }, other), RangeError);
       assert.throws(() => proxyProtocolHeader(other, { address, port: 1 }), RangeError);
@@ -106,7 +106,7 @@ describe('a header of the PROXY protocol', () => {
   }
 
   for (const port of [-1, 65_536, 1.5, Number.NaN]) {
-    it(`rejects ${port}, which is no port`, () => {
+    it(`rejects the invalid port ${port}`, () => {
       const other = { address: '::1', port: 1 };
       assert.throws(() => proxyProtocolHeader({ address: '::1', port }, other), RangeError);
     });

@@ -51,18 +51,18 @@ describe('a proxy of published ports', function () {
     return { taskId, address: '127.0.0.1', port: (server.address() as AddressInfo).port };
   }
 
-  /** Sends its name and closes the connection. */
+  /** A task that sends its name and closes the connection. */
   const named = (name: string) => task(name, (socket) => socket.end(name));
   const become = (...targets: ProxyTarget[]) =>
     proxy.become(
       new Map([[`tcp/${port}`, { protocol: 'tcp', publishedPort: port, targets, sendsProxyHeader: false }]]),
     );
-  /** As `become`, with a header before the client's data. */
+  /** Like `become`, but the proxy sends a PROXY header before the client's data. */
   const tell = (...targets: ProxyTarget[]) =>
     proxy.become(
       new Map([[`tcp/${port}`, { protocol: 'tcp', publishedPort: port, targets, sendsProxyHeader: true }]]),
     );
-  /** Responds with all received data in hexadecimal digits. */
+  /** A task that responds with all received data in hexadecimal. */
   const shown = (name: string) =>
     task(name, (socket) => {
       const chunks: Buffer[] = [];
@@ -89,7 +89,7 @@ describe('a proxy of published ports', function () {
     }
   });
 
-  it('forwards all data in both directions, also after one side has ended', async () => {
+  it('forwards all data in both directions, even after one side has half-closed', async () => {
     const echo = await task('echo', (socket) => {
       const chunks: Buffer[] = [];
       socket.on('data', (chunk) => chunks.push(chunk));
@@ -104,7 +104,7 @@ describe('a proxy of published ports', function () {
     assert.ok(Buffer.concat(chunks).equals(sent));
   });
 
-  it('sends no new connections to a removed target; existing ones continue', async () => {
+  it('sends no new connections to a removed target, and keeps the existing connections', async () => {
     const old = await task('old', (socket) => socket.pipe(socket));
     await become(old);
     const standing = client();
@@ -116,7 +116,7 @@ describe('a proxy of published ports', function () {
     assert.equal(await text(standing), 'after');
   });
 
-  it('tries the next target when one does not accept, and rejects the connection when none does', async () => {
+  it('tries the next target when a target does not accept, and rejects the connection when no target does', async () => {
     const gone = await named('gone');
     servers.pop()!.close();
     await become(gone, await named('a'));
@@ -128,7 +128,7 @@ describe('a proxy of published ports', function () {
     assert.equal(proxy.figures.refused, 2);
   });
 
-  it('retries a target that was too busy to answer when there is no other', async () => {
+  it('retries a target that was too busy to answer when there is no other target', async () => {
     const serve = `const server = require('node:net').createServer((socket) => socket.end('late'));
       server.listen({ port: 0, host: '127.0.0.1', backlog: 1 }, () => console.log(server.address().port));`;
     const busy = spawn(process.execPath, ['-e', serve], { stdio: ['ignore', 'pipe', 'inherit'] });
@@ -136,7 +136,7 @@ describe('a proxy of published ports', function () {
     try {
       const at = Number(String(await once(busy.stdout, 'data')));
       busy.kill('SIGSTOP');
-      // More than its backlog.
+      // Open more connections than the server's backlog holds.
       for (let count = 0; count < 4; count += 1) {
         waiting.push(connect({ port: at, host: '127.0.0.1' }).on('error', () => {}));
       }
@@ -162,7 +162,7 @@ describe('a proxy of published ports', function () {
     }
   });
 
-  it('sends a target the client’s and the destination address before the client’s data', async () => {
+  it('sends the client’s address and the destination address to the target before the client’s data', async () => {
     await tell(await shown('a'));
     const socket = connect({ host, port, localAddress: '127.0.0.98', allowHalfOpen: true });
     socket.end('hello');
@@ -175,7 +175,7 @@ describe('a proxy of published ports', function () {
     );
   });
 
-  it('sends them to the next target, too, when the first does not accept', async () => {
+  it('sends the addresses to the next target when the first target does not accept', async () => {
     const gone = await named('gone');
     servers.pop()!.close();
     await tell({ ...gone, taskId: 'a' }, await shown('b'));
@@ -188,7 +188,7 @@ describe('a proxy of published ports', function () {
     }
   });
 
-  it('accepts IPv6 and IPv4 where it listens for both, and reports either address unchanged', async function () {
+  it('accepts IPv6 and IPv4 clients on a dual-stack listener, and reports their addresses unchanged', async function () {
     proxy.stop();
     proxy = new TcpProxy(realClock, bothFamilies);
     await tell(await shown('a'));
@@ -205,7 +205,7 @@ describe('a proxy of published ports', function () {
     assert.equal(proxy.listening.get(`tcp/${port}`)?.host, '::');
   });
 
-  it('forwards a failure of one side to the other', async () => {
+  it('propagates a connection failure from one side to the other', async () => {
     let server: Socket | undefined;
     await become(
       await task('a', (socket) => {
@@ -225,7 +225,7 @@ describe('a proxy of published ports', function () {
     await waitFor('the server to hear of it', boundMs, () => server!.destroyed);
   });
 
-  it('reports a port that another program has, uses it when it is free, and releases it', async () => {
+  it('reports a port that another program uses, opens the port once it is free, and releases the port afterwards', async () => {
     const other = createServer().listen(port, host);
     await once(other, 'listening');
     const target = await named('a');
@@ -256,7 +256,7 @@ describe('published ports on nodes without a routing mesh', () => {
   const web = (fields: Parameters<typeof service>[1]) =>
     desired([], [service('web', { ports: [tcp], ...fields })]);
 
-  it('lead to tasks here over the loopback, to others by their node, and not to draining or unreachable ones', () => {
+  it('forward to local tasks over loopback and to remote tasks through their node, and skip draining or unreachable tasks', () => {
     const endpoints = [far, own, unreached, { ...far, taskId: 't4', isDraining: true }];
     assert.deepEqual(
       [...proxiedPorts(web({ endpoints }), here)],
@@ -277,7 +277,7 @@ describe('published ports on nodes without a routing mesh', () => {
     );
   });
 
-  it('lead only to tasks on this node where the service wants it', () => {
+  it('forward only to tasks on this node when the service asks for local ingress', () => {
     const state = web({ endpoints: [far, own], options: { 'shoal.ingress': 'local' } });
     assert.deepEqual(
       proxiedPorts(state, here)
@@ -289,13 +289,16 @@ describe('published ports on nodes without a routing mesh', () => {
     assert.deepEqual(proxyProblems(state, 'node-9'), []);
   });
 
-  it('are reported where they can’t be served: UDP, unreachable tasks, tasks behind proxies for the mesh', () => {
+  it('are reported as unserved when they use UDP, when tasks are unreachable, or when a mesh node has only proxied tasks', () => {
     const words = (list: readonly { message: string }[]) => list.map(({ message }) => message).join('; ');
     assert.match(
       words(proxyProblems(web({ ports: [udp], endpoints: [own] }), here)),
       /^port 5353\/udp is not served/,
     );
-    assert.match(words(proxyProblems(web({ endpoints: [unreached] }), here)), /cannot reach its tasks/);
+    assert.match(
+      words(proxyProblems(web({ endpoints: [unreached] }), here)),
+      /cannot reach the service’s tasks/,
+    );
     assert.deepEqual(proxyProblems(web({ endpoints: [unreached, own] }), here), []);
     assert.deepEqual(proxyProblems(web({ endpoints: [] }), here), []);
     assert.match(words(meshProblems(web({ endpoints: [own] }))), /TCP proxy in place of a routing mesh/);
@@ -303,7 +306,7 @@ describe('published ports on nodes without a routing mesh', () => {
     assert.deepEqual(meshProblems(web({ endpoints: [own], options: { 'shoal.ingress': 'local' } })), []);
   });
 
-  describe('of services whose tasks get the client’s address', () => {
+  describe('published ports of services whose tasks get the client’s address', () => {
     const options = { 'shoal.ingress': 'proxy-protocol' };
     const ingress = network(4097, { isIngress: true });
     const told = (fields: Parameters<typeof service>[1]) =>
@@ -314,7 +317,7 @@ describe('published ports on nodes without a routing mesh', () => {
       host: { address: '192.0.2.5', ports: { '80': 8080 } },
     });
 
-    it('lead from a node without a mesh to tasks on such nodes, because others would report this node as the client', () => {
+    it('a node without a mesh forwards only to other such nodes, because a mesh node would see the forwarder as the client', () => {
       const state = told({ endpoints: [own, far, onMesh] });
       const { targets = [], sendsProxyHeader } = proxiedPorts(state, here).get('tcp/8080') ?? {};
       assert.deepEqual([targets.map(({ taskId }) => taskId), sendsProxyHeader], [['t1', 't2'], true]);
@@ -326,7 +329,7 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.deepEqual(proxyProblems(told({ ports: [tcp], endpoints: [onMesh, own] }), here), []);
     });
 
-    it('lead from a node with a mesh to all tasks: on the ingress network, else by the task’s host', () => {
+    it('a node with a mesh forwards to all tasks, over the ingress network or else through the task’s host', () => {
       const state = told({
         endpoints: [{ ...far, weight: 3 }, onMesh, { ...own, isDraining: true }, unreached],
       });
@@ -354,7 +357,7 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.equal(proxiedPortsOfMesh({ ...state, networks: [network(4098)] }, here).size, 0);
     });
 
-    it('are compared with the present ones: opened, other targets, closed', () => {
+    it('are compared with the current ports to list opened, retargeted and closed ports', () => {
       const one = proxiedPortsOfMesh(told({ endpoints: [onMesh] }), here);
       const both = proxiedPortsOfMesh(told({ endpoints: [{ ...far, weight: 2 }, onMesh] }), here);
       const head = ' with a PROXY protocol header';
@@ -368,7 +371,7 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.equal(proxyDifference(one, plain).length, 1);
     });
 
-    it('lead to each available task once, and to no other, wherever it is', () => {
+    it('forward to each available task exactly once, on whichever node, and to no other task', () => {
       const one = fc.record({
         isDraining: fc.boolean(),
         isOnMesh: fc.boolean(),

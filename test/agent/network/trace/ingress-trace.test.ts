@@ -6,8 +6,8 @@ import type {
   DesiredService,
 } from '../../../../agent/network/desired-state.ts';
 import type { Ruleset, Table } from '../../../../agent/network/nftables/nft-objects.ts';
-import { rulesetOf } from '../../../../agent/network/nftables/ruleset.ts';
-import { linksOf } from '../../../../agent/network/overlay/vxlan-links.ts';
+import { buildRuleset } from '../../../../agent/network/nftables/ruleset.ts';
+import { planLinks } from '../../../../agent/network/overlay/vxlan-links.ts';
 import { bothFamilies, proxiedPortsOfMesh } from '../../../../agent/network/proxy/proxied-ports.ts';
 import { settingsOf } from '../../../../agent/network/reconcile-plan.ts';
 import { difference } from '../../../../agent/network/trace/diagnostics.ts';
@@ -19,12 +19,12 @@ const options = { nodeId: here, local: '192.0.2.1' };
 const net = 'net4097';
 const there = { nodeId: 'node-2', hostname: 'h2' };
 
-/** A kernel in which `state` is completely programmed. */
+/** Returns the trace context of a kernel in which `state` is completely programmed. */
 function held(state: DesiredDataPlane): TraceContext {
   const bridges = new Set(state.networks.map(({ vxlanId }) => `shoal${vxlanId}`));
   const actual = {
-    ruleset: rulesetOf(state, options),
-    links: linksOf(state, bridges, options),
+    ruleset: buildRuleset(state, options),
+    links: planLinks(state, bridges, options),
     tunnels: new Map(),
     bridges,
     hairpins: new Map<string, boolean>(),
@@ -39,7 +39,7 @@ function held(state: DesiredDataPlane): TraceContext {
   return { desired: state, actual, options, proxied };
 }
 
-/** `web` on port 8080, with a task here and one on node 2. */
+/** Returns a state with `web` on port 8080, with one task on this node and one on node 2. */
 function state(
   fields: Partial<DesiredService> = {},
   ofNetwork: Partial<DesiredNetwork> = {},
@@ -81,12 +81,12 @@ function withTable(sight: TraceContext, change: (table: Table) => Partial<Table>
   return { ...sight, actual: { ...sight.actual, ruleset } };
 }
 
-describe('a trace from outside', () => {
-  it('follows a published port to each of its tasks, and says which address they see', () => {
+describe('a connection trace from outside the cluster', () => {
+  it('follows a published port to each task, and says which client address the tasks see', () => {
     const trace = traceFromOutside(asked, held(state()));
     assert.deepEqual(wordsOf(trace), [
       'service web publishes port 8080/tcp',
-      'nftables forwards it to 2 tasks, to each in turn (chain port_tcp_8080)',
+      'nftables forwards the connection to one of 2 tasks, chosen in turn (chain port_tcp_8080)',
       'stays on this node, on bridge shoal4097',
       'the task sees the address of the client',
       'by vx4097 to h2 (192.0.2.2), UDP port 4789',
@@ -99,12 +99,12 @@ describe('a trace from outside', () => {
     assert.deepEqual(addressesOf(six), ['fd00:60:1::10', 'fd00:60:1::11']);
   });
 
-  it('ends where the engine’s own rules drop it, over the family that they close', () => {
+  it('stops where the engine’s own rules drop the connection, and only for the blocked address family', () => {
     const sight = held(state());
     const closed = { ...sight, actual: { ...sight.actual, closedByEngine: new Set(['ip shoal4097']) } };
     assert.match(
       wordsOf(traceFromOutside(asked, closed)).at(-1) ?? '',
-      /^✘ the engine's own rules drop it .* shoal4097 .* drain this node/,
+      /^✘ the engine's own rules drop the connection .* shoal4097 .* drain this node/,
     );
     assert.deepEqual(
       traceFromOutside({ ...asked, isIpv6: true }, closed),
@@ -112,7 +112,7 @@ describe('a trace from outside', () => {
     );
   });
 
-  it('follows it to a single task, over both families', () => {
+  it('follows a published port to a single task, over IPv4 and IPv6', () => {
     const only = [endpoint(net, '10.60.1.10,fd00:60:1::10', { taskId: 'w1', name: 'web.1' })];
     for (const isIpv6 of [false, true]) {
       const [way] = traceFromOutside({ ...asked, isIpv6 }, held(state({ endpoints: only }))).ways;
@@ -123,11 +123,11 @@ describe('a trace from outside', () => {
     }
   });
 
-  it('leads only to tasks on this node where the service wants it', () => {
+  it('leads only to tasks on this node when the service asks for local ingress', () => {
     const local = { options: { 'shoal.ingress': 'local' } };
     assert.deepEqual(wordsOf(traceFromOutside(asked, held(state(local)))), [
-      'service web publishes port 8080/tcp, on nodes that run a task of it',
-      'nftables forwards it to a task (chain port_tcp_8080)',
+      'service web publishes port 8080/tcp, only on nodes that run one of its tasks',
+      'nftables forwards the connection to a task (chain port_tcp_8080)',
       'stays on this node, on bridge shoal4097',
       'the task sees the address of the client',
     ]);
@@ -138,7 +138,7 @@ describe('a trace from outside', () => {
     );
   });
 
-  describe('by the agent’s proxy', () => {
+  describe('a trace from outside through the agent’s proxy', () => {
     const told = { options: { 'shoal.ingress': 'proxy-protocol' } };
     const lacking = /^the kernel differs from the desired state/;
 
@@ -149,7 +149,7 @@ describe('a trace from outside', () => {
         const trace = traceFromOutside({ ...asked, isIpv6 }, held(state(told)));
         assert.deepEqual(wordsOf(trace), [
           'service web publishes port 8080/tcp',
-          'the TCP proxy of shoald, not nftables, accepts it and forwards it to 2 tasks, to each in turn',
+          'the TCP proxy of shoald, not nftables, accepts the connection and forwards it to one of 2 tasks, chosen in turn',
           'stays on this node, on bridge shoal4097',
           header,
           'by vx4097 to h2 (192.0.2.2), UDP port 4789',
@@ -167,11 +167,11 @@ describe('a trace from outside', () => {
       const own = endpoint(net, '10.60.1.10', { taskId: 'w1', name: 'web.1', weight: 1 });
       const trace = traceFromOutside(asked, held(state({ ...told, endpoints: [own, far] })));
       const words = wordsOf(trace);
-      assert.match(words[1] ?? '', /forwards it to 2 tasks, in proportion to their weights$/);
+      assert.match(words[1] ?? '', /forwards it to one of 2 tasks, chosen by weight$/);
       assert.equal(words[4], 'to port 32001/tcp of h2 (192.0.2.2), whose engine forwards it');
     });
 
-    it('says where it breaks: nobody listens, nobody serves, no IPv6, a rule of before', () => {
+    it('says where the connection fails when there is no listener, no healthy task, no IPv6, or an outdated rule', () => {
       const sight = held(state(told));
       const silent = { ...sight, proxied: new Map() };
       const silence = wordsOf(traceFromOutside(asked, silent));
@@ -196,7 +196,7 @@ describe('a trace from outside', () => {
       const words = wordsOf(traceFromOutside(asked, ruled));
       assert.match(words[0] ?? '', lacking);
       assert.ok(
-        words.some((text) => text.startsWith('nftables forwards it to 2 tasks')),
+        words.some((text) => text.startsWith('nftables forwards the connection to one of 2 tasks')),
         words.join('\n'),
       );
       assert.deepEqual(difference({ ...before, proxied: sight.proxied }), ['shoald proxy close tcp/8080']);
@@ -254,20 +254,20 @@ describe('a trace from outside', () => {
     ],
     [
       'the rule is old',
-      /^✘ the managers have sent this node no task with 10\.60\.1\.99/,
+      /^✘ the managers have not sent this node a task with 10\.60\.1\.99/,
       withTable(held(state()), ({ chains }) => ({
         chains: new Map([...chains, ['port_tcp_8080', { hook: '', rules: ['dnat ip to 10.60.1.99:80'] }]]),
       })),
     ],
   ];
   for (const [title, expected, sight, fields] of breaks) {
-    it(`says where it breaks: ${title}`, () => {
+    it(`says where the connection fails: ${title}`, () => {
       const words = wordsOf(traceFromOutside({ ...asked, ...fields }, sight));
       assert.match(words.find((text) => text.startsWith('✘')) ?? 'nothing broke', expected);
     });
   }
 
-  it('ends at each available task and at no other, in a correct kernel', () => {
+  it('reaches exactly the available tasks when the kernel is programmed correctly', () => {
     const one = fc.record({ isHere: fc.boolean(), isDraining: fc.boolean() });
     fc.assert(
       fc.property(fc.array(one, { maxLength: 12 }), fc.boolean(), fc.boolean(), (tasks, isLocal, isIpv6) => {

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import type { DesiredDataPlane, DesiredNetwork } from '../../../../agent/network/desired-state.ts';
 import type { Ruleset, Table } from '../../../../agent/network/nftables/nft-objects.ts';
-import { rulesetOf } from '../../../../agent/network/nftables/ruleset.ts';
-import { linksOf } from '../../../../agent/network/overlay/vxlan-links.ts';
-import { tunnelsOf } from '../../../../agent/network/overlay/wireguard.ts';
+import { buildRuleset } from '../../../../agent/network/nftables/ruleset.ts';
+import { planLinks } from '../../../../agent/network/overlay/vxlan-links.ts';
+import { planTunnels } from '../../../../agent/network/overlay/wireguard.ts';
 import { type ActualDataPlane, planDataPlane, settingsOf } from '../../../../agent/network/reconcile-plan.ts';
 import { arrivalAt } from '../../../../agent/network/trace/arrival-trace.ts';
 import {
@@ -18,15 +18,15 @@ import { desired, endpoint, here, network, service } from '../desired-objects.ts
 const keyOf = (byte: number) => Buffer.alloc(32, byte).toString('base64');
 const options = { nodeId: here, local: '192.0.2.1', keys: [{ slot: 0 as const, key: keyOf(1) }] };
 
-/** A kernel in which `state` is completely programmed. */
+/** Returns the trace context of a kernel in which `state` is completely programmed. */
 function held(
   state: DesiredDataPlane,
 ): TraceContext & { actual: { -readonly [K in keyof ActualDataPlane]: ActualDataPlane[K] } } {
   const bridges = new Set(state.networks.map(({ vxlanId }) => `shoal${vxlanId}`));
   const actual = {
-    ruleset: rulesetOf(state, options),
-    links: linksOf(state, bridges, options),
-    tunnels: tunnelsOf(state, options.keys),
+    ruleset: buildRuleset(state, options),
+    links: planLinks(state, bridges, options),
+    tunnels: planTunnels(state, options.keys),
     bridges,
     hairpins: new Map<string, boolean>(),
     settings: settingsOf(state, bridges),
@@ -42,8 +42,8 @@ const peersWithKeys = network(1).peers.map((peer, at) => ({
 }));
 
 /**
- * `web` with a virtual address and a task here and one on node 2, `db` without one on node 2, on each kind of
- * network.
+ * Returns a state for any kind of network. `web` has a virtual address and tasks on this node and node 2. `db` has no virtual
+ * address and a task on node 2.
  */
 function state(fields: Partial<DesiredNetwork> = {}): DesiredDataPlane {
   const front = network(4097, {
@@ -85,7 +85,7 @@ function asks(name: string, fields: Partial<Connection> = {}): Connection {
   };
 }
 
-/** All steps of a trace as text, in order; those that break begin with ✘. */
+/** Returns all steps of a trace as text, in order. Failed steps begin with ✘. */
 function wordsOf({ steps, ways }: Trace): string[] {
   const all = [
     ...steps,
@@ -102,12 +102,12 @@ function withTable(ruleset: Ruleset, change: (table: Table) => Partial<Table>): 
 const without = <V>(map: ReadonlyMap<string, V>, key: string) =>
   new Map([...map].filter(([one]) => one !== key));
 
-describe('a trace', () => {
-  it('follows a virtual address to each of its tasks, here and elsewhere', () => {
+describe('a connection trace from a task', () => {
+  it('follows a virtual address to each of its tasks, on this node and on other nodes', () => {
     const trace = traceFrom(asks('web'), held(state()));
     assert.deepEqual(wordsOf(trace), [
       'the name web is 10.60.1.2, the virtual address of service web on network network-4097',
-      'nftables forwards it to 2 tasks, to each in turn (chain vip4_4097_idweb)',
+      'nftables forwards the connection to one of 2 tasks, chosen in turn (chain vip4_4097_idweb)',
       'stays on this node, on bridge shoal4097',
       'by vx4097 to h2 (192.0.2.2), UDP port 4789',
     ]);
@@ -136,12 +136,12 @@ describe('a trace', () => {
     assert.deepEqual(wordsOf(secret).at(-1), 'by vx4097 in WireGuard (shwg0) to h2 (192.0.2.2)');
   });
 
-  it('says that a task reaches itself', () => {
+  it('says so when a task’s connection leads back to the same task', () => {
     const self = asks('web', { addresses: new Map([['net4097', ['10.60.1.10']]]) });
-    assert.ok(wordsOf(traceFrom(self, held(state()))).includes('it is the source task itself'));
+    assert.ok(wordsOf(traceFrom(self, held(state()))).includes('the target is the source task itself'));
   });
 
-  it('breaks at the name when there is none for the task', () => {
+  it('fails at the DNS lookup when the name doesn’t exist for the task', () => {
     const sight = held(state());
     const last = (connection: Connection) => wordsOf(traceFrom(connection, sight)).at(-1) ?? '';
     assert.match(
@@ -218,7 +218,7 @@ describe('a trace', () => {
     [
       'the rule is old',
       'web',
-      /^✘ the managers have sent this node no task with 10\.60\.1\.99/,
+      /^✘ the managers have not sent this node a task with 10\.60\.1\.99/,
       ({ ruleset }) => ({
         ruleset: withTable(ruleset, ({ chains }) => ({
           chains: new Map([...chains, ['vip4_4097_idweb', { hook: '', rules: ['dnat ip to 10.60.1.99'] }]]),
@@ -277,20 +277,20 @@ describe('a trace', () => {
     [
       'the managers know of no way',
       'db',
-      /^✘ the managers have sent this node no address of node node-2/,
+      /^✘ the managers have not sent this node the address of node node-2/,
       () => ({}),
       { peers: [] },
     ],
   ];
   for (const [title, name, expected, change, fields] of breaks) {
-    it(`says where it breaks: ${title}`, () => {
+    it(`says where the connection fails: ${title}`, () => {
       const sight = held(state(fields));
       const trace = traceFrom(asks(name), { ...sight, actual: { ...sight.actual, ...change(sight.actual) } });
       assert.match(wordsOf(trace).find((text) => text.startsWith('✘')) ?? 'nothing broke', expected);
     });
   }
 
-  it('warns when the kernel differs from the desired state, even if the connection works', () => {
+  it('warns when the kernel’s configuration differs from the desired state, even if the connection works', () => {
     const sight = held(state());
     const links = {
       ...sight.actual.links,
@@ -300,7 +300,7 @@ describe('a trace', () => {
     assert.match(first ?? '', /^the kernel differs from the desired state/);
   });
 
-  it('ends at each available task and at no other, in a correct kernel', () => {
+  it('reaches exactly the available tasks when the kernel is programmed correctly', () => {
     const one = fc.record({ isHere: fc.boolean(), isDraining: fc.boolean() });
     fc.assert(
       fc.property(fc.array(one, { maxLength: 12 }), fc.boolean(), (tasks, isVirtual) => {
@@ -331,7 +331,7 @@ describe('a trace', () => {
   });
 });
 
-describe('an arrival', () => {
+describe('a traced connection on the target task’s node', () => {
   const files = new Map([
     [
       'tcp',
@@ -362,7 +362,7 @@ describe('an arrival', () => {
     return `${breaks ? '✘ ' : ''}${text}`;
   };
 
-  it('is accepted by a program that listens on the address, on all, or in IPv6 on all', () => {
+  it('is accepted by a program that listens on the task’s address, on 0.0.0.0 or on ::', () => {
     for (const port of [80, 81, 3000])
       assert.equal(lastOf(at(port)), `a program of the task listens on port ${port}/tcp`);
     assert.equal(lastOf(at(53, { protocol: 'udp' })), 'a program of the task listens on port 53/udp');
@@ -377,7 +377,7 @@ describe('an arrival', () => {
     assert.match(lastOf(at(80, { fromNodeId: here })), /listens/);
   });
 
-  it('breaks when no program listens, and says which ports are open', () => {
+  it('fails when no program listens, and lists the open ports', () => {
     assert.equal(
       lastOf(at(5432)),
       '✘ no program of the task listens on port 5432/tcp; it listens on 3000/tcp, 80/tcp, 81/tcp',
@@ -395,7 +395,7 @@ describe('an arrival', () => {
     assert.equal(lastOf(at(80, { files: undefined })), 'cannot check whether a program is listening there');
   });
 
-  it('breaks when the host drops packets from there, or can’t reply', () => {
+  it('fails when the host drops packets from the source node, or can’t reply', () => {
     const sight = held(state());
     const stranger = withTable(sight.actual.ruleset, ({ collections }) => ({
       collections: new Map([

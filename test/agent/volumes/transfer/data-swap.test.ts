@@ -34,7 +34,7 @@ describe('replacing the data of a volume on its node', () => {
   const oldFiles = (engine: DirectoryEngine) =>
     engine.names().flatMap((name) => (name.startsWith('db.old-') ? engine.files(name) : []));
 
-  it('has the new data and the old copy when it is repeated after a crash at any point', async () => {
+  it('results in the new data and an old copy when repeated after a crash at any point', async () => {
     let crashes = 0;
     for (let hasCrashed = true; hasCrashed; crashes += 1) {
       const { engine, context } = await node();
@@ -65,7 +65,7 @@ describe('replacing the data of a volume on its node', () => {
     assert.deepEqual([engine.names(), engine.files('db')], [['db', 'staging'], ['old']]);
   });
 
-  it('removes the former volume when it is asked again after the removal has failed', async () => {
+  it('removes the former volume when the request is repeated after a failed removal', async () => {
     const { engine, context } = await node();
     engine.beforeChange = () => assert.deepEqual(oldFiles(engine), [], 'busy');
     await assert.rejects(retire(context, 'db', outdated!), /busy/);
@@ -74,7 +74,7 @@ describe('replacing the data of a volume on its node', () => {
     assert.deepEqual([await engine.inspect('db'), oldFiles(engine)], [undefined, ['old']]);
   });
 
-  it('makes a volume an old copy only while it has the given marker', async () => {
+  it('turns a volume into an old copy only if the volume has the given marker', async () => {
     const { engine, context } = await node();
     await retire(context, 'db', next!);
     assert.deepEqual(engine.files('db'), ['old']);

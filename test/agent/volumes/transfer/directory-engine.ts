@@ -1,4 +1,4 @@
-/** The volumes of an engine as directories, laid out as Docker's, with containers that the test names. */
+/** Simulates an engine's volumes as directories in Docker's layout, with containers that the test defines. */
 import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -19,7 +19,7 @@ export class DirectoryEngine implements EngineVolumes {
   readonly root: string;
   readonly pulled: string[] = [];
   remappedRoot: FileOwner | undefined;
-  /** False: as for a daemon in a container. */
+  /** Set this to false to simulate a daemon that runs in a container. */
   areVisible = true;
   containers: (volume: string) => VolumeContainer[] = () => [];
   /** Called before each change; it may throw. */

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { absentAddressWarning, settingsAtStart } from '../../../../cli/daemon/addresses/address-change.ts';
-import { sourceAddressTowards } from '../../../../cli/daemon/addresses/route-source.ts';
 import { chooseSettings } from '../../../../cli/daemon/directory/node-settings.ts';
+import { sourceAddressTowards } from '../../../../cli/daemon/host-addresses.ts';
 
 const [any, old, fresh, outside] = ['0.0.0.0:2377', '10.0.0.1:2377', '10.0.0.2:2377', '203.0.113.1:2377'];
 /** The host has only its new address. */
 const isAbsent = (host: string): boolean => host !== '10.0.0.2';
 
 describe('the addresses of a node at its start', () => {
-  // The stored listen and advertise address, the flag before and now, and the resulting two addresses.
+  // Each row has the stored listen and advertise addresses, the previous and current flag, and the two resulting addresses.
   for (const [title, listenAddress, advertiseAddress, before, advertiseFlag, expected] of [
     ['stay without a flag', any, old, '', '', [any, old]],
     ['stay when the flag was removed', any, old, '10.0.0.1', '', [any, old]],
@@ -63,7 +63,7 @@ describe('the addresses of a node at its start', () => {
     });
   }
 
-  it('cause a warning with the setting that counts when the host does not have the advertised one', () => {
+  it('cause a warning that names the setting to change when the host lacks the advertised address', () => {
     const warning = (advertiseAddress: string, advertiseFlag: string) =>
       absentAddressWarning(
         { listenAddress: any, advertiseAddress, advertiseFlag },
@@ -71,8 +71,9 @@ describe('the addresses of a node at its start', () => {
         '/data/node.json',
       );
     assert.equal(warning(fresh, ''), undefined);
-    assert.match(warning(old, '10.0.0.1') ?? '', /advertises 10\.0\.0\.1, .* set "advertise-addr"/);
-    assert.match(warning(old, '10.0.0.2') ?? '', /write the new address into \/data\/node\.json/);
+    assert.match(warning(old, '10.0.0.1')!.Cause, /advertises 10\.0\.0\.1, /);
+    assert.match(warning(old, '10.0.0.1')!.Remedies[0]!, / set "advertise-addr"/);
+    assert.match(warning(old, '10.0.0.2')!.Remedies[0]!, /write the new address into \/data\/node\.json/);
   });
 });
 
@@ -84,7 +85,7 @@ describe('the address that a joining node advertises', () => {
     ['is that of the daemon’s flag', undefined, undefined, '203.0.113.1', outside],
   ] as const) {
     it(title, () => {
-      const asked = { listen, advertise, routeSource: '10.0.0.2' };
+      const asked = { listen, advertise, sourceAddress: '10.0.0.2' };
       assert.equal(
         chooseSettings(asked, { listenAddress: any, advertiseAddress: flag }).advertiseAddress,
         expected,

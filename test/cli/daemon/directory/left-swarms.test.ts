@@ -1,4 +1,4 @@
-/** The state of a swarm that a manager left: kept for a week, and complete after a power cut at any point. */
+/** Tests the saved state of a swarm that a manager left. It is kept for a week, and survives a power cut at any point. */
 import assert from 'node:assert/strict';
 import {
   cpSync,
@@ -19,14 +19,14 @@ import {
   removeExpired,
   setAside,
 } from '../../../../cli/daemon/directory/left-swarms.ts';
-import { otherManagersOf } from '../../../../cli/daemon/directory/stored-state.ts';
+import { readOtherManagers } from '../../../../cli/daemon/directory/stored-state.ts';
 import { isShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
 
 const dayMs = 24 * 3_600_000;
 
-describe('cli: the kept state of a swarm', () => {
+describe('cli: the saved state of a swarm that the node left', () => {
   let dataDir: string;
   const clock = new VirtualClock();
   const path = (...names: string[]) => join(dataDir, ...names);
@@ -44,7 +44,7 @@ describe('cli: the kept state of a swarm', () => {
 
   afterEach(() => rmSync(dataDir, { recursive: true, force: true }));
 
-  it('is restored unchanged: the newest, or the one of a name', async () => {
+  it('is restored unchanged, and the newest saved state is used unless a name is given', async () => {
     const first = await setAside(dataDir, clock.now());
     assert.deepEqual(files(first.path), all);
     assert.deepEqual(
@@ -66,7 +66,7 @@ describe('cli: the kept state of a swarm', () => {
       );
   });
 
-  it('is removed after a week, by a running daemon and by one that starts', async () => {
+  it('is removed after a week, both by a running daemon and at startup', async () => {
     const { path: kept } = await setAside(dataDir, clock.now());
     removeExpired(dataDir, clock, silentLog);
     await clock.run(6.9 * dayMs);
@@ -79,11 +79,11 @@ describe('cli: the kept state of a swarm', () => {
     assert.ok(!existsSync(kept));
   });
 
-  it('is complete after a power cut at any point of its moves', async () => {
+  it('is complete after a power cut at any point while its files are moved', async () => {
     const { path: kept, name } = await setAside(dataDir, clock.now());
     for (const moved of [0, 1, 2, 3]) {
       for (const way of ['leaving', 'returning']) {
-        // The state of the disk after this many parts were moved.
+        // Recreates the disk's state after an interruption, when only some of the files were moved.
         renameSync(kept, `${kept}.${way}`);
         const parts = ['raft', 'certificates', 'node.json'];
         const isBack = (index: number) => (way === 'leaving' ? index >= moved : index < moved);
@@ -97,7 +97,7 @@ describe('cli: the kept state of a swarm', () => {
     }
   });
 
-  it('does not count the node as another manager when its certificate can’t be read', async () => {
+  it('a node whose certificate is unreadable does not mistake itself for another manager', async () => {
     mkdirSync(path('agent'));
     const write = (...ids: string[]) =>
       writeFileSync(
@@ -106,12 +106,12 @@ describe('cli: the kept state of a swarm', () => {
       );
     write('a');
     assert.deepEqual(
-      [await otherManagersOf(dataDir, undefined), await otherManagersOf(dataDir, 'a')],
+      [await readOtherManagers(dataDir, undefined), await readOtherManagers(dataDir, 'a')],
       [[], []],
     );
     write('a', 'b');
-    assert.deepEqual(await otherManagersOf(dataDir, 'a'), ['b:1']);
+    assert.deepEqual(await readOtherManagers(dataDir, 'a'), ['b:1']);
     writeFileSync(path('agent', 'managers.json'), 'damaged');
-    assert.deepEqual(await otherManagersOf(dataDir, 'a'), []);
+    assert.deepEqual(await readOtherManagers(dataDir, 'a'), []);
   });
 });

@@ -29,7 +29,7 @@ describe('a node’s settings', () => {
     assert.deepEqual(await readSettings(folder), settings);
   });
 
-  it('in a damaged file are refused, with the file’s name', async () => {
+  it('are refused with the file’s name when the file is damaged', async () => {
     for (const text of [
       '',
       '{"listenAddress"',
@@ -45,7 +45,7 @@ describe('a node’s settings', () => {
     }
   });
 
-  it('come from the request, else from the flags; the docker CLI’s default does not count', () => {
+  it('come from the request, or else from the flags, and ignore the docker CLI’s default address', () => {
     const asked = (listen?: string, advertise?: string) => chooseSettings({ listen, advertise }, flags);
     assert.deepEqual(asked('0.0.0.0:2377'), {
       listenAddress: '127.0.0.1:4000',
@@ -86,7 +86,7 @@ describe('a node’s settings', () => {
     assert.throws(() => ofInterface('eth2', 'X', interfaces), /several addresses \(10.0.0.2, 10.0.0.3\)/);
   });
 
-  it('contain the address of the data path if it is another one', async () => {
+  it('include the data path address when it differs from the advertised address', async () => {
     const asked = { listen: '127.0.0.1:5000', advertise: '10.0.0.1', dataPath: '10.9.0.1' };
     const settings = chooseSettings(asked, flags);
     assert.equal(settings.dataPathAddress, '10.9.0.1');

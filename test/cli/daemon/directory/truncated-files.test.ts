@@ -1,6 +1,6 @@
 /**
- * Cuts off each file of a data directory in turn. The node must then work with all of its state, or name the file and a
- * remedy, which is carried out. The files of the kernel's data plane are in test/lab/hosts/truncated-files.test.ts.
+ * Truncates each file of a data directory in turn. The node must then work with all of its state, or name the file and a remedy,
+ * which the test applies. The files of the kernel's data plane are tested in test/lab/hosts/truncated-files.test.ts.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -14,7 +14,7 @@ import { createApi } from '../../../../manager/api/server.ts';
 import { newBackupKey } from '../../../../proto/backup/backup-file.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { type Log, silentLog } from '../../../../proto/runtime/runtime.ts';
-import { freePort, runProgram, TestDaemon, waitFor } from '../../clusters/daemon.ts';
+import { freePort, runProgram, runShoal, TestDaemon, waitFor } from '../../clusters/daemon.ts';
 import { clusterOf, Hosts } from '../../clusters/hosts.ts';
 import { truncationsOf } from './truncations.ts';
 
@@ -23,11 +23,11 @@ const key = newBackupKey(realRandom);
 
 interface Subject {
   readonly port: number;
-  /** What the user does after a start. */
+  /** The user's steps after the daemon starts. */
   readonly open?: (daemon: Daemon) => Promise<void>;
-  /** Resolves when the node does its work and has all of its state. */
+  /** Resolves when the node works and has all of its state. */
   readonly works: (daemon: Daemon) => Promise<void>;
-  /** Gets a node that is in no cluster back into its cluster. */
+  /** Makes a node that is in no cluster return to its cluster. */
   readonly comeBack: (daemon: Daemon) => Promise<unknown>;
 }
 
@@ -49,12 +49,12 @@ describe('a data directory with a truncated file', function () {
     await hosts.close();
   });
 
-  /** Runs commands of the client against a daemon of this process. */
+  /** Runs client commands against a daemon inside this process. */
   async function shoal(daemon: Daemon, ...commands: string[]): Promise<void> {
     const host = `unix://${join(hosts.folder, 'api.sock')}`;
     const api = await listen(createApi(daemon), [host], { log: silentLog });
     for (const command of commands) {
-      const { status, stderr } = await runProgram('shoal', ['-H', host, ...command.split(' ')], {
+      const { status, stderr } = await runShoal(['-H', host, ...command.split(' ')], {
         input: 'x',
       });
       assert.equal(status, 0, stderr);
@@ -67,7 +67,7 @@ describe('a data directory with a truncated file', function () {
       (await hosts.engines.get(port)!.list({})).some(({ phase }) => phase === 'running'),
     );
 
-  /** The only manager of a cluster with a task, secrets and snapshots. The secret `last` is its last change. */
+  /** Starts a single-manager cluster with a task, secrets and snapshots. The cluster's last change creates the secret `last`. */
   async function startManager(init = '', role = 'manager') {
     const port = await freePort();
     const daemon = await hosts.start(port);
@@ -93,7 +93,7 @@ describe('a data directory with a truncated file', function () {
     return { daemon, subject };
   }
 
-  /** Why the node does not work after a start; undefined when it has started. */
+  /** Starts the node. Returns why it does not work, or undefined when it has started. */
   async function start({ port, open }: Subject): Promise<string | undefined> {
     try {
       const daemon = await hosts.start(port, realClock, log);
@@ -106,7 +106,7 @@ describe('a data directory with a truncated file', function () {
     }
   }
 
-  /** Does what `message` says, or restores the directory from `copy` where `prefersCopy` and the message offer that. */
+  /** Follows the advice in `message`. Restores the directory from `copy` if `prefersCopy` is set and the message offers a restore. */
   async function followAdvice(subject: Subject, message: string, copy: string, prefersCopy: boolean) {
     const { port } = subject;
     const dataDir = hosts.dataDir(port);
@@ -133,10 +133,7 @@ describe('a data directory with a truncated file', function () {
     return subject.comeBack(hosts.running.get(port)!);
   }
 
-  /**
-   * `copy`: the data directory to start from; the present one by default. Returns the files whose truncation
-   * needed the user.
-   */
+  /** Starts from the data directory `copy`, by default the current directory. Returns the files whose truncation needed user action. */
   async function truncateEach(subject: Subject, copy = copyOf(subject.port), within = ''): Promise<string[]> {
     const { port } = subject;
     const dataDir = hosts.dataDir(port);
@@ -182,7 +179,7 @@ describe('a data directory with a truncated file', function () {
   );
   const ofManager = [...certificates, 'node.json', 'raft/data-keys', 'raft/log'];
 
-  it('of a manager', async () => {
+  it('a manager either works or names a remedy', async () => {
     const { subject } = await startManager();
     await hosts.stop(subject.port);
     const snapshots = readdirSync(hosts.raftFolder(subject.port)).filter((name) =>
@@ -192,7 +189,7 @@ describe('a data directory with a truncated file', function () {
     assert.deepEqual(await truncateEach(subject), ofManager);
   });
 
-  it('of a manager with autolock', async () => {
+  it('a manager with autolock either works or names a remedy', async () => {
     const { daemon, subject } = await startManager(' --autolock');
     const unlockKey = clusterOf(daemon).store.cluster()!.Private.UnlockKey!;
     await hosts.stop(subject.port);
@@ -202,7 +199,7 @@ describe('a data directory with a truncated file', function () {
     assert.match((await start(subject)) ?? 'it only waits to be unlocked', /raft\/data-keys .* damaged/);
   });
 
-  it('of a swarm that a manager has left, when it returns', async () => {
+  it('a manager that returns to a swarm that it left either works or names a remedy', async () => {
     const { daemon, subject } = await startManager();
     await daemon.leave(true);
     await hosts.stop(subject.port);
@@ -214,7 +211,7 @@ describe('a data directory with a truncated file', function () {
     );
   });
 
-  it('of a worker', async () => {
+  it('a worker either works or names a remedy', async () => {
     const { daemon: manager, subject } = await startManager('', 'worker');
     const port = await freePort();
     const JoinToken = clusterOf(manager).store.cluster()!.JoinTokens.Worker;
@@ -226,7 +223,7 @@ describe('a data directory with a truncated file', function () {
     assert.deepEqual(refused, ['agent/managers.json', ...certificates, 'node.json']);
   });
 
-  it('of a manager that has crashed', async () => {
+  it('a manager that has crashed either works or names a remedy', async () => {
     const { subject } = await startManager();
     // While the daemon runs, its disk is in the state that a crash would leave.
     const copy = copyOf(subject.port);
@@ -234,7 +231,7 @@ describe('a data directory with a truncated file', function () {
     assert.deepEqual(await truncateEach(subject, copy), ofManager);
   });
 
-  it('starts without the end of its log when the user deletes the record of that end', async () => {
+  it('a manager starts with a truncated log when the user deletes the record of where the log ended', async () => {
     const { subject } = await startManager();
     await hosts.stop(subject.port);
     const raft = hosts.raftFolder(subject.port);
@@ -246,7 +243,7 @@ describe('a data directory with a truncated file', function () {
     await clusterOf(hosts.running.get(subject.port)!).readBarrier();
   });
 
-  it('makes shoald exit with the message, or start when it can rebuild the file', async () => {
+  it('shoald exits with an error message, or starts when it can rebuild the file', async () => {
     const daemon = await TestDaemon.start('n1');
     try {
       await daemon.out('swarm', 'init');

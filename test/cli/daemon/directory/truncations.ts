@@ -1,14 +1,14 @@
-/** Lists the ways to cut off one file of a data directory. */
+/** Lists the ways to truncate one file of a data directory. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 
 export interface Truncation {
-  /** From the data directory. */
+  /** Path relative to the data directory. */
   readonly file: string;
   readonly bytes: number;
 }
 
-/** Each file that is in `dataDir`, cut to nothing and to half. Files that differ only in an id count once. */
+/** Lists each file in `dataDir`, truncated to zero and to half of its size. Files that differ only in an id count once. */
 export function truncationsOf(dataDir: string): Truncation[] {
   const names = (readdirSync(dataDir, { recursive: true }) as string[]).sort();
   const files = names.filter((name) => statSync(join(dataDir, name)).isFile());

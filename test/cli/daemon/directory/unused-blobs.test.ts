@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { directoriesOf, removeLog } from '../../../../cli/daemon/directory/stored-state.ts';
+import { removeLog, statePaths } from '../../../../cli/daemon/directory/stored-state.ts';
 import { removeUnusedBlobs } from '../../../../cli/daemon/directory/unused-blobs.ts';
 
 describe('images: the blobs of a former manager', () => {
-  it('stay until the node has had no Raft log for a week without a break', async () => {
+  it('are kept until the node has had no Raft log for a continuous week', async () => {
     const dataDir = mkdtempSync(join(tmpdir(), 'shoal-blobs-'));
-    const { blobs, raft } = directoriesOf(dataDir);
+    const { blobs, raft } = statePaths(dataDir);
     const staysOnDay = async (day: number) => {
       await removeUnusedBlobs(dataDir, day * 24 * 3_600_000);
       return existsSync(blobs);

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { cpus, dictionary, duration, map, number, pick, size, small, some, text, words } from './scalars.ts';
 import type { Node } from './yaml-text.ts';
 
-/** `{NAME: value}` or `[NAME=value]`. */
+/** Generates `{NAME: value}` or `[NAME=value]`. */
 export function assignments(values: fc.Arbitrary<string> = fc.oneof(text, number)): fc.Arbitrary<Node> {
   const names = ['A', 'B', 'com.example.name', 'TAG', 'EMPTY', 'UNSET'];
   const name = pick(...names);

@@ -58,7 +58,7 @@ const volume = (key: string) =>
     }),
   );
 
-/** A secret or config. Two of them never have the same name. */
+/** Generates a secret or config. No two generated objects have the same name. */
 const data = (key: string) =>
   map(
     { file: pick('a.txt', './b.txt', '"a.txt"') },
@@ -71,8 +71,8 @@ const data = (key: string) =>
   );
 
 /**
- * The objects that the first and the second file define. No two files define the same, because Docker then takes the later definition
- * whole.
+ * The objects that the first and the second file define. No object is in both files, because Docker would use only the later
+ * definition.
  */
 const definitions = [
   {
@@ -109,7 +109,7 @@ function composeFile(index: 0 | 1 | 2): fc.Arbitrary<Node> {
   return map({ services, ...definitions[index] }, { version: pick('"3"', "'3.13'") });
 }
 
-/** The file with its anchors. */
+/** Adds the YAML anchors to a generated file. */
 function withAnchors(file: fc.Arbitrary<Node>): fc.Arbitrary<Node> {
   return fc
     .tuple(anchors, file)
@@ -128,7 +128,7 @@ const files = fc
   .tuple(withAnchors(composeFile(0)), withAnchors(composeFile(1)), withAnchors(composeFile(2)), pick(1, 2, 3))
   .map(([first, second, third, count]) => [first, second, third].slice(0, count));
 
-/** In half of the deployments one scalar is replaced by any other. */
+/** In half of the deployments, one scalar is replaced by an arbitrary scalar. */
 const filesWithOddity = fc
   .tuple(files, fc.option(fc.tuple(fc.nat(10_000), oddity), { freq: 2, nil: undefined }))
   .map(([all, odd]) => (odd ? (withScalar(all, odd[0] % scalarCount(all), odd[1]) as Node[]) : all));

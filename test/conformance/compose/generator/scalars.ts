@@ -59,7 +59,7 @@ export const number = words(
 export const nothing = fc.constantFrom('', '~', 'null', 'Null');
 export const boolean = words('true false True FALSE ${FLAG} ${UNSET:-off}');
 
-/** What stands somewhere in a file by mistake, or by a habit of another tool. */
+/** Values that end up in a file by mistake, or out of habit from another tool. */
 export const oddity = fc.oneof(
   text,
   number,
@@ -83,7 +83,7 @@ export const oddity = fc.oneof(
   ),
 );
 
-/** Any of the words in these lines. */
+/** Picks one of the words in these lines. */
 export function words(...lines: string[]): fc.Arbitrary<string> {
   return fc.constantFrom(...lines.flatMap((line) => line.split(' ')));
 }
@@ -93,7 +93,7 @@ export function some(values: Readonly<Record<string, fc.Arbitrary<Node>>>): fc.A
   return fc.record(values, { requiredKeys: [], noNullPrototype: true }) as fc.Arbitrary<Node>;
 }
 
-/** A map that has all of the first keys and any of the others. */
+/** Generates a map with all keys of the first argument and any keys of the second. */
 export function map(
   required: Readonly<Record<string, fc.Arbitrary<Node>>>,
   others: Readonly<Record<string, fc.Arbitrary<Node>>> = {},

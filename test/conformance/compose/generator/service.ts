@@ -9,7 +9,7 @@ const texts = fc.uniqueArray(text, { maxLength: 3 });
 const textOrTexts = (...values: string[]) =>
   fc.oneof(pick(...values), fc.uniqueArray(pick(...values), { maxLength: 3 }));
 
-/** A command line, or its words. */
+/** A command as one string or as a list of arguments. */
 const command = fc.oneof(
   text,
   pick(
@@ -24,7 +24,7 @@ const command = fc.oneof(
 
 const mode = pick('0440', '0o400', '256', '0x1ff', '0777');
 
-/** Uses of secrets or configs, `key` and `outside` being the names at the top level. */
+/** Generates references to secrets or configs. `key` and `outside` are the names defined at the top level. */
 const references = (...names: string[]): fc.Arbitrary<Node> =>
   fc.uniqueArray(
     fc.oneof(
@@ -42,7 +42,7 @@ const references = (...names: string[]): fc.Arbitrary<Node> =>
     { maxLength: 2, selector: (use) => (typeof use === 'string' ? use : (use as { source: string }).source) },
   );
 
-/** Each with a target of its own. */
+/** Volumes in the short syntax, each with a different target. */
 const shortVolume = words(
   '/anonymous data:/data data:/ro:ro logs:/logs:nocopy /srv:/srv ./here:/here:rw ~/me:/me ../up:/up:rshared',
   'outside:/outside "/a:/c:ro,rslave" /srv:/srv2:z data:/d:Z,ro /x:/cached:cached ${HOME}/y:/y data:/slash/ .:/app',
@@ -102,7 +102,7 @@ const capabilities = fc.uniqueArray(pick('NET_ADMIN', 'net_raw', 'CAP_CHOWN', 'A
 
 const limit = pick('1024', '-1', '0', '65535', '0x400');
 
-/** All keys but the image, and in the first file `added`, which only the second one defines. */
+/** All keys of a service except the image. The first file doesn't refer to `added`, which only the second file defines. */
 const keys: Record<string, fc.Arbitrary<Node>> = {
   build: fc.oneof(pick('.'), fc.constant({ context: '.', args: { A: '1' } })),
   cap_add: capabilities,
@@ -172,7 +172,7 @@ const image = pick(
   'a@sha256:'.concat('0'.repeat(64)),
 );
 
-/** Some of the keys: few, so that a service stays readable. Fewer are tried first when a fault is made small. */
+/** Picks a few keys, so that a service stays readable. Shrinking a failure tries fewer keys first. */
 const someKeys = fc
   .record(
     Object.fromEntries(
@@ -187,7 +187,7 @@ const someKeys = fc
 
 const whole = map({ image });
 
-/** `isWhole`: with an image, as in the first file. Others may change parts only. */
+/** Generates a service. With `isWhole` it has an image, which the first file requires. Later files may override only parts. */
 export function service(isWhole: boolean): fc.Arbitrary<Node> {
   const first = isWhole ? whole : fc.oneof(fc.constant<Node>({}), whole);
   const merged = pick<Node>({}, {}, {}, { '<<': '*common' });

@@ -1,4 +1,4 @@
-/** Writes generated compose files as YAML text. Scalars are given as they stand in the file, so that every notation can be tested. */
+/** Writes generated compose files as YAML text. Scalars are given as their literal text, so that every notation can be tested. */
 
 /** A scalar's text in YAML, a list, or a map. The key `&` of a map names its anchor. */
 export type Node = string | readonly Node[] | { readonly [key: string]: Node };
@@ -6,7 +6,7 @@ export type Node = string | readonly Node[] | { readonly [key: string]: Node };
 /** The text of a value in block style, at this depth of indentation. */
 function yamlText(node: Node, depth = 0): string {
   const indent = '  '.repeat(depth);
-  // The lines of a block scalar.
+  // Indents the lines of a block scalar.
   if (typeof node === 'string') return node.replaceAll('\n', `\n${indent}`);
   if (Array.isArray(node)) {
     return node.length === 0
@@ -20,7 +20,6 @@ function yamlText(node: Node, depth = 0): string {
   return `${anchor === undefined ? '' : `&${anchor}`}${lines.length === 0 ? ' {}' : lines.join('')}`;
 }
 
-/** A file's text. */
 export function fileText(file: Node): string {
   return typeof file === 'string' ? file : `${yamlText(file).trimStart()}\n`;
 }
@@ -34,7 +33,7 @@ export function scalarCount(node: Node): number {
   );
 }
 
-/** The value with scalar number `index` replaced by `text`. */
+/** Returns a copy of `node` in which scalar number `index` is replaced by `text`. */
 export function withScalar(node: Node, index: number, text: string): Node {
   if (typeof node === 'string') return index === 0 ? text : node;
   let before = 0;
@@ -48,7 +47,7 @@ export function withScalar(node: Node, index: number, text: string): Node {
   return Array.isArray(node) ? replaced.map(([, value]) => value) : Object.fromEntries(replaced);
 }
 
-/** Where the parts of a value are, the larger ones first. */
+/** Returns the paths of a value's parts, the larger parts first. */
 export function partsOf(node: Node): string[][] {
   let level: [string[], Node][] = [[[], node]];
   const paths: string[][] = [];
@@ -63,7 +62,7 @@ export function partsOf(node: Node): string[][] {
   return paths;
 }
 
-/** The value without the part at `path`; undefined when it has none there. */
+/** Returns the value without the part at `path`; undefined when there is no such part. */
 export function withoutPart(node: Node, [key, ...rest]: readonly string[]): Node | undefined {
   if (typeof node === 'string' || key === undefined || !Object.hasOwn(node, key)) return undefined;
   const part = rest.length === 0 ? undefined : withoutPart((node as Record<string, Node>)[key]!, rest);
@@ -71,6 +70,6 @@ export function withoutPart(node: Node, [key, ...rest]: readonly string[]): Node
   const entries = Object.entries(node).flatMap(([name, value]): [string, Node][] =>
     name !== key ? [[name, value]] : part === undefined ? [] : [[name, part]],
   );
-  // The places of a list's other items stay, so that their paths do.
+  // A list's other items keep their indexes, so that their paths stay valid.
   return Array.isArray(node) ? Object.assign([], Object.fromEntries(entries)) : Object.fromEntries(entries);
 }

@@ -15,7 +15,7 @@ import { RecordingEngine } from '../recording-engine.ts';
 export type Flags = readonly string[];
 type Run = (socket: string, args: Flags) => Promise<ClientOutput>;
 
-/** What a client did: the spec that it sent, as the managers read it, or why the service was refused. */
+/** The spec that a client sent, as the managers parse it, or the reason why the service was refused. */
 export interface Outcome {
   readonly spec?: unknown;
   readonly refusal?: string;
@@ -39,17 +39,17 @@ export function describeOutcomes({ docker, shoal }: Outcomes): string {
 }
 
 /**
- * Lists whose order and repetitions mean nothing, or which docker sorts in every update: it takes some from maps, and changes
- * services by that.
+ * Lists that are compared as sets. Either their order and duplicates have no meaning, or docker reorders them in every update (it
+ * builds some from maps), which changes the service.
  */
 const sets = new Set([
   ...['Env', 'Secrets', 'Configs', 'Mounts', 'Ulimits', 'Groups', 'GenericResources', 'Ports', 'Networks'],
   ...['Constraints', 'Nameservers', 'Search', 'Options'],
 ]);
 
-/** The same text for the same service. */
+/** Normalises a spec, so that equivalent services compare as equal. */
 function comparable(value: Json, key = ''): Json {
-  // docker adds the tag only in an update.
+  // The docker CLI adds the default tag only in an update.
   if (key === 'Image') return fullImageName(value);
   if (typeof value !== 'object' || value === null) return value;
   if (Array.isArray(value)) {
@@ -60,7 +60,7 @@ function comparable(value: Json, key = ''): Json {
   return Object.fromEntries(entries.map(([name, item]) => [name, comparable(item, name)]));
 }
 
-/** The managers read the spec, so that both clients' are checked alike, and written in one form. */
+/** Parses the spec with the managers' code, so that both clients' specs get the same checks and the same form. */
 function outcomeOf({ status, stderr }: ClientOutput, sent: Json): Outcome {
   if (status !== 0 || sent === undefined) return { refusal: stderr.trim() };
   try {
@@ -73,7 +73,7 @@ function outcomeOf({ status, stderr }: ClientOutput, sent: Json): Outcome {
 }
 
 export class FlagComparison {
-  /** Has the env files, and the engine's socket. */
+  /** The folder with the env files and the engine's socket. */
   readonly folder: string;
   readonly #engine: RecordingEngine;
   readonly #client: ApiClient;
@@ -85,7 +85,7 @@ export class FlagComparison {
     this.#client = new ApiClient({ kind: 'unix', path: this.socket });
   }
 
-  /** With the objects, files and variables that the values of flag-values.ts name. */
+  /** Sets up the objects, files and variables that the values in flag-values.ts refer to. */
   static async start(): Promise<FlagComparison> {
     const folder = mkdtempSync(join(tmpdir(), 'shoal-flags-'));
     const engine = await RecordingEngine.start(join(folder, 'engine.sock'));
@@ -113,11 +113,11 @@ export class FlagComparison {
     return { docker: await this.#create(runDocker, flags), shoal: await this.#create(runShoal, flags) };
   }
 
-  /** Updates a service that was created with `first`; undefined when that is refused. */
+  /** Creates a service with the flags `first`, and updates it. Returns undefined when the creation is refused. */
   async update(first: Flags, flags: Flags): Promise<Outcomes | undefined> {
     const before = await this.#create(runShoal, first);
     if (before.refusal !== undefined) return undefined;
-    // docker's client ends with a panic without this field, which it always writes itself.
+    // The docker CLI panics without this field, because it always sets the field in the services that it creates.
     before.sent.TaskTemplate.Placement ??= {};
     return {
       docker: await this.#update(runDocker, before.sent, flags),
@@ -129,7 +129,7 @@ export class FlagComparison {
     const line = ['service', 'create', '--detach', '--no-resolve-image', ...flags, 'nginx:1'];
     const output = await run(this.socket, line);
     const sent = output.status === 0 ? await this.#take(output.stdout.trim()) : undefined;
-    // Without the flag, docker turns the init process off; ours leaves that to the engine's settings.
+    // Without the flag, docker turns the init process off, while our client leaves it to the engine's settings.
     if (!flags.some((flag) => flag.startsWith('--init'))) delete sent?.TaskTemplate.ContainerSpec.Init;
     return { ...outcomeOf(output, sent), sent };
   }
@@ -142,7 +142,7 @@ export class FlagComparison {
     return outcomeOf(output, await this.#take(id));
   }
 
-  /** The spec of a service, which is removed, so that the engine doesn't grow. */
+  /** Returns a service's spec, and removes the service so that the engine's state doesn't grow. */
   async #take(id: string): Promise<Json> {
     const { Spec } = await this.#client.get<Json>(`/services/${id}`);
     await this.#client.delete(`/services/${id}`);

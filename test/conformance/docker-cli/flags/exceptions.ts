@@ -1,16 +1,14 @@
-/**
- * Where flags of our client differ from docker's on purpose. The table in docs/docker-compatibility.md has the same rows.
- */
+/** Lists the intended differences between our client's flags and docker's. The table in docs/docker-compatibility.md has the same rows. */
 
 export interface Exception {
   readonly flags: string;
   readonly docker: string;
   readonly shoal: string;
-  /** Whether it explains a difference. `before`: the flags with which an updated service was created; none for `create`. */
+  /** Whether this exception explains a difference. `before` has the flags that created the updated service, and is empty for `create`. */
   readonly explains: (flags: Flags, before: Flags) => boolean;
 }
 
-/** Each as `--name=value`. */
+/** Flags in the form `--name=value`. */
 type Flags = readonly string[];
 type Test = Exception['explains'];
 
@@ -19,13 +17,13 @@ const given =
   (flags, before) =>
     [...flags, ...before].some((flag) => form.test(flag));
 
-/** An update has such a flag, and its service was created with such another one. */
+/** Matches an update with a flag that matches `form`, on a service that was created with a flag that matches `created`. */
 const updated =
   (form: RegExp, created = /^/): Test =>
   (flags, before) =>
     before.some((flag) => created.test(flag)) && flags.some((flag) => form.test(flag));
 
-/** The values of a flag by what they are about: a target or name, without what follows it. */
+/** Returns the key (target or name) of each value of the matching flags. */
 function keysOf(flags: Flags, name: RegExp): string[] {
   return flags.flatMap((flag) => {
     const [, found = '', value = ''] = /^--([\w-]+)=(.*)$/s.exec(flag)!;
@@ -39,7 +37,7 @@ function keysOf(flags: Flags, name: RegExp): string[] {
 const isShared = (some: readonly string[], others: readonly string[]): boolean =>
   some.some((key) => others.includes(key));
 
-/** What an update adds is there already. */
+/** Matches an update that adds something that the service already has. */
 const addedAgain =
   (...names: readonly string[]): Test =>
   (flags, before) =>
@@ -47,7 +45,7 @@ const addedAgain =
       isShared(keysOf(flags, new RegExp(`^${name}-add$`)), keysOf(before, new RegExp(`^${name}$`))),
     );
 
-/** An update adds and removes the same. */
+/** Matches an update that adds and removes the same item. */
 const addedAndRemoved =
   (...names: readonly string[]): Test =>
   (flags) =>
@@ -55,7 +53,7 @@ const addedAndRemoved =
       isShared(keysOf(flags, new RegExp(`^${name}-add$`)), keysOf(flags, new RegExp(`^${name}-rm$`))),
     );
 
-/** The flags of create that may be repeated, and those of update. */
+/** Matches the repeatable flags of create and update. */
 const lists =
   /^(?:cap-(?:add|drop)|log-opt|.*-(?:add|rm)|label|container-label|env|env-file|mount|publish|network|secret|config|host|dns.*|group|sysctl|ulimit|constraint|placement-pref|generic-resource)$/;
 

@@ -1,9 +1,9 @@
 /**
- * The flags of `service create` and `service update` with values for them: usual ones, from small sets, so that flags of one
- * line and of an earlier one meet; and unusual ones, such as limits, other spellings and mistakes.
+ * Values for the flags of `service create` and `service update`. Usual values come from small sets, so that an update often
+ * touches what an earlier command line has set. Unusual values are limits, other spellings and mistakes.
  */
 
-/** A flag's values. A switch is given alone, too. */
+/** The values to try for a flag. A boolean flag is also given without a value. */
 export interface FlagValues {
   readonly usual: readonly string[];
   readonly unusual: readonly string[];
@@ -379,7 +379,7 @@ export const updateFlags: ReadonlyMap<string, FlagValues> = new Map([
   one('force', switchValues),
 ]);
 
-/** Flags that change no spec, and those that Shoal refuses by name. */
+/** Flags that don't affect the spec, and flags that Shoal refuses by name. */
 export const otherFlags = [
   '--detach',
   '--quiet',

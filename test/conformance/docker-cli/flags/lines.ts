@@ -4,10 +4,10 @@ import type { Flags } from './comparison.ts';
 import { createFlags, type FlagValues, updateFlags } from './flag-values.ts';
 
 const mostFlags = 5;
-/** How many flags the two lines of an update have in common, so that the second changes what the first has made. */
+/** The create and update lines share at most this many flag names, so that the update changes what the create has set. */
 const mostNames = 4;
 
-/** A line of an update also has the flags with which its service is created. */
+/** A command line. For an update, `before` has the flags that create the service. */
 export interface Line {
   readonly flags: Flags;
   readonly before: Flags;
@@ -15,7 +15,7 @@ export interface Line {
 
 type Table = ReadonlyMap<string, FlagValues>;
 
-/** Some unusual values; a line of many of them would be refused for the first one. */
+/** Picks an unusual value only occasionally, because a line with many unusual values would be refused at the first of them. */
 function mixedValue({ usual, unusual }: FlagValues): fc.Arbitrary<string> {
   return fc.oneof(
     { arbitrary: fc.constantFrom(...usual), weight: 8 },
@@ -25,7 +25,7 @@ function mixedValue({ usual, unusual }: FlagValues): fc.Arbitrary<string> {
 
 const usualValue = ({ usual }: FlagValues): fc.Arbitrary<string> => fc.constantFrom(...usual);
 
-/** A few flags with values, some of them repeated, but for switches. */
+/** Generates a few flags with values. Any flag except a boolean flag may be repeated. */
 function flagsOf(table: Table, value: (values: FlagValues) => fc.Arbitrary<string>): fc.Arbitrary<Flags> {
   const flag = fc.constantFrom(...table).chain(([name, values]) =>
     value(values).map((text) => {
@@ -38,12 +38,12 @@ function flagsOf(table: Table, value: (values: FlagValues) => fc.Arbitrary<strin
     .map((flags) => flags.map(({ whole }) => whole));
 }
 
-/** For `service create`; `files` as for createFlags. */
+/** Generates lines for `service create`. `files` has the same meaning as in createFlags. */
 export function createLines(files: string): fc.Arbitrary<Line> {
   return flagsOf(createFlags(files), mixedValue).map((flags) => ({ flags, before: [] }));
 }
 
-/** For `service update`. */
+/** Generates lines for `service update`. */
 export function updateLines(files: string): fc.Arbitrary<Line> {
   const created = createFlags(files);
   const only = (table: Table, names: readonly string[]): Table =>

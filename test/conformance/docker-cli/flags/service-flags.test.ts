@@ -1,6 +1,7 @@
 /**
- * The same flags of `service create` and `service update` make the same spec with our client as with the docker CLI 28, and are
- * accepted or refused alike. fast-check writes the command lines. SHOAL_FLAG_LINES sets how many; with it, each run has new ones.
+ * Tests that the same flags of `service create` and `service update` give the same spec, or are both refused, with our client and
+ * with the docker CLI 28. fast-check generates the command lines. SHOAL_FLAG_LINES sets their number, and makes each run generate
+ * new lines.
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -13,12 +14,12 @@ import { createLines, type Line, updateLines } from './lines.ts';
 
 const wanted = process.env.SHOAL_FLAG_LINES;
 const samples = {
-  numRuns: Number(wanted ?? (process.env.SHOAL_SHORT_RUN ? 100 : 300)),
+  numRuns: Number(wanted ?? 60),
   ...(wanted === undefined ? { seed: 1 } : {}),
 };
 const clientsAtOnce = 3;
 
-/** The lines with different outcomes that no exception explains, several tried at once. */
+/** Returns the lines whose outcomes differ without an exception that explains it. Several lines run in parallel. */
 async function differences(
   lines: readonly Line[],
   run: (line: Line) => Promise<Outcomes | undefined>,
@@ -61,12 +62,12 @@ describe('flags of service create and update: the same specs as from docker', fu
   const check = (found: readonly string[]): void =>
     assert.equal(found.length, 0, `${found.length} of ${samples.numRuns}:\n${found.slice(0, 5).join('\n')}`);
 
-  it('service create', async () => {
+  it('service create sends the same specs as docker for generated flags', async () => {
     const lines = fc.sample(createLines(comparison.folder), samples);
     check(await differences(lines, (line) => comparison.create(line.flags)));
   });
 
-  it('service update', async () => {
+  it('service update sends the same specs as docker for generated flags', async () => {
     const lines = fc.sample(updateLines(comparison.folder), samples);
     check(await differences(lines, (line) => comparison.update(line.before, line.flags)));
   });

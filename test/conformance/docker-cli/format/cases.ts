@@ -14,12 +14,12 @@ const listFields: Readonly<Record<string, string>> = {
   'stack services app': 'ID Name Mode Replicas Image Ports',
 };
 
-/** Docker's documentation names these, but no client since version 20 has them. */
+/** Docker's documentation names these fields, but no client since version 20 has them. */
 export const removedFields = ['stack ls {{.Orchestrator}}', 'stack ls {{.Namespace}}'];
 
 const labelled = ['secret ls', 'config ls', 'network ls'];
 
-/** Several templates as one, each on a line that begins with itself, because starting docker's client takes long. */
+/** Joins several templates into one, because docker's client starts slowly. Each output line is prefixed with its template. */
 function allOf(templates: readonly string[]): string {
   return templates.map((template) => `${template.replace(/[{}]/g, '')}: ${template}`).join('\n');
 }
@@ -91,7 +91,7 @@ const unresolved = ['service ps web', 'node ps self'].map((command): readonly st
   '{{.Name}} {{.Node}}',
 ]);
 
-/** Formats of documented examples, and others that users write, for `inspect`, `info` and `version`. */
+/** Formats for `inspect`, `info` and `version`, taken from documented examples and from common use. */
 const objects: readonly (readonly [command: string, ...formats: string[]])[] = [
   [
     'service inspect web',

@@ -9,7 +9,7 @@ import { TestDaemon, waitFor } from '../../../cli/clusters/daemon.ts';
 import { type ClientOutput, dockerProgram, runDocker, runShoal } from '../clients.ts';
 import { formatCases, inspectedObjects, removedFields } from './cases.ts';
 
-/** How many of docker's clients run at once. */
+/** How many docker CLI processes run at once. */
 const clientsAtOnce = 4;
 
 interface Pair {
@@ -24,7 +24,7 @@ async function runBoth(socket: string, args: readonly string[]): Promise<Pair> {
 
 const age = /\b(?:less than a second|1 second|\d+ seconds|about a minute|\d+ minutes)(?= ago)/gi;
 
-/** An age may change between the two clients, and with it the width of a column. */
+/** Masks ages, because an age (and so a column's width) may change between the runs of the two clients. */
 function withoutAges(text: string): string {
   return age.test(text) ? text.replace(age, 'AGE').replace(/ {2,}/g, '  ') : text;
 }
@@ -41,7 +41,7 @@ async function runAll(socket: string, lines: readonly (readonly string[])[]): Pr
   return pairs;
 }
 
-/** Fields with another name in JSON than in templates. */
+/** Fields whose name in JSON differs from their name in templates. */
 const templateNames: Readonly<Record<string, string>> = {
   Id: 'ID',
   ApiVersion: 'APIVersion',
@@ -51,7 +51,7 @@ const templateNames: Readonly<Record<string, string>> = {
   HttpsProxy: 'HTTPSProxy',
 };
 
-/** Templates for all fields of a JSON value; not for a struct as text, which has the addresses of its pointers. */
+/** Returns templates for all fields of a JSON value. Whole structs are skipped, because their text contains pointer addresses. */
 function fieldTemplates(value: unknown, path = ''): string[] {
   const json = `${path} {{json ${path}}}`;
   if (typeof value !== 'object' || value === null || Array.isArray(value))
@@ -144,7 +144,7 @@ describe('--format: the same text as from docker', function () {
   }
 
   for (const command of inspectedObjects) {
-    it(`${command}: each field`, async () => {
+    it(`${command} prints the same text for each field`, async () => {
       const words = command.split(' ');
       const { stdout } = await runDocker(daemon.socket, [...words, '--format', '{{json .}}']);
       const format = fieldTemplates(JSON.parse(stdout)).join('\n');

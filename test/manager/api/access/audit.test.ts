@@ -22,7 +22,7 @@ describe('audit log', () => {
   const records = async (query = ''): Promise<AuditRecord[]> =>
     (await succeeds(cluster.local.get(`/audit?${query}`))).json;
 
-  it('has a change in the log entry of that change', async () => {
+  it('stores the record of a change in the same Raft log entry as the change', async () => {
     const client = await cluster.user({ Stacks: ['shop'] });
     const { index } = cluster.host.store;
     const body = stackBody('shop', 3);
@@ -47,7 +47,7 @@ describe('audit log', () => {
     assert.equal(cluster.written.at(-1)?.ID, ID);
   });
 
-  it('has no secrets', async () => {
+  it('contains no secrets', async () => {
     const { local, host } = cluster;
     const password = passwordOf('shop');
     const container = {
@@ -81,7 +81,7 @@ describe('audit log', () => {
     );
   });
 
-  it('has no change that the store refused, and marks one that was not confirmed', async () => {
+  it('omits a change that the store refused, and marks a change that was not confirmed', async () => {
     const { local, host, written } = cluster;
     assert.equal((await local.post('/swarm/update?version=999', {})).status, 500);
     assert.equal((await records()).length, 4);
@@ -95,7 +95,7 @@ describe('audit log', () => {
     );
   });
 
-  it('is filtered by user, object, result, time and number', async () => {
+  it('can be filtered by user, object, result and time, and limited to a number of records', async () => {
     cluster.host.clock.advance(60_000);
     await (await cluster.user({ Stacks: ['shop'] })).delete('/services/bank_web');
     const counts = {
@@ -116,7 +116,7 @@ describe('audit log', () => {
       assert.equal((await cluster.local.get(`/audit?${query}`)).status, 400);
   });
 
-  it('is bounded, loses no change to refusals, and is part of snapshots', () => {
+  it('has a size limit, never drops a change to record a refusal, and is part of snapshots', () => {
     const { host, written } = cluster;
     const refusal = { ...written[0]!, Result: 'refused', Changes: [] } as const;
     host.apply([], Array(10_000).fill(refusal));

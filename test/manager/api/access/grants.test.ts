@@ -99,7 +99,7 @@ describe('access: grants', () => {
     ['a volume with another template', mount('volume', 'shop_{{.Task.Name}}'), 'volume:shop_{{.Task.Name}}'],
   ];
   for (const [what, body, grant] of rows) {
-    it(`${what} needs ${grant ?? 'none'}`, async () => {
+    it(`${what}: the required grant is ${grant ?? 'none'}`, async () => {
       const client = await cluster.user({ Stacks: ['shop'] });
       const path = 'Driver' in body ? '/networks/create' : '/services/create';
       if (grant) {
@@ -114,7 +114,7 @@ describe('access: grants', () => {
     });
   }
 
-  it("a service that an admin gave access to the host can't be entered, changed or restored", async () => {
+  it("a user can't exec into, change or restore a service that an admin gave access to the host", async () => {
     const { local, host } = cluster;
     const client = await cluster.user({ Stacks: ['shop'] });
     const { ID } = (await succeeds(local.post('/services/create', mount('bind', '/')))).json;
@@ -131,7 +131,7 @@ describe('access: grants', () => {
     );
   });
 
-  it('stored credentials are not sent to another registry', async () => {
+  it('a user can’t send a service’s stored credentials to another registry by changing the image', async () => {
     const client = await cluster.user({ Stacks: ['shop'] });
     const auth = (who: string) => ({ 'X-Registry-Auth': base64(who) });
     await succeeds(
@@ -150,7 +150,7 @@ describe('access: grants', () => {
     await succeeds(update('two.example/web', '&rollback=previous'));
   });
 
-  it('a shared secret can be used, but not changed', async () => {
+  it('a user can use a shared secret, but can’t change it', async () => {
     const client = await cluster.user({ Stacks: ['shop'], Grants: ['secret:bank_key'] });
     const SecretID = (await succeeds(client.get('/secrets/bank_key'))).json.ID;
     await succeeds(
@@ -161,7 +161,7 @@ describe('access: grants', () => {
     }
   });
 
-  it("no grant allows another stack's names or the ingress network", async () => {
+  it("no grant lets a user use another stack's names or the ingress network", async () => {
     const client = await cluster.user({ Stacks: ['shop'], Grants: ['network:bank_net', 'host-network'] });
     for (const body of [
       spec({}, { Networks: [{ Target: 'bank_net', Aliases: ['BANK_web'] }] }),
@@ -179,7 +179,7 @@ describe('access: grants', () => {
     );
   });
 
-  it("the name of a volume that an admin's service binds to a directory needs bind-mounts", async () => {
+  it("a user needs the grant bind-mounts to mount a volume that an admin's service binds to a host directory", async () => {
     const client = await cluster.user({ Stacks: ['shop'] });
     const bound = mount('volume', 'shop_host', {
       VolumeOptions: { DriverConfig: { Options: { o: 'bind', device: '/etc' } } },
@@ -214,7 +214,7 @@ describe('access: grants', () => {
     ],
     ['an alias with a dot there', alias('bank_net', 'api.example.com'), /a name with a dot/],
     ['a host name with a dot there', hostname('api.example.com'), /the host name api.example.com/],
-    ["another stack's alias as a host name there", hostname('db'), /has this name as an alias/],
+    ["another stack's alias as a host name there", hostname('db'), /uses this name as an alias/],
     [
       'an autoscaling source that also exists outside of stacks',
       labelled({ ...autoscale, 'shoal.autoscale.source': 'web' }),
@@ -259,7 +259,7 @@ describe('access: grants', () => {
     });
   }
 
-  it('says how to get a secret: by the label, or by a grant whether or not it exists', async () => {
+  it('the refusal to use a secret names the missing label or grant, and does not reveal whether the secret exists', async () => {
     const client = await cluster.user({ Stacks: ['shop'] });
     const created = await client.post('/secrets/create', { Name: 'shop_other', Data: base64('x') });
     assert.match(created.json.message, /--label com.docker.stack.namespace=shop$/);
@@ -271,7 +271,7 @@ describe('access: grants', () => {
     }
   });
 
-  it('hides the options of the default log driver and of attachments from viewers and the audit log', async () => {
+  it('viewers and the audit log don’t see the options of the default log driver or of network attachments', async () => {
     const { local, host, written } = cluster;
     const viewer = await cluster.user({ Role: 'view' });
     for (const token of ['canary1', 'canary2']) {
@@ -304,5 +304,11 @@ describe('access: grants', () => {
     ])
       assert.doesNotMatch((await succeeds(viewer.get(path))).text, /canary/, path);
     assert.doesNotMatch(JSON.stringify(written), /canary/);
+    // Releases up to 0.3.0 stored each record only as a sentence.
+    const { Private } = cluster.service('shop_new');
+    const History = Private.History!.map(({ Update: _, ...record }) => record);
+    host.apply([{ op: 'merge', kind: 'service', id: ID, fields: { Private: { ...Private, History } } }]);
+    assert.match((await local.get('/services/shop_new/history')).text, /canary/);
+    assert.doesNotMatch((await succeeds(viewer.get('/services/shop_new/history'))).text, /canary/);
   });
 });

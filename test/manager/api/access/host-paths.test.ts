@@ -4,7 +4,7 @@ import { TestVolumes } from '../extensions/volumes/test-volumes.ts';
 import type { TestApi } from '../host.ts';
 import { succeeds, TwoStacks } from './two-stacks.ts';
 
-describe('access: paths of hosts', () => {
+describe('access: inspecting host paths', () => {
   const path = '/swarm/volumes/host-paths';
   const body = { Project: 'shop', Paths: ['/srv/data'], Volumes: ['shop_', 'bank_'] };
   let stacks: TwoStacks;
@@ -23,13 +23,13 @@ describe('access: paths of hosts', () => {
     return json.find(({ NodeID }: NodeReport) => NodeID === cluster.node(node).ID);
   }
 
-  it('asks no node for a user without the grant bind-mounts, and shows no volumes of other stacks', async () => {
+  it('queries no node for a user without the grant bind-mounts, and hides the volumes of other stacks', async () => {
     const { Problem, Volumes } = await reportOn(await stacks.user({ Stacks: ['shop'] }), 'h1');
     assert.match(Problem!, /--grant-add bind-mounts/);
     assert.deepEqual([asked, Volumes.map(({ Name }) => Name)], [[], ['shop_data']]);
   });
 
-  it('says why a node gave no answer', async () => {
+  it('reports the reason when a node does not respond', async () => {
     const user = await stacks.user({ Stacks: ['shop'], Grants: ['bind-mounts'] });
     cluster.markDown('h2');
     for (const [node, problem] of Object.entries({ m1: /stock engine/, h1: /did not answer/, h2: /is down/ }))

@@ -5,7 +5,7 @@ import { TestVolumes } from '../extensions/volumes/test-volumes.ts';
 import type { TestApi } from '../host.ts';
 import { succeeds, TwoStacks } from './two-stacks.ts';
 
-describe('access: volumes of images', () => {
+describe('access: looking up the volumes that an image declares', () => {
   let stacks: TwoStacks;
   let cluster: TestVolumes;
   /** The node and the credentials of each pull. */
@@ -32,13 +32,13 @@ describe('access: volumes of images', () => {
     return (await succeeds(client.post(`/swarm/volumes/of-images${path}`, { Images }))).json[0];
   }
 
-  it('pulls only on request, on a node that may run the service, for a user without grants', async () => {
+  it('pulls the image only on request and on a node that may run the service, and needs no grant', async () => {
     const user = await stacks.user({ Stacks: ['shop'] });
     assert.deepEqual([await ask(user, '', 'db'), pulls], [{}, []]);
     assert.deepEqual([await ask(user, '/pull', 'db'), pulls], [{ Volumes: ['/data'] }, ['h2 undefined']]);
   });
 
-  it('uses stored credentials only of the user’s own services, and only for their registry', async () => {
+  it('uses stored credentials only if they belong to the user’s own service and are for the image’s registry', async () => {
     for (const stack of ['shop', 'bank']) {
       const ContainerSpec = { Image: 'one.example/db', PullOptions: { RegistryAuth: `of-${stack}` } };
       const [service] = cluster.host.store.find('service', 'stack', stack);
@@ -52,10 +52,10 @@ describe('access: volumes of images', () => {
     assert.deepEqual(pulls, ['h2 of-shop', 'h2 undefined', 'h2 undefined']);
   });
 
-  it('says why no node can tell', async () => {
+  it('reports the reason when no node can inspect the image', async () => {
     assert.match((await ask(stacks.local, '/pull', 'missing')).Problem, /^node h\d: No such image/);
     assert.equal(pulls.length, 2);
     for (const node of ['h1', 'h2', 'h3']) cluster.markDown(node);
-    assert.match((await ask(stacks.local, '', 'db')).Problem, /no node that is up/);
+    assert.match((await ask(stacks.local, '', 'db')).Problem, /no available node/);
   });
 });

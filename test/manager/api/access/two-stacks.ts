@@ -12,7 +12,7 @@ export const base64 = (text: string) => Buffer.from(text).toString('base64');
 export const labelsOf = (stack: string | undefined) => (stack === undefined ? {} : { [stackLabel]: stack });
 export const file = { Name: 'file', UID: '0', GID: '0', Mode: 0o444 };
 
-/** In every value of a stack that must not be shown, plain and in base64. */
+/** Returns the text that every confidential value of a stack contains, either as plain text or in base64. */
 export const passwordOf = (stack: string) => `${stack}-password`;
 export const hasPassword = (text: string, stack: string) =>
   text.includes(passwordOf(stack)) || text.includes(base64(passwordOf(stack)));
@@ -64,7 +64,7 @@ export async function succeeds(request: Promise<Answer>): Promise<Answer> {
 
 export class TwoStacks {
   readonly host = new TestHost();
-  /** What --audit-log would get. */
+  /** The records that would be written to --audit-log. */
   readonly written: AuditRecord[] = [];
   readonly #api = createApi(this.host, {
     audit: { node: 'm1', output: (record) => this.written.push(record) },
@@ -90,7 +90,7 @@ export class TwoStacks {
     return this.host.store.find('service', 'name', name)[0]!;
   }
 
-  /** Creates a user. Its connections are registered as the TLS listener would. */
+  /** Creates a user, and registers the user's connections in the same way as the TLS listener. */
   user(rights: Partial<Caller>): Promise<TestApi> {
     const { Name = 'ci', Role = 'deploy', Stacks = [], Grants = [] } = rights;
     this.host.apply([changeOfUser(this.host.store, Name, { ...testUser(Name), Role, Stacks, Grants })]);

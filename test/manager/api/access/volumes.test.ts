@@ -33,7 +33,7 @@ describe('access: volumes', () => {
     assert.equal((await assign(viewer, 'shop_data')).status, 403);
   });
 
-  it("moves, imports and exports are refused for a viewer and for another stack's volume", async () => {
+  it("a viewer can’t move, import or export a volume, and no user can do so with another stack's volume", async () => {
     const viewer = await stacks.user({ Name: 'eve', Role: 'view' });
     for (const verb of ['move', 'cancel', 'import', 'export']) {
       assert.equal((await viewer.post(`/swarm/volumes/shop_data/${verb}`, {})).status, 403, verb);
@@ -43,7 +43,7 @@ describe('access: volumes', () => {
     await succeeds(shop.post('/swarm/volumes/shop_data/cancel'));
   });
 
-  it("another stack's volumes are hidden, and their refusal is that of a name that does not exist", async () => {
+  it("another stack's volumes are hidden, and requests for them fail as if they did not exist", async () => {
     assert.deepEqual(await names(shop), ['shop_data']);
     const refusals = ['bank_data', 'bank_jobs', 'bank_none'].map(async (name) => {
       const answers = [
@@ -59,7 +59,7 @@ describe('access: volumes', () => {
     assert.equal((await shop.get(`/swarm/volumes/${cluster.volume('bank_data').ID}`)).status, 403);
   });
 
-  it("does not name another stack's users of an own volume, or their volumes", async () => {
+  it("responses about a user's volume don’t name other stacks' services that mount it, or the volumes of those services", async () => {
     await cluster.create('bank_reports', ['shop_data', 'bank_data'], {
       Labels: labelsOf('bank'),
       Constraints: ['node.hostname==h1'],
@@ -69,14 +69,14 @@ describe('access: volumes', () => {
     assert.doesNotMatch((await succeeds(assign(shop, 'shop_data'))).text, /bank/);
   });
 
-  it('a grant shows a volume and allows mounting it, but not changing it', async () => {
+  it('a grant for a volume lets a user see and mount the volume, but not change it', async () => {
     const guest = await stacks.user({ Name: 'guest', Stacks: ['shop'], Grants: ['volume:bank_data'] });
     assert.deepEqual(await names(guest), ['shop_data', 'bank_data']);
     await succeeds(mount(guest, 'bank_data'));
     assert.equal((await assign(guest, 'bank_data')).status, 403);
   });
 
-  it("refuses to mount another stack's recorded volume, also when its name suggests the own stack", async () => {
+  it("a user can’t mount a volume that is recorded for another stack, even when its name has the prefix of the user's stack", async () => {
     for (const name of ['shop_old', 'shop_part-2', 'shop_new']) cluster.record(name, 'h2', 'bank');
     for (const source of [
       'shop_old',
@@ -88,7 +88,7 @@ describe('access: volumes', () => {
     await succeeds(mount(shop, 'shop_other-{{.Task.Slot}}'));
   });
 
-  it('records who assigned a volume, and its old and new node', async () => {
+  it('the audit log records who assigned a volume, and the volume’s old and new node', async () => {
     await succeeds(assign(shop, 'shop_data'));
     const { User, Request, Changes } = stacks.written.at(-1)!;
     assert.deepEqual([User, Request], ['ci', 'POST /swarm/volumes/shop_data/assign']);

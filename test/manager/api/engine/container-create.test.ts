@@ -1,4 +1,4 @@
-/** Containers that a client creates on the engine, on networks of the cluster. */
+/** Tests standalone containers that a client creates on the cluster's networks. */
 import assert from 'node:assert/strict';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { text as readText } from 'node:stream/consumers';
@@ -13,7 +13,7 @@ interface Created {
   readonly NetworkingConfig?: { readonly EndpointsConfig?: Record<string, unknown> };
 }
 
-describe('api: containers on networks of the cluster', () => {
+describe('api: standalone containers on cluster networks', () => {
   let api: TestApi;
   let engine: FakeEngine;
   /** The containers that the engine was asked to create. */
@@ -72,7 +72,7 @@ describe('api: containers on networks of the cluster', () => {
 
   const create = (body: Created, name = 'one') => api.post(`/v1.41/containers/create?name=${name}`, body);
 
-  it('get the managers’ address, the engine’s network and its DNS servers', async () => {
+  it('are created with the address that the managers assigned, the engine’s copy of the network, and the DNS servers', async () => {
     const answered = await create({
       HostConfig: { NetworkMode: 'front', Dns: ['192.0.2.53'] },
       NetworkingConfig: { EndpointsConfig: { front: { Aliases: ['nick', '0123456789ab'] } } },
@@ -108,7 +108,7 @@ describe('api: containers on networks of the cluster', () => {
     assert.deepEqual(sent, [[MacAddress, MacAddress], [MacAddress]]);
   });
 
-  it('find a network of the cluster also by its name and id in the engine', async () => {
+  it('can refer to a cluster network by the name or id that the network has in the engine', async () => {
     await create({ HostConfig: { NetworkMode: 'carried' } });
     await create({ HostConfig: { NetworkMode: 'bbb' } });
     assert.deepEqual(
@@ -118,7 +118,7 @@ describe('api: containers on networks of the cluster', () => {
     assert.equal(made[1]?.body.HostConfig?.NetworkMode, 'front.id1');
   });
 
-  it('are created unchanged on all other networks', async () => {
+  it('a request for a container on any other network reaches the engine unchanged', async () => {
     for (const mode of ['default', 'bridge', 'host', 'none', 'container:other', 'mine', 'nobodys']) {
       const body = { HostConfig: { NetworkMode: mode } };
       assert.equal((await create(body)).status, 201);
@@ -130,14 +130,14 @@ describe('api: containers on networks of the cluster', () => {
     );
   });
 
-  it('release their address when the engine refuses them, and the client gets its error', async () => {
+  it('when the engine refuses a container, its address is released and the client gets the engine’s error', async () => {
     status = 404;
     const answered = await create({ HostConfig: { NetworkMode: 'front' } });
     assert.deepEqual([answered.status, answered.json.message], [404, 'no such image']);
     assert.deepEqual([kept, released], [0, 1]);
   });
 
-  it('are refused with the reason when the network is unavailable, and when they request an address', async () => {
+  it('are refused with a reason when the network is unavailable or the client requests a specific address', async () => {
     const ends = { front: { IPAMConfig: { IPv4Address: '10.1.0.77' } } };
     const own = await create({
       HostConfig: { NetworkMode: 'front' },
@@ -152,7 +152,7 @@ describe('api: containers on networks of the cluster', () => {
     assert.equal(made.length, 0);
   });
 
-  it('are forwarded to the engine when the body is not JSON', async () => {
+  it('a create request whose body is not JSON is forwarded to the engine', async () => {
     const answered = await api.post('/containers/create', 'nonsense');
     assert.equal(answered.status, 201);
     assert.deepEqual(asked, []);

@@ -1,4 +1,4 @@
-/** /events with events of both the cluster and the engine. */
+/** Tests /events, which combines the events of the cluster and of the engine. */
 import assert from 'node:assert/strict';
 import http from 'node:http';
 import { waitFor } from '../../../agent/wait.ts';
@@ -38,7 +38,7 @@ describe('api: events of the cluster and of the engine', () => {
     await engine.close();
   });
 
-  /** Follows /events: the received events, and whether the response has ended. */
+  /** Subscribes to /events. The result reports the received events and whether the response has ended. */
   function follow(query: string): { actions: () => string[]; ended: () => boolean; stop(): void } {
     let text = '';
     let hasEnded = false;
@@ -70,7 +70,7 @@ describe('api: events of the cluster and of the engine', () => {
     ...{ Type: 'container', Action, scope: 'local', timeNano: timeMs * 1e6 },
   });
 
-  it('sends both as they happen, in whole lines', async () => {
+  it('sends events from both sources as they happen, in whole lines', async () => {
     const events = follow('');
     await waitFor(() => live !== undefined, boundMs);
     live!.write('{"Type":"container","Action":"cre');
@@ -103,16 +103,16 @@ describe('api: events of the cluster and of the engine', () => {
     await waitFor(() => engine.connections === 0, boundMs);
   });
 
-  it('ends by itself when only past events are requested', async () => {
+  it('ends the response when only past events are requested', async () => {
     past = [container('start', startMs - 5_000)];
     const events = follow(`since=${startMs / 1000 - 60}&until=${startMs / 1000 - 1}`);
     await waitFor(() => events.ended(), boundMs);
     assert.deepEqual(events.actions(), ['container start']);
   });
 
-  it('does not query the engine when only the cluster’s are requested', async () => {
+  it('does not query the engine when only cluster events are requested', async () => {
     const events = [follow(filters({ scope: ['swarm'] })), follow(filters({ type: ['secret', 'node'] }))];
-    // The watch is open when an event arrives; until then each attempt creates one more.
+    // The first received event shows that the watch is open. Until then, each attempt causes another event.
     let round = 0;
     while (events.some((one) => one.actions().length === 0)) {
       await secret(`s${round++}`);
@@ -122,7 +122,7 @@ describe('api: events of the cluster and of the engine', () => {
     for (const one of events) one.stop();
   });
 
-  it('sends only the engine’s on a worker, and only the cluster’s without an engine', async () => {
+  it('sends only engine events on a worker, and only cluster events without an engine', async () => {
     api.host.become({ kind: 'none' });
     const local = follow(filters({ type: ['container'] }));
     await waitFor(() => live !== undefined, boundMs);

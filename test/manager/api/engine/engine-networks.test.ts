@@ -1,4 +1,4 @@
-/** /networks with networks of both the cluster and the engine. */
+/** Tests /networks, which combines the networks of the cluster and of the engine. */
 import assert from 'node:assert/strict';
 import { networkIdLabel } from '../../../../proto/objects/objects.ts';
 import { waitFor } from '../../../agent/wait.ts';
@@ -22,7 +22,7 @@ describe('api: networks of the cluster and of the engine', () => {
   let api: TestApi;
   let engine: FakeEngine;
   let networks: Network[];
-  /** Requests to the engine other than lists: method, target, body. */
+  /** The method, target and body of each request to the engine, except for list requests. */
   let asked: string[];
 
   beforeEach(async () => {
@@ -72,7 +72,7 @@ describe('api: networks of the cluster and of the engine', () => {
     return id;
   }
 
-  it('lists each one once, with the cluster’s id for the cluster’s', async () => {
+  it('lists each network once, and shows cluster networks with their cluster id', async () => {
     const id = await carried('front');
     const { json } = await api.get('/v1.51/networks');
     assert.deepEqual(
@@ -89,7 +89,7 @@ describe('api: networks of the cluster and of the engine', () => {
     assert.deepEqual(names(await api.get(filter({ id: [id] }))), ['front']);
   });
 
-  it('shows on a worker the cluster’s networks that its engine has', async () => {
+  it('on a worker, lists the cluster networks that exist in the worker’s engine', async () => {
     const id = await carried('front');
     api.host.become({ kind: 'worker', nodeId: api.host.nodeId, managers: [] });
     assert.deepEqual(names(await api.get('/networks')), ['front', 'bridge', 'mine']);
@@ -101,7 +101,7 @@ describe('api: networks of the cluster and of the engine', () => {
     assert.match(removal.json.message, /^This node is not a swarm manager\. Worker nodes/);
   });
 
-  it('inspects by id, name and the beginning of an id, and queries the engine for its own', async () => {
+  it('inspects by id, name or id prefix, and queries the engine for local networks', async () => {
     const id = await carried('front');
     assert.deepEqual((await api.get('/networks/mine')).json.Containers, { c1: { Name: 'web.1' } });
     assert.equal((await api.get('/networks/bb')).json.Name, 'mine');
@@ -114,7 +114,7 @@ describe('api: networks of the cluster and of the engine', () => {
     assert.deepEqual((await api.get('/networks/mine')).json, { message });
   });
 
-  it('finds the cluster’s by the engine’s id, which the engine shows in a container’s networks', async () => {
+  it('finds a cluster network by its engine id, which the engine shows in a container’s networks', async () => {
     const id = await carried('front');
     assert.deepEqual((await api.get('/networks/ccc3')).json.Id, id);
     api.host.become({ kind: 'worker', nodeId: api.host.nodeId, managers: [] });
@@ -137,7 +137,7 @@ describe('api: networks of the cluster and of the engine', () => {
     assert.equal((await api.post('/networks/create', { Name: 'near' })).status, 201);
   });
 
-  it('removes and prunes both kinds, except the engine’s copies of the cluster’s', async () => {
+  it('removes and prunes cluster and local networks, but not the engine’s copies of cluster networks', async () => {
     await api.post('/networks/create', overlay('front'));
     assert.equal((await api.delete('/networks/mine')).status, 204);
     assert.deepEqual(asked.splice(0), ['DELETE /networks/bbb2 ']);
@@ -151,7 +151,7 @@ describe('api: networks of the cluster and of the engine', () => {
     assert.match(asked[0]!, /"until":\["1h"\],"label!":\["shoal\.network\.id"\]/);
   });
 
-  it('lists the cluster’s without waiting for an engine that hangs', async () => {
+  it('lists cluster networks without waiting for an engine that hangs', async () => {
     await api.post('/networks/create', overlay('front'));
     const silent = await FakeEngine.raw(() => {});
     try {
@@ -167,7 +167,7 @@ describe('api: networks of the cluster and of the engine', () => {
     }
   });
 
-  it('connects containers where possible, else says why not', async () => {
+  it('connects a container to a network, or reports why it can’t', async () => {
     await api.post('/networks/mine/connect', { Container: 'c' });
     assert.deepEqual(asked.splice(0), ['POST /networks/bbb2/connect {"Container":"c"}']);
     await carried('front');

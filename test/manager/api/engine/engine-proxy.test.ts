@@ -1,9 +1,9 @@
-/** Requests to the container engine: forwarded unchanged, including streams and hijacked connections. */
+/** Tests that requests to the container engine are forwarded unchanged, including streams and hijacked connections. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import http from 'node:http';
 import net from 'node:net';
-import { isEngineRequest, isHijacked, readTarget } from '../../../../manager/api/request-routing.ts';
+import { isEngineRequest, isHijacked, readTarget } from '../../../../manager/api/request-destination.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { FakeEngine } from '../fake-engine.ts';
 import { TestApi } from '../host.ts';
@@ -33,7 +33,7 @@ class Wire {
 }
 
 describe('api: request routing', () => {
-  it('splits the version off a target', () => {
+  it('splits the API version off a request target', () => {
     assert.deepEqual(readTarget('/v1.41/containers/json?all=1'), {
       version: { major: 1, minor: 41 },
       path: '/containers/json',
@@ -42,7 +42,7 @@ describe('api: request routing', () => {
     assert.deepEqual(readTarget('/v1.41x/info'), { version: undefined, path: '/v1.41x/info' });
   });
 
-  it('routes everything that is not the cluster’s to the engine', () => {
+  it('routes every request that the cluster does not handle to the engine', () => {
     const ours = ['/_ping', '/info', '/nodes/a/update', '/services', '/networks/create', '/events'];
     const theirs = [
       '/containers/json',
@@ -66,7 +66,7 @@ describe('api: request routing', () => {
   });
 });
 
-describe('api: requests of the container engine', () => {
+describe('api: proxying requests to the container engine', () => {
   let api: TestApi;
   let engine: FakeEngine | undefined;
   beforeEach(async () => {
@@ -84,7 +84,7 @@ describe('api: requests of the container engine', () => {
     return engine;
   }
 
-  it('forwards method, target, headers and body, and the response in the same way', async () => {
+  it('forwards the method, target, headers and body of a request, and its response, unchanged', async () => {
     const seen: { method?: string; url?: string; headers: string[]; body: string }[] = [];
     await behind(
       FakeEngine.http((request, response) => {
@@ -112,7 +112,7 @@ describe('api: requests of the container engine', () => {
     for (const name of ['X-Registry-Auth', 'Accept', 'content-type']) assert.ok(names.includes(name), name);
   });
 
-  it('tells the engine that a request has no body', async () => {
+  it('forwards a request without a body with headers that say it has no body', async () => {
     let headers: http.IncomingHttpHeaders = {};
     await behind(
       FakeEngine.http((request, response) => {
@@ -127,7 +127,7 @@ describe('api: requests of the container engine', () => {
     wire.socket.destroy();
   });
 
-  it('sends no chunked encoding to a client of HTTP/1.0', async () => {
+  it('does not use chunked encoding for an HTTP/1.0 client', async () => {
     await behind(
       FakeEngine.http((_request, response) => {
         response.write('one ');
@@ -206,8 +206,7 @@ describe('api: requests of the container engine', () => {
     wire.socket.write('POST /build HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\n\r\n');
     await waitFor(() => held !== undefined, boundMs);
     const part = Buffer.alloc(1 << 20);
-    // Waits until the kernel's buffers are full: data in transit between two sockets is not data that the client
-    // still has to send.
+    // Writes until the kernel's buffers are full, because only then does the client itself hold unsent data.
     let taken = 0;
     let isFull = false;
     while (!isFull && taken < 200) {
@@ -241,7 +240,7 @@ describe('api: requests of the container engine', () => {
     assert.match(answer.json.message, /does not answer/);
   });
 
-  it('refuses unsupported versions before the engine gets the request', async () => {
+  it('refuses a request with an unsupported API version without forwarding it', async () => {
     await behind(FakeEngine.http((_request, response) => response.end('{}')));
     assert.match((await api.get('/v1.23/containers/json')).json.message, /too old/);
     assert.match((await api.get('/v1.53/containers/json')).json.message, /too new/);
@@ -266,7 +265,7 @@ describe('api: requests of the container engine', () => {
           });
           one.on('end', () => {
             inputEnded = true;
-            // The output of a program after it has read its whole input.
+            // Simulates a program that writes its output after it has read all its input.
             one.end('done');
           });
         }),
@@ -296,7 +295,7 @@ describe('api: requests of the container engine', () => {
       FakeEngine.raw((socket) => {
         socket.on('error', () => {});
         socket.once('data', () => socket.end(`HTTP/1.1 101 UPGRADED\r\nUpgrade: tcp\r\n\r\n${words}`));
-        // After a reset, unread data in the kernel is lost for a client that is still writing, with any proxy.
+        // With any proxy, a reset would make a client that is still writing lose the unread data in its kernel buffer.
         socket.once('end', () => socket.destroy());
       }),
     );
@@ -308,7 +307,7 @@ describe('api: requests of the container engine', () => {
     wire.socket.destroy();
   });
 
-  it('hijacks a connection that was used before, and closes it when the engine refuses', async () => {
+  it('can hijack a reused connection, and closes the connection when the engine refuses the request', async () => {
     await behind(
       FakeEngine.http((request, response) => {
         if (request.url === '/containers/a/json') response.end('{"Id":"a"}');
@@ -327,7 +326,7 @@ describe('api: requests of the container engine', () => {
     wire.socket.destroy();
   });
 
-  it('handles a request of the cluster that asks for an upgrade', async () => {
+  it('does not forward a cluster request, even when it has an Upgrade header', async () => {
     const wire = new Wire(api.socketPath);
     const upgrade = 'Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n';
     wire.socket.write(`GET /nodes HTTP/1.1\r\nHost: x\r\n${upgrade}\r\n`);
@@ -338,7 +337,7 @@ describe('api: requests of the container engine', () => {
     wire.socket.destroy();
   });
 
-  it('reports the lower of the two API versions, and the engine’s features', async () => {
+  it('reports the lower of its own and the engine’s API version, and the engine’s features', async () => {
     let version = '1.41';
     await behind(
       FakeEngine.http((_request, response) => {

@@ -1,16 +1,16 @@
-/** Clients of other API versions than the engine accepts. */
+/** Tests clients whose API version the engine does not accept. */
 import assert from 'node:assert/strict';
 import { FakeEngine } from '../fake-engine.ts';
 import { TestApi } from '../host.ts';
 
-/** The API versions of releases, as their documentation lists them: the oldest and the newest one, 1.x. */
+/** The oldest and newest minor API version (1.x) of each engine release, as its documentation lists them. */
 const releases = { '20.10': [12, 41], '28.5': [24, 51], '29.0': [44, 52], '29.3': [40, 54] } as const;
 
 describe('api: an engine that accepts only some API versions', () => {
   let api: TestApi;
   let engine: FakeEngine;
   let [oldest, newest]: readonly [number, number] = releases['29.0'];
-  /** The minor versions of requests that it accepted. */
+  /** The minor versions of the requests that the engine accepted. */
   let accepted: number[];
 
   beforeEach(async () => {
@@ -36,7 +36,7 @@ describe('api: an engine that accepts only some API versions', () => {
   });
 
   for (const [release, range] of Object.entries(releases)) {
-    it(`answers clients of every version: engine ${release}`, async () => {
+    it(`clients of every API version get a response when the engine is release ${release}`, async () => {
       [oldest, newest] = range;
       for (const minor of [24, 41, 52]) {
         for (const path of [
@@ -58,7 +58,7 @@ describe('api: an engine that accepts only some API versions', () => {
     });
   }
 
-  it('notices that another release has taken the engine’s place', async () => {
+  it('the proxy notices when the engine is replaced by another release', async () => {
     [oldest, newest] = releases['28.5'];
     assert.equal((await api.get('/v1.24/networks')).status, 200);
     [oldest, newest] = releases['29.0'];

@@ -1,4 +1,4 @@
-/** New versions of configs and secrets through the HTTP API. */
+/** Tests creating new versions of configs and secrets through the HTTP API. */
 import assert from 'node:assert/strict';
 import { TestApi } from '../host.ts';
 
@@ -25,7 +25,7 @@ describe('api: versions of configs and secrets', () => {
       assert.equal(answer.status, 201, answer.text);
     };
 
-    it(`creates a new version of a ${kind}, updates its services, and rolls it back`, async () => {
+    it(`creates a new version of a ${kind}, updates the services that use it, and rolls the ${kind} back`, async () => {
       const first = await create();
       await serve(first);
       const made = await api.post(`/${kind}s/conf/versions`, { Data: base64('two') });
@@ -65,7 +65,7 @@ describe('api: versions of configs and secrets', () => {
       assert.deepEqual((await api.get(`/${kind}s`)).json, []);
     });
 
-    it(`refuses invalid data of a ${kind}, and Docker's own update still changes labels only`, async () => {
+    it(`refuses a new version of a ${kind} with invalid data, and Docker's update endpoint can still change only labels`, async () => {
       const id = await create();
       const refused = async (body: unknown, path = `/${kind}s/conf/versions`) => {
         const answer = await api.post(path, body);

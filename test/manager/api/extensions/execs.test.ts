@@ -1,4 +1,4 @@
-/** Commands in tasks through the API, with an agent that the test plays. */
+/** Tests commands in tasks through the API, with a fake agent. */
 import assert from 'node:assert/strict';
 import http from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -12,7 +12,7 @@ import { TestApi, testNode, testTask } from '../host.ts';
 
 const patienceMs = 5_000;
 
-/** One agent's stream: the messages that it received, and a function to send one. */
+/** A fake agent's stream, which records received messages and can send messages. */
 class PlayedAgent {
   readonly orders: ExecOrder[] = [];
   readonly done: Promise<void>;
@@ -36,7 +36,7 @@ class PlayedAgent {
     this.#wake();
   }
 
-  /** It was asked to start the command, and did. */
+  /** Waits for the request to start the command, and reports the command as started. */
   async isStarted(): Promise<void> {
     await waitFor(() => this.orders.at(-1)?.start !== undefined, patienceMs, 'the order to start');
     this.say({ started: {}, report: 'started' });
@@ -60,7 +60,7 @@ class PlayedAgent {
   }
 }
 
-describe('api: commands in tasks', () => {
+describe('api: exec commands in tasks', () => {
   let api: TestApi;
   let taskId: string;
 
@@ -76,7 +76,7 @@ describe('api: commands in tasks', () => {
   });
   afterEach(() => api.close());
 
-  /** Creates a command; the notified agent has created it. */
+  /** Creates a command through the API, and lets the notified agent confirm it. */
   async function made(body: Record<string, unknown>): Promise<{ id: string; agent: PlayedAgent }> {
     const answer = api.post('/tasks/web.3/exec', body);
     await waitFor(() => api.host.dispatched.length > 0, patienceMs, 'a dispatched command');
@@ -107,7 +107,7 @@ describe('api: commands in tasks', () => {
     });
   }
 
-  it('work as in Docker: created, started on a hijacked connection, resized, inspected', async () => {
+  it('can be created, started on a hijacked connection, resized and inspected, as in Docker', async () => {
     const { id, agent } = await made({
       Cmd: ['sh', '-c', 'x'],
       Tty: true,
@@ -140,7 +140,7 @@ describe('api: commands in tasks', () => {
     connection.destroy();
   });
 
-  it('that are started without hijacking respond with their output', async () => {
+  it('return their output in the response when started without hijacking', async () => {
     const { id, agent } = await made({ Cmd: ['echo'], AttachStdout: true });
     const answering = api.post(`/exec/${id}/start`, { Detach: false });
     await agent.isStarted();
@@ -157,7 +157,7 @@ describe('api: commands in tasks', () => {
     assert.deepEqual(detached.agent.orders.at(-1), { start: { detach: true } });
   });
 
-  it('report the loss of their node', async () => {
+  it('fail with an error when their node is lost', async () => {
     const { id, agent } = await made({ Cmd: ['echo'], AttachStdout: true });
     agent.say({ started: {}, report: 'started' });
     const { connection } = await upgrade(`/exec/${id}/start`, {});
@@ -172,7 +172,7 @@ describe('api: commands in tasks', () => {
     connection.destroy();
   });
 
-  it('get the end of their input when the client disconnects, and keep running', async () => {
+  it('get EOF on standard input when the client disconnects, and keep running', async () => {
     const { id, agent } = await made({ Cmd: ['cat'], AttachStdin: true });
     agent.say({ started: {}, report: 'started' });
     const { connection } = await upgrade(`/exec/${id}/start`, {});
@@ -181,7 +181,7 @@ describe('api: commands in tasks', () => {
     assert.equal((await api.get(`/exec/${id}/json`)).json.Running, true);
   });
 
-  it('are refused with a reason', async () => {
+  it('are refused with a reason when the task or the request is invalid', async () => {
     const refused = async (path: string, body: unknown) => {
       const { status, json } = await api.post(path, body);
       return [status, json.message];
@@ -208,11 +208,11 @@ describe('api: commands in tasks', () => {
       409,
       'task web.5 is not running: it is failed',
     ]);
-    // A command of another manager belongs to an engine, and there is none here.
+    // An exec id that this manager doesn't know is forwarded to the engine, and this test has no engine.
     assert.equal((await api.post('/exec/abc/start', {})).status, 503);
   });
 
-  it('find a task on another node by its container’s name, and any task by its id', async () => {
+  it('can address a task on another node by its container name, and any task by its id', async () => {
     const node = testNode('node7' as NodeId, 'h7', 'worker');
     const { ID } = (await api.get('/services/web')).json;
     const other = testTask(api.host, ID, { Slot: 4, NodeID: node.ID });
@@ -238,12 +238,12 @@ describe('api: commands in tasks', () => {
       agent.say({ made: { container_id: 'c1' }, report: 'made' });
       assert.equal((await asked).status, 201);
     }
-    // Containers of this node and those that are no tasks belong to the engine, and there is none here.
+    // Requests for local and standalone containers are forwarded to the engine, and this test has no engine.
     for (const name of [`web.3.${taskId}`, 'web.4', 'abcdefabcdef'])
       assert.equal((await api.post(`/containers/${name}/exec`, { Cmd: ['true'] })).status, 503);
   });
 
-  it('find a task by its name, and in a slot the running one', async () => {
+  it('can address a task by its name, and a slot’s running task by the slot’s name', async () => {
     const { store } = api.host;
     const { json } = await api.post('/services/create', {
       Name: 'all',

@@ -1,6 +1,6 @@
-/** Histories of services and stacks, and rollbacks. */
+/** Tests the histories and rollbacks of services and stacks. */
 import assert from 'node:assert/strict';
-import type { RemovalPlan } from '../../../../proto/api/services.ts';
+import type { HistoryEntry, RemovalPlan } from '../../../../proto/api/services.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
 import { TestApi, testTask } from '../host.ts';
 
@@ -38,7 +38,7 @@ describe('api: histories', () => {
   };
   const history = async (path: string): Promise<Entry[]> => (await api.get(`${path}/history`)).json;
 
-  it('of a service show author and change, and any stored revision can be restored', async () => {
+  it('a service’s history shows the author and changes of each revision, and any stored revision can be restored', async () => {
     await api.post('/services/create', spec('web:1'));
     await update(spec('web:2', { Mode: { Replicated: { Replicas: 3 } } }));
     await update(spec('web:3'));
@@ -95,7 +95,7 @@ describe('api: histories', () => {
       ],
     ] as const;
     for (const [planPath, method, path, actions, left] of cases) {
-      it(`${planPath} is out of date after a change of a service, but not after a change of its tasks`, async () => {
+      it(`the plan from ${planPath} becomes outdated when a service changes, but not when only its tasks change`, async () => {
         await deploy({ web: 'web:1' });
         await deploy({ web: 'web:2', db: 'db:1' });
         const first: RemovalPlan = (await api.post(planPath)).json;
@@ -136,7 +136,7 @@ describe('api: histories', () => {
     assert.equal(answer.status, 200, answer.text);
   };
 
-  it('of a stack list each deployment; a rollback restores it completely, including removed services', async () => {
+  it('a stack’s history lists each deploy, and a rollback restores the whole stack, including removed services', async () => {
     await deploy('one', service('web', 'web:1'), service('old', 'old:1'));
     await deploy('two', service('web', 'web:2'), service('new', 'new:1'));
     const entries = await history('/stacks/app');
@@ -167,7 +167,7 @@ describe('api: histories', () => {
     assert.equal((await history('/stacks/app')).length, 3);
   });
 
-  it('of a stack from the docker CLI are inferred from its services, simultaneous changes as one', async () => {
+  it('the history of a stack from the docker CLI is inferred from its services, with near-simultaneous changes combined', async () => {
     const labels = { 'com.docker.stack.namespace': 'old' };
     const spec = (name: string, image: string) => ({
       Name: `old_${name}`,
@@ -186,6 +186,16 @@ describe('api: histories', () => {
       [
         [0, 'old_web: ContainerSpec.Image: a → c'],
         [0, 'old_web: created; old_db: created'],
+      ],
+    );
+    assert.deepEqual(
+      json.map(({ Updates }: HistoryEntry) => Updates),
+      [
+        [{ Summary: 'old_web', Changes: [{ Field: 'ContainerSpec.Image', From: 'a', To: 'c' }] }],
+        [
+          { Summary: 'old_web: created', Changes: [] },
+          { Summary: 'old_db: created', Changes: [] },
+        ],
       ],
     );
     const refused = await api.post('/stacks/old/rollback?to=1');

@@ -1,4 +1,4 @@
-/** The endpoints of a network, and the nodes that have programmed them, in the API's responses. */
+/** Tests how the API reports the endpoints of a network, and the nodes that have programmed them. */
 import assert from 'node:assert/strict';
 import type { NetworkEndpoints } from '../../../../proto/api/networks.ts';
 import type { ProgrammedNode } from '../../../../proto/generated/shoal/v1/ProgrammedNode.ts';
@@ -38,7 +38,7 @@ describe('api: the endpoints of a network', () => {
   });
   const ask = async () => (await api.get('/networks/front/endpoints')).json as NetworkEndpoints;
 
-  it('list the nodes that have programmed each one, those that have not yet, and the version', async () => {
+  it('are listed with their version, the nodes that have programmed them, and the nodes that have not', async () => {
     api.host.programmed = {
       services: [
         {
@@ -89,7 +89,7 @@ describe('api: the endpoints of a network', () => {
     ]);
   });
 
-  it('are not programmed anywhere before they were sent', async () => {
+  it('count as missing on a node to which they have not been sent yet', async () => {
     api.host.programmed = {
       services: [{ id: 'web', name: 'web', networks: [{ network_id: 'net1' }] }],
       nodes: [{ ...told('w1', 20, ''), services: {} }],
@@ -99,7 +99,7 @@ describe('api: the endpoints of a network', () => {
     assert.deepEqual([answer.Services[0]?.Version, answer.Nodes[0]?.State], [0, 'behind']);
   });
 
-  it('fail with a reason while there is no leader, and for an unknown network', async () => {
+  it('the request fails with a reason when there is no leader or the network is unknown', async () => {
     api.host.refusal = new ShoalError('no-quorum', 'no manager leads');
     const answer = await api.get('/networks/front/endpoints');
     assert.deepEqual([answer.status, answer.json.message], [503, 'no manager leads']);
@@ -107,14 +107,14 @@ describe('api: the endpoints of a network', () => {
   });
 });
 
-describe('api: the difference of a node', () => {
+describe('api: comparing a node’s actual and desired network state', () => {
   let api: TestApi;
   beforeEach(async () => {
     api = await TestApi.start();
   });
   afterEach(() => api.close());
 
-  it('is the node’s response, or its error', async () => {
+  it('returns the node’s response, or the node’s error', async () => {
     api.host.nodeAnswers = (nodeId, question) => {
       assert.deepEqual([nodeId, question], [api.host.nodeId, { difference: {} }]);
       return { revision: '7', operations: ['ip link delete vx1'] };

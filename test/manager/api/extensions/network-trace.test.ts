@@ -1,6 +1,6 @@
-/** Traces of connections, from nodes' responses and the store. */
+/** Tests connection traces, which are built from the nodes' responses and the store. */
 import assert from 'node:assert/strict';
-import { readTracePort, readTraceTo } from '../../../../manager/api/extensions/network-trace.ts';
+import { readTracePort, readTraceTo } from '../../../../manager/api/extensions/trace/trace.ts';
 import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
 import type { EndpointsAnswer } from '../../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -9,7 +9,7 @@ import type { Network, Task } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { TestApi, testNode, testTask } from '../host.ts';
 
-describe('api: a trace', () => {
+describe('api: tracing a connection', () => {
   const tooOld = 'node h1 needs shoald 0.3.0 or newer for probes';
   let api: TestApi;
   let asked: [string, EndpointsQuestion][];
@@ -88,7 +88,7 @@ describe('api: a trace', () => {
       ({ Node, Text, Breaks }) => `${Node} ${Breaks ? '✘ ' : ''}${Text}`,
     );
 
-  it('queries the task’s node, then the nodes where it may end, and reports each step with its node', async () => {
+  it('queries the task’s node, then the possible destination nodes, and reports each step with its node', async () => {
     const answer = await trace('web:80');
     assert.deepEqual(asked, [
       ['n1', { trace: { addresses: { front: '10.0.1.5' }, name: 'web', ipv6: false } }],
@@ -122,7 +122,7 @@ describe('api: a trace', () => {
     );
   });
 
-  it('ends at a node that is down, and continues past one that can’t be queried', async () => {
+  it('ends at a node that is down, and continues past a node that can’t be queried', async () => {
     const fail = () => {
       throw new ShoalError('unavailable', 'node h2 can’t be asked: why');
     };
@@ -135,13 +135,13 @@ describe('api: a trace', () => {
     assert.equal(lost.Outcome, 'broken');
   });
 
-  it('explains with the store’s data: networks that are not shared, published ports, problems of the node', async () => {
+  it('explains from the store’s data when no network is shared, a port is published, or a node has problems', async () => {
     answers({ trace: { steps: [{ text: 'no such name', breaks: true }], ways: [] } });
     const apart = await trace('hidden:80');
     assert.equal(apart.Outcome, 'broken');
     assert.match(
       linesOf(apart).at(-1) ?? '',
-      /service hidden is on back, the task on front: without a shared network/,
+      /service hidden is on back, but the task is on front: without a shared network/,
     );
     answers({});
     assert.match(
@@ -161,7 +161,7 @@ describe('api: a trace', () => {
     assert.deepEqual([asked, answer.Outcome], [[], 'broken']);
   });
 
-  it('from outside: queries the node for the port, and the tasks’ nodes for the service’s target port', async () => {
+  it('for a connection from outside, queries the entry node about the published port and the tasks’ nodes about the target port', async () => {
     const from = async (words: string) => {
       const answer = await api.get(`/nodes/${words}`);
       assert.equal(answer.status, 200, answer.text);
@@ -183,7 +183,7 @@ describe('api: a trace', () => {
     assert.deepEqual([answer.From, answer.To, answer.Outcome], ['outside', 'h1:8080/tcp', 'partly']);
     assert.deepEqual(linesOf(answer), [
       'h1 named',
-      `h1 not every connection was made: ${tooOld}`,
+      `h1 some test connections were not attempted: ${tooOld}`,
       'h1 sent on',
       'h1 goes',
       'h2 listens',

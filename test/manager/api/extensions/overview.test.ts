@@ -10,7 +10,7 @@ describe('api: overview and usage', () => {
   });
   afterEach(() => cluster.close());
 
-  it('sends a changed task with its service, and again when time changes its reason', () => {
+  it('the overview sends a changed task together with its service, and again when the task’s reason changes over time', () => {
     const { host } = cluster;
     const rows = new ChangedRows(host.store, () => []);
     host.store.onCommit((commit) => commit.kind === 'changed' && rows.note(commit));
@@ -37,7 +37,7 @@ describe('api: overview and usage', () => {
     assert.doesNotMatch(changedAt(11).task![0]!.Reason!, /restart delay/);
   });
 
-  it('has the usage of the user’s own services only', async () => {
+  it('a user sees only the resource usage of their own services', async () => {
     const { host, local } = cluster;
     const [shop, bank] = [cluster.service('shop_web').ID, cluster.service('bank_web').ID];
     host.usage.report(

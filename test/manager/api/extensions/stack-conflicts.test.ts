@@ -1,4 +1,4 @@
-/** Deploys, rollbacks and removals of a stack that another writer changes between their plan and their commit. */
+/** Tests deploys, rollbacks and removals when another writer changes the stack between the plan and the commit. */
 import assert from 'node:assert/strict';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
 import { TestApi } from '../host.ts';
@@ -22,7 +22,7 @@ function stack(Image: string, names = ['web'], network?: string) {
   };
 }
 
-describe('api: a stack that is changed at the same time', () => {
+describe('api: a stack that another client changes concurrently', () => {
   let api: TestApi;
   beforeEach(async () => {
     api = await TestApi.start();
@@ -51,7 +51,7 @@ describe('api: a stack that is changed at the same time', () => {
   const images = () =>
     api.host.store.list('service').map(({ Spec }) => Spec.TaskTemplate.ContainerSpec.Image);
 
-  it('is deployed after the other deploy', async () => {
+  it('a deploy is applied after the concurrent deploy', async () => {
     await deploy(stack('web:1'));
     beforeCommits(3, (count) => deploy(stack(`other:${count}`)));
     const answer = await deploy(stack('web:2'));
@@ -60,20 +60,20 @@ describe('api: a stack that is changed at the same time', () => {
     assert.equal((await api.get('/stacks/shop/history')).json.length, 5);
   });
 
-  it('is updated when the other deploy has created it', async () => {
+  it('a deploy updates the stack when the concurrent deploy has just created it', async () => {
     beforeCommits(1, () => deploy(stack('web:1')));
     const answer = await deploy(stack('web:2'));
     assert.deepEqual(answer.json.Updated, [{ Kind: 'service', Name: 'shop_web' }], answer.text);
   });
 
-  it('is created again when it was removed', async () => {
+  it('a deploy creates the stack again when the other client has just removed it', async () => {
     await deploy(stack('web:1'));
     beforeCommits(1, () => api.delete('/stacks/shop'));
     const answer = await deploy(stack('web:2'));
     assert.deepEqual(answer.json.Created, [{ Kind: 'service', Name: 'shop_web' }], answer.text);
   });
 
-  it('is not deployed when the request names a plan', async () => {
+  it('a deploy that requires a specific plan is refused', async () => {
     await deploy(stack('web:1'));
     const { Version } = (await api.post('/stacks/shop/plan', stack('web:2'))).json;
     beforeCommits(1, () => deploy(stack('web:3')));
@@ -82,7 +82,7 @@ describe('api: a stack that is changed at the same time', () => {
     assert.deepEqual(images(), ['web:3']);
   });
 
-  it('is given up after ten attempts, with the reason', async () => {
+  it('a deploy fails after ten conflicting attempts, and the error says why', async () => {
     await deploy(stack('web:1'));
     beforeCommits(100, (count) => deploy(stack(`other:${count}`)));
     const answer = await deploy(stack('web:2'));
@@ -90,7 +90,7 @@ describe('api: a stack that is changed at the same time', () => {
     assert.deepEqual(images(), ['other:10']);
   });
 
-  it('is rolled back after the other deploy', async () => {
+  it('a rollback is applied after the concurrent deploy', async () => {
     for (const image of ['web:1', 'web:2']) await deploy(stack(image));
     beforeCommits(1, () => deploy(stack('web:3')));
     const answer = await api.post('/stacks/shop/rollback?to=1', {});
@@ -99,7 +99,7 @@ describe('api: a stack that is changed at the same time', () => {
   });
 
   for (const network of [undefined, 'shop_back']) {
-    it(`is removed with a service that the other deploy has added, ${network ? 'on its' : 'without a'} network`, async () => {
+    it(`a removal also removes a service that the concurrent deploy added, ${network ? 'on the stack’s' : 'without a'} network`, async () => {
       await deploy(stack('web:1', ['web'], network));
       beforeCommits(1, () => deploy(stack('web:1', ['web', 'db'], network)));
       const answer = await api.delete('/stacks/shop');

@@ -1,4 +1,4 @@
-/** Stacks of both clients through the HTTP API. */
+/** Tests the HTTP API with stacks that the docker CLI or the shoal CLI deployed. */
 import assert from 'node:assert/strict';
 import { newMeta } from '../../../../manager/model/change.ts';
 import { newId, type StackId } from '../../../../proto/objects/ids.ts';
@@ -23,7 +23,7 @@ describe('api: stacks', () => {
   });
   afterEach(() => api.close());
 
-  it('shows one that the docker CLI deployed, from its labels', async () => {
+  it('shows a stack that the docker CLI deployed, based on its labels', async () => {
     const [shop] = (await api.get('/v1.47/stacks')).json;
     assert.deepEqual(shop, {
       Name: 'shop',
@@ -39,7 +39,7 @@ describe('api: stacks', () => {
     assert.deepEqual((await api.get('/stacks/nosuch')).json, { message: 'stack nosuch not found' });
   });
 
-  it('shows one of ours with its source', async () => {
+  it('shows a stack that the shoal CLI deployed, together with its source file', async () => {
     const ID = newId<StackId>(api.host.random);
     const object = {
       ...newMeta(ID),
@@ -53,7 +53,7 @@ describe('api: stacks', () => {
     assert.deepEqual([shown.ID, shown.Source, shown.History], [ID, 'services: {}', []]);
   });
 
-  it('removes one completely, in one entry', async () => {
+  it('removes a whole stack in one log entry', async () => {
     let entries = 0;
     api.host.store.onCommit(() => entries++);
     assert.equal((await api.delete('/stacks/shop')).status, 200);
@@ -63,7 +63,7 @@ describe('api: stacks', () => {
     assert.equal((await api.delete('/stacks/shop')).status, 404);
   });
 
-  it('does not remove one while another service uses a part of it', async () => {
+  it('refuses to remove a stack while a service outside the stack uses one of the stack’s objects', async () => {
     const { Id } = (await api.get('/networks/shop_back')).json;
     const TaskTemplate = { ContainerSpec: { Image: 'a' }, Networks: [{ Target: Id }] };
     await api.post('/services/create', { Name: 'guest', TaskTemplate });
@@ -73,7 +73,7 @@ describe('api: stacks', () => {
     assert.equal(api.host.store.count('service'), 2);
   });
 
-  describe('deployed by our client', () => {
+  describe('a stack deployed by the shoal CLI', () => {
     const image = 'com.docker.stack.image';
     const web = (Image = 'nginx:1') => ({
       Name: 'blog_web',
@@ -99,7 +99,7 @@ describe('api: stacks', () => {
       ...more,
     });
 
-    it('is created in one entry, unchanged when nothing differs, and keeps its history', async () => {
+    it('is created in one log entry, is left unchanged by an identical deploy, and keeps its history', async () => {
       let entries = 0;
       api.host.store.onCommit(() => entries++);
       const deployed = await api.put('/v1.47/stacks/blog', stack([web()]));
@@ -121,7 +121,7 @@ describe('api: stacks', () => {
       assert.deepEqual((await api.delete('/stacks/blog')).json.Removed.length, 4);
     });
 
-    it('prunes when requested', async () => {
+    it('is pruned when the deploy requests it', async () => {
       await api.put('/stacks/blog', stack([web(), { ...web(), Name: 'blog_old' }]));
       assert.deepEqual((await api.put('/stacks/blog', stack([web()]))).json.Removed, []);
       const pruned = await api.put('/stacks/blog', stack([web()], { Prune: true }));
@@ -184,7 +184,7 @@ describe('api: stacks', () => {
       });
     }
 
-    it('reports the position of an error when the client sent it', async () => {
+    it('a deploy error includes its position in the file when the client sent positions', async () => {
       const body = stack([web('BAD IMAGE')]);
       const Places = { 'service blog_web': 'compose.yml:3: services.web' };
       const answer = await api.put('/stacks/blog', { ...body, Compiled: { ...body.Compiled, Places } });

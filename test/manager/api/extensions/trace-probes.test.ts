@@ -1,4 +1,4 @@
-/** Which probes a trace sends, for whom, and what their results do to it. */
+/** Tests which probes a trace sends, for which users, and how their results affect the trace. */
 import assert from 'node:assert/strict';
 import { probeFromOutside, probeFromTask } from '../../../../manager/api/extensions/trace/trace-probes.ts';
 import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
@@ -10,7 +10,7 @@ import type { Task } from '../../../../proto/objects/objects.ts';
 import { makeNode } from '../../orchestrator/world/objects.ts';
 import { TestApi, testTask } from '../host.ts';
 
-describe('api: the probes of a trace', () => {
+describe('api: sending probes in a trace', () => {
   const admin: Caller = { Name: 'ada', Role: 'admin', Stacks: [], Grants: [] };
   const web = { name: 'web', port: 80, protocol: 'tcp', isIpv6: false } as const;
   const end = (Address: string) => ({
@@ -71,12 +71,12 @@ describe('api: the probes of a trace', () => {
     };
     return { view: api.host.store, dataPlanes, caller };
   }
-  /** The outcome, and the marks that the client prints for the tasks. */
+  /** Returns a trace's outcome, and the mark that the client prints for each task. */
   const verdictOf = ({ Outcome, Ways }: NetworkTrace) =>
     `${Outcome} ${Ways[0]?.Ends.map(({ Reached, Probed }) => (Reached ? (Probed ? '✔' : '?') : '✘')).join('')}`;
   const lastNote = ({ Steps }: NetworkTrace) => Steps.at(-1)?.Text ?? '';
 
-  it('calls a path good only when the query, the virtual address and the task have all answered', async () => {
+  it('reports a path as working only when the DNS query, the virtual address and the task have all answered', async () => {
     const all = ['accepted', 'accepted', 'accepted'];
     const cases: [NetworkProbeResult, string][] = [
       [{ ...resolved, connections: all }, 'reached ✔✔'],
@@ -95,13 +95,13 @@ describe('api: the probes of a trace', () => {
     assert.deepEqual(sent[0], ['n1', probe]);
   });
 
-  it('sends only the DNS query for a UDP port, and says so', async () => {
+  it('sends only the DNS query when the port is UDP, and reports that limitation', async () => {
     const trace = await probeFromTask(contextOf(resolved), byState, task, { ...web, protocol: 'udp' });
     assert.deepEqual([verdictOf(trace), sent[0]?.[1].targets], ['reached ??', []]);
     assert.match(lastNote(trace), /^no datagram was sent/);
   });
 
-  it('sends nothing from a node of 0.2.0, or for a name that is not of the cluster', async () => {
+  it('sends no probe from a node that runs Shoal 0.2.0, or to a name outside the cluster', async () => {
     const trace = await probeFromTask(contextOf(resolved), byState, { ...task, NodeID: asId('old') }, web);
     assert.equal(verdictOf(trace), 'reached ??');
     assert.match(lastNote(trace), /^nothing was sent: node old needs shoald 0\.3\.0/);
@@ -109,7 +109,7 @@ describe('api: the probes of a trace', () => {
     assert.deepEqual(sent, []);
   });
 
-  it('sends nothing for a user who may not run commands in the task', async () => {
+  it('sends no probe for a user who may not run commands in the task', async () => {
     const traceFor = (caller: Partial<Caller>) =>
       probeFromTask(contextOf(resolved, { ...admin, ...caller }), byState, task, web);
     assert.match(lastNote(await traceFor({ Role: 'view' })), /^nothing was sent: .* needs the role deploy/);
@@ -119,7 +119,7 @@ describe('api: the probes of a trace', () => {
     assert.equal(sent.length, 1);
   });
 
-  it('connects to a published port from another node, and only for admins', async () => {
+  it('probes a published port from another node, and only when the user is an admin', async () => {
     const node = api.host.store.get('node', asId<NodeId>('n1'))!;
     const result = { connections: ['accepted', 'accepted'] };
     const refused = await probeFromOutside(

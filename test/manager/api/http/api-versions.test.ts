@@ -23,8 +23,8 @@ const spec = {
   mode: { ReplicatedJob: {} },
 };
 
-describe('api: the version in the path', () => {
-  it('leaves a spec unchanged from the version on that has all its fields', () => {
+describe('api: the API version in the request path', () => {
+  it('a spec is unchanged when the API version supports all of the spec’s fields', () => {
     assert.deepEqual(serviceForVersion(spec, 46), { body: spec, ignored: [] });
     assert.equal(serviceForVersion(spec, 46).body, spec);
     assert.equal(serviceForVersion('nonsense', 25).body, 'nonsense');
@@ -63,7 +63,7 @@ describe('api: the version in the path', () => {
     ],
   ];
   for (const [minor, fields] of cases) {
-    it(`lists the fields that API 1.${minor} does not have`, () => {
+    it(`the fields that API 1.${minor} does not support are listed`, () => {
       const { body, ignored } = serviceForVersion(spec, minor);
       assert.deepEqual(
         ignored
@@ -77,7 +77,7 @@ describe('api: the version in the path', () => {
     });
   }
 
-  it('keeps fields next to an ignored one', () => {
+  it('ignoring an unsupported field leaves its sibling fields unchanged', () => {
     const { body } = serviceForVersion(spec, 39) as { body: typeof spec };
     assert.deepEqual(body.TaskTemplate.Resources.Limits, { NanoCPUs: 1 });
     assert.deepEqual(body.TaskTemplate.ContainerSpec.Configs, [{ ConfigName: 'c' }, { ConfigName: 'd' }]);
@@ -87,7 +87,7 @@ describe('api: the version in the path', () => {
     assert.equal(initForVersion({ SubnetSize: 24 }, 38).ignored.length, 1);
   });
 
-  it('is used by the routes: services get a warning, templates are refused', async () => {
+  it('a field that is too new for the version causes a warning for a service, and a refusal for a config template', async () => {
     const api = await TestApi.start();
     try {
       const web = { Name: 'web', TaskTemplate: { ContainerSpec: { Image: 'a', Sysctls: { a: 'b' } } } };
@@ -111,7 +111,7 @@ describe('api: the version in the path', () => {
     }
   });
 
-  it('takes settings for swap with every version, and says which nodes ignore them', async () => {
+  it('swap settings are accepted with every version, and the response says which nodes ignore them', async () => {
     const api = await TestApi.start();
     try {
       const Resources = { Limits: { MemoryBytes: 2 ** 26 }, SwapBytes: 2 ** 25, MemorySwappiness: 10 };
@@ -120,7 +120,7 @@ describe('api: the version in the path', () => {
       assert.match(created.json.Warnings.join(), /SwapBytes and MemorySwappiness have no effect on \S+: /);
       const { Spec, Version } = (await api.get('/v1.52/services/web')).json;
       assert.deepEqual(Spec.TaskTemplate.Resources, Resources);
-      // CLI 29.0 sends the field in every spec.
+      // The docker CLI 29.0 sends MemorySwappiness in every spec.
       const without = { ...web.TaskTemplate, Resources: { MemorySwappiness: null } };
       const path = `/v1.51/services/web/update?version=${Version.Index}`;
       const updated = await api.post(path, { ...web, TaskTemplate: without });

@@ -1,4 +1,4 @@
-/** Previews of deploys and updates, and deploys that require a plan. */
+/** Tests previews of deploys and updates, and deploys that require a plan. */
 import assert from 'node:assert/strict';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
@@ -48,7 +48,7 @@ describe('api: plans', () => {
     api.host.apply([{ op: 'create', kind: 'task', object }]);
   };
 
-  it('show where tasks would be placed, or why nowhere, and change nothing', async () => {
+  it('show where tasks would be placed or why they can’t be, and change nothing', async () => {
     const before = api.host.store.index;
     const picky = {
       TaskTemplate: { ContainerSpec: { Image: 'x' }, Placement: { Constraints: ['node.labels.a==b'] } },
@@ -66,7 +66,7 @@ describe('api: plans', () => {
     assert.equal(again.Version, shown.Version, 'the same plan has the same version');
   });
 
-  it('distinguish restarted and untouched tasks; the same file restarts nothing', async () => {
+  it('show which tasks would restart and which would not, and show no restarts for an unchanged file', async () => {
     await api.put('/stacks/app', body(service('web', 'web:1')));
     task('t1', 1, api.host.nodeId);
     task('t2', 2, 'n2');
@@ -80,6 +80,7 @@ describe('api: plans', () => {
     );
     const [newer] = (await plan(service('web', 'web:2'))).Services;
     assert.deepEqual(newer.Differences, ['ContainerSpec.Image: web:1 → web:2']);
+    assert.deepEqual(newer.Changes, [{ Field: 'ContainerSpec.Image', From: 'web:1', To: 'web:2' }]);
     assert.deepEqual(
       newer.Replaced.map((one: { Task: string; From: string; Node: string }) => [
         one.Task,
@@ -111,7 +112,7 @@ describe('api: plans', () => {
     ]);
   });
 
-  it('fail when the deploy would fail', async () => {
+  it('a plan request fails when the deploy would fail', async () => {
     const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 8080, PublishMode: 'host' }] };
     const taken = { Ports: [{ TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress' }] };
     await api.post('/services/create', { ...service('x', 'x'), Name: 'x', Labels: {}, EndpointSpec });
@@ -120,7 +121,7 @@ describe('api: plans', () => {
     assert.match(answer.json.message, /8080/);
   });
 
-  it('a deploy with a version does exactly what was shown, or nothing', async () => {
+  it('a deploy with a plan’s version does exactly what the plan showed, or nothing', async () => {
     const shown = await plan(service('web', 'web:1'));
     const deploy = (version: string, ...services: object[]) =>
       api.put(`/stacks/app?planVersion=${version}`, body(...services));
@@ -138,7 +139,7 @@ describe('api: plans', () => {
     assert.equal((await api.get('/services/app_web')).json.Spec.TaskTemplate.ContainerSpec.Image, 'web:1');
   });
 
-  it('changed data of a config is shown as a new version, and the plan’s version is stable', async () => {
+  it('changed config data appears as a new config version, and the plan’s version stays stable', async () => {
     const given = (text: string) => {
       const File = { Name: '/conf', UID: '0', GID: '0', Mode: 0o444 };
       const Configs = [{ ConfigName: 'app_conf', ConfigID: '', File }];
@@ -168,7 +169,7 @@ describe('api: plans', () => {
     assert.equal((await api.get('/configs/app_conf')).json.Spec.Data, Buffer.from('two').toString('base64'));
   });
 
-  it('can be deployed by their version when a service joins a new network', async () => {
+  it('a deploy with a plan’s version succeeds when a service joins a new network', async () => {
     await api.put('/stacks/app', body(service('web', 'web:1')));
     const TaskTemplate = { ContainerSpec: { Image: 'web:1' }, Networks: [{ Target: 'app_back' }] };
     const Compiled = {
@@ -181,7 +182,7 @@ describe('api: plans', () => {
     assert.equal(answer.status, 200, answer.text);
   });
 
-  it('work for an update of a service, too', async () => {
+  it('are also available for a service update', async () => {
     await api.put('/stacks/app', body(service('web', 'web:1')));
     task('t1', 1, 'n2');
     const { Version } = (await api.get('/services/app_web')).json;

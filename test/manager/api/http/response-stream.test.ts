@@ -1,4 +1,4 @@
-/** What streamed responses hold is released whenever their client leaves. */
+/** Tests that a streamed response releases its resources whenever its client disconnects. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -10,9 +10,9 @@ import { TestApi } from '../host.ts';
 const paths = ['/services/web/logs?follow=1&stdout=1', '/events', '/swarm/overview?follow=1'];
 const requestFor = (path: string) => `GET ${path} HTTP/1.1\r\nHost: shoal\r\n\r\n`;
 
-describe('api: streams whose client leaves', () => {
+describe('api: streams whose client disconnects', () => {
   let api: TestApi;
-  /** Watches of the store and subscriptions to logs. */
+  /** Counts the opened and closed store watches and log subscriptions. */
   let sources: { opened: number; closed: number };
   let barrier: Promise<unknown>;
 
@@ -43,14 +43,14 @@ describe('api: streams whose client leaves', () => {
   }
 
   for (const path of paths) {
-    it(`${path} is released when the client leaves while the manager waits for the leader`, async () => {
+    it(`${path} releases its resources when the client disconnects while the manager waits for the leader`, async () => {
       const client = connect(api.socketPath).resume();
       barrier = once(client, 'close').then(() => api.get('/_ping'));
       client.end(requestFor(path));
       await assertReleased(1);
     });
 
-    it(`${path} is released when the client leaves after the headers`, async () => {
+    it(`${path} releases its resources when the client disconnects after receiving the headers`, async () => {
       const client = connect(api.socketPath);
       client.write(requestFor(path));
       await once(client, 'data');
@@ -60,7 +60,7 @@ describe('api: streams whose client leaves', () => {
     });
   }
 
-  it('requests that wait behind a stream on the same connection are released with it', async () => {
+  it('requests that are queued behind a stream on the same connection are released with that stream', async () => {
     const client = connect(api.socketPath);
     client.write(paths.map(requestFor).join(''));
     await waitFor('the sources to be opened', 5_000, async () => sources.opened === paths.length);

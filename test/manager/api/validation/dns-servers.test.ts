@@ -1,4 +1,4 @@
-/** The docker CLI 29 parses the DNS servers of every service as IP addresses, and fails for the whole list if one is not. */
+/** The docker CLI 29 parses the DNS servers of every service as IP addresses. One invalid server makes the whole service list fail. */
 import assert from 'node:assert/strict';
 import { asId, type ServiceId } from '../../../../proto/objects/ids.ts';
 import { TestApi } from '../host.ts';
@@ -23,7 +23,7 @@ describe('api: the DNS servers of a service', () => {
     }
   });
 
-  it('does not show such a server when an earlier release has stored it', async () => {
+  it('hides an invalid server that an earlier release stored', async () => {
     const valid = ['10.0.0.2', 'fe80::1%eth0'];
     const id = asId<ServiceId>((await api.post('/services/create', withServers(...valid))).json.ID);
     const Spec = { ...api.host.store.get('service', id)!.Spec, ...withServers('pihole', ...valid) };

@@ -75,7 +75,7 @@ describe('API: warnings about mounts', () => {
     ['start-first with overlap', [data], { ...startFirst, ...label('overlap', true) }],
   ];
   for (const [what, mounts, more, warning] of cases) {
-    it(`${warning ? 'warns' : 'does not warn'} of ${what}`, async () => {
+    it(`${warning ? 'warns' : 'does not warn'} about ${what}`, async () => {
       const { Warnings = [] } = (
         await succeeds(cluster.api.post('/services/create', mountingSpec('web', mounts, more)))
       ).json;
@@ -86,13 +86,13 @@ describe('API: warnings about mounts', () => {
     });
   }
 
-  it('does not warn of split data when only one node gets tasks', async () => {
+  it('does not warn that a volume’s data will differ between nodes when only one node can run tasks', async () => {
     for (const name of ['h1', 'h2', 'h3'])
       cluster.changeNode(name, { Spec: { ...cluster.node(name).Spec, Availability: 'drain' } });
     assert.equal((await cluster.create('web', ['data'], global)).json.Warnings, undefined);
   });
 
-  it('judges an update and its plan by the new spec', async () => {
+  it('the warnings for an update and for its plan are based on the new spec', async () => {
     await cluster.create('web', ['recorded']);
     const { Index } = cluster.host.store.list('service')[0]!.Version;
     for (const verb of ['plan', 'update']) {
@@ -102,18 +102,18 @@ describe('API: warnings about mounts', () => {
     }
   });
 
-  it('warns when an update ends the scheduled backups', async () => {
+  it('warns when an update turns off scheduled backups', async () => {
     await cluster.create('web', ['recorded'], { Labels: { 'shoal.backup': '@daily' } });
     const { Index } = cluster.host.store.list('service')[0]!.Version;
     const spec = mountingSpec('web', [volumeMount('recorded')], {});
     const { json } = await succeeds(cluster.api.post(`/services/web/update?version=${Index}`, spec));
     assert.match(
       json.Warnings.join(),
-      /scheduled backups end, because it loses shoal\.backup.*deploy\.labels/,
+      /scheduled backups stop, because this update removes these labels: shoal\.backup.*deploy\.labels/,
     );
   });
 
-  it('judges the services of a stack together, in the plan and in the deploy', async () => {
+  it('checks the services of a stack together, in the plan and in the deploy', async () => {
     const Labels = labelsOf('app');
     const Services = [
       mountingSpec('app_web', [data], { ...three, Labels }),

@@ -10,7 +10,7 @@ const service = (addresses: string | undefined, port: object = {}, Name = 'db') 
   EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 81, ...port }] },
 });
 
-describe('api: addresses of published ports', () => {
+describe('api: host addresses of published ports', () => {
   let api: TestApi;
   beforeEach(async () => {
     api = await TestApi.start();
@@ -24,7 +24,7 @@ describe('api: addresses of published ports', () => {
 
   for (const [addresses, port, error] of [
     ['', {}, /must be a comma-separated list of ADDRESS/],
-    ['81:80', {}, /"81:80" names no single address/],
+    ['81:80', {}, /"81:80" does not name a single address/],
     ['localhost:81:80', {}, /not an IP address/],
     ['127.0.0.1:81:90', {}, /not a port of the service/],
     ['[::1]:81:80/udp', { Protocol: 'udp' }, /only TCP from ::1: publish it in mode=host/],
@@ -38,7 +38,7 @@ describe('api: addresses of published ports', () => {
     });
   }
 
-  it('refuses them while a manager of 0.2.0 may become the leader', async () => {
+  it('refuses a host address while a manager that runs Shoal 0.2.0 may become the leader', async () => {
     api.host.apply([
       { op: 'update', kind: 'cluster', object: { ...api.host.store.cluster()!, FeatureVersion: 1 } },
     ]);
@@ -48,13 +48,13 @@ describe('api: addresses of published ports', () => {
     );
   });
 
-  it('refuses the same port for a second service on another address', async () => {
+  it('refuses to let a second service publish the same port, even on another address', async () => {
     await create(service('127.0.0.1:81:80'));
     const { json } = await create(service('127.0.0.2:81:80', {}, 'other'));
     assert.match(json.message, /already in use by service 'db'.*can't share it on different addresses/);
   });
 
-  it('warns about a stock engine, and about an address that no node has', async () => {
+  it('warns when a node is a stock Docker Engine, and when no node has the address', async () => {
     const node = testNode(asId('stock'), 'old', 'worker');
     node.Description.Engine.Plugins.push({ Type: 'Network', Name: 'overlay' });
     api.host.apply([{ op: 'create', kind: 'node', object: node }]);
@@ -64,7 +64,7 @@ describe('api: addresses of published ports', () => {
     ]);
   });
 
-  it('warns when an update makes a port public', async () => {
+  it('warns when an update opens a port on all addresses', async () => {
     await create(service('127.0.0.1:81:80'));
     assert.deepEqual((await update(service(undefined))).json.Warnings, [
       'service db: port 127.0.0.1:81:80/tcp loses its address, and will answer on all addresses of the nodes',

@@ -1,9 +1,9 @@
-/** Numbers in requests: those that Docker accepts are accepted, harmful ones are refused by name. */
+/** Tests numbers in requests. Values that Docker accepts are accepted, and harmful values are refused with the field's name. */
 import assert from 'node:assert/strict';
 import { TestApi } from '../host.ts';
 
 type Fields = Record<string, unknown>;
-/** The request, and its error; undefined when there is none. */
+/** A test case: the fields of a request, and the expected error if the request is invalid. */
 type Row = [what: string, fields: Fields, error?: RegExp];
 
 const year = 365 * 24 * 3600e9;
@@ -23,7 +23,7 @@ const tmpfs = (TmpfsOptions: Fields): Fields =>
 
 const tasks: Row[] = [
   ['a restart after a year', { RestartPolicy: { Delay: year, Window: 2 * year } }],
-  ['a restart after 300 years', { RestartPolicy: { Delay: 300 * year } }, /Delay: .*292 years at most/],
+  ['a restart after 300 years', { RestartPolicy: { Delay: 300 * year } }, /Delay: .*at most 292 years/],
   ['half a nanosecond', { RestartPolicy: { Delay: 0.5 } }, /Delay: .*whole number/],
   ['a year to stop', container({ StopGracePeriod: year })],
   ['less than no time to stop', container({ StopGracePeriod: -1 }), /StopGracePeriod cannot be negative/],
@@ -53,7 +53,7 @@ const services: Row[] = [
   [
     'shared memory beyond all hosts',
     { Labels: { 'shoal.shm-size': '999999999999g' } },
-    /shoal\.shm-size .*a host can have/,
+    /shoal\.shm-size .*a smaller size/,
   ],
   ['a wait that no date is far enough for', { Labels: { 'shoal.partition': `wait:${'9'.repeat(50)}h` } }],
   [
@@ -90,11 +90,15 @@ const networks: Row[] = [
   ['an MTU below nothing', mtu('-1'), /not "-1"/],
   ['an MTU in words', mtu('large'), /not "large"/],
   ['sixteen million addresses', subnet('11.0.0.0/8')],
-  ['half of the internet', subnet('128.0.0.0/1'), /128\.0\.0\.0\/1 is too large: .*\/8 is the largest/],
-  ['all of IPv6', subnet('::/0'), /::\/0 is too large: .*\/7 is the largest/],
+  [
+    'half of the internet',
+    subnet('128.0.0.0/1'),
+    /128\.0\.0\.0\/1 is too large: .*largest allowed subnet is \/8/,
+  ],
+  ['all of IPv6', subnet('::/0'), /::\/0 is too large: .*largest allowed subnet is \/7/],
 ];
 
-describe('api: numbers', () => {
+describe('api: limits of numeric settings', () => {
   let api: TestApi;
   beforeEach(async () => {
     api = await TestApi.start();
@@ -117,7 +121,7 @@ describe('api: numbers', () => {
   ];
   for (const [kind, rows, path, body] of sent) {
     for (const [what, fields, error] of rows) {
-      it(`of ${kind}: ${what} ${error ? 'is refused' : 'is taken'}`, async () => {
+      it(`${kind}: ${what} ${error ? 'is refused' : 'is accepted'}`, async () => {
         const version =
           path === '/swarm/update' ? `?version=${(await api.get('/swarm')).json.Version.Index}` : '';
         const answer = await api.post(path + version, body(fields));
@@ -128,7 +132,7 @@ describe('api: numbers', () => {
     }
   }
 
-  it('that are stored already stay allowed', async () => {
+  it('an update may keep an out-of-range value that is already stored', async () => {
     const cluster = api.host.store.cluster()!;
     const Spec = { ...cluster.Spec, Dispatcher: { HeartbeatPeriod: 1 } };
     api.host.apply([{ op: 'update', kind: 'cluster', object: { ...cluster, Spec } }]);
@@ -141,14 +145,14 @@ describe('api: numbers', () => {
     assert.equal((await update({ Dispatcher: { HeartbeatPeriod: 2 } })).status, 400);
   });
 
-  it('of a new cluster have the same limits', async () => {
+  it('applies the same limits to a new cluster', async () => {
     api.host.become({ kind: 'none' });
     const answer = await api.post('/swarm/init', { Spec: { Dispatcher: { HeartbeatPeriod: 1 } } });
     assert.match(answer.json.message, /HeartbeatPeriod must be at least 10ms/);
     assert.deepEqual(api.host.calls, []);
   });
 
-  it('of address pools leave enough subnets for networks', async () => {
+  it('refuses address pools that have too few subnets for networks', async () => {
     api.host.become({ kind: 'none' });
     const init = async (pool: string, SubnetSize?: number): Promise<string> => {
       const answer = await api.post('/swarm/init', { DefaultAddrPool: [pool], SubnetSize });
@@ -158,12 +162,12 @@ describe('api: numbers', () => {
     assert.match(await init('10.0.0.0/8', 1), /subnet size: 1; it must be from 8 to 29/);
     assert.match(await init('0.0.0.0/0'), /\/8 is the largest/);
     for (const pool of ['999.1.1.1/16', '10.0.0.0/33', 'fd00::/8', '10.0.0.0'])
-      assert.match(await init(pool), /a subnet is needed/);
+      assert.match(await init(pool), /specify a subnet/);
     assert.equal(await init('10.20.30.0/28', 29), 'made');
     assert.equal(await init('10.0.0.0/8'), 'made');
   });
 
-  it('of steps in pattern matching are limited', async () => {
+  it('refuses a filter pattern that takes too many steps to match', async () => {
     const Name = `${'a'.repeat(60)}-b`;
     await api.post('/networks/create', { Name, Driver: 'overlay' });
     const list = (pattern: string) =>
@@ -178,7 +182,7 @@ describe('api: numbers', () => {
     assert.match(answer.json.message, /invalid filter 'name': the pattern "\^\(a\+\)\+\$" takes too long/);
   });
 
-  it('durations of a year are stored and returned unchanged', async () => {
+  it('stores and returns durations of a year unchanged', async () => {
     const { ID } = (
       await api.post('/services/create', { Name, TaskTemplate: container({ StopGracePeriod: year }) })
     ).json;

@@ -1,7 +1,7 @@
-/** What nodes are sent about a port with an address: nothing that an older agent would open on all addresses. */
+/** Tests that a port that is bound to one address is never sent in a form that an older agent would open on all addresses. */
 import assert from 'node:assert/strict';
 import { AssignmentSet } from '../../../../manager/dispatcher/assignments.ts';
-import { serviceStateOf } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { buildServiceState } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import { portAddressesLabel } from '../../../../proto/networks/port-addresses.ts';
 import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { makeRevision, TestBed } from '../cluster.ts';
@@ -36,10 +36,10 @@ function cluster(capabilities: string) {
   return { store: bed.store, service, node };
 }
 
-describe('dispatcher: a port with an address', () => {
-  it('is not among the ports that older agents read, and no way from a proxy to the task', () => {
+describe('dispatcher: a published port that is bound to one host address', () => {
+  it('is omitted from the port list that older agents read, and from the ports that a proxy uses to reach the task', () => {
     const { store, service } = cluster('port-addresses');
-    const state = serviceStateOf(store, service.ID);
+    const state = buildServiceState(store, service.ID);
     assert.deepEqual(state?.ports, [{ name: '', protocol: 'tcp', target_port: 90, published_port: 91 }]);
     assert.deepEqual(state.bound_ports, [
       { name: '', protocol: 'tcp', target_port: 80, published_port: 81, address: '127.0.0.1' },
@@ -51,7 +51,7 @@ describe('dispatcher: a port with an address', () => {
     ['port-addresses', [81, 91]],
     ['privileges', [91]],
   ] as const) {
-    it(`is ${expected.length === 1 ? 'not ' : ''}in the task of an agent that has ${capabilities}`, () => {
+    it(`is ${expected.length === 1 ? 'not ' : ''}included in the task for an agent with the capabilities ${capabilities}`, () => {
       const { store, node } = cluster(capabilities);
       const { endpoint } = new AssignmentSet(node.ID).complete(store).changes?.[0]?.assignment?.task ?? {};
       for (const ports of [endpoint?.ports, endpoint?.spec?.ports]) {

@@ -32,8 +32,8 @@ function begin(isAttachable = true) {
   return { bed, attachments, ask, stored, words, woken };
 }
 
-describe('containers that are no tasks', () => {
-  it('are stored with their node as long as its agent requests them, by name or id of the network', async () => {
+describe('dispatcher: network attachments of standalone containers', () => {
+  it('are stored in the node’s record for as long as its agent requests them, whether by network name or by network id', async () => {
     const { bed, ask, stored, words } = begin();
     await ask({ id: 'a', network: 'front', names: ['one'] });
     assert.deepEqual(bed.node('n1').ContainerAttachments, [
@@ -59,7 +59,7 @@ describe('containers that are no tasks', () => {
     assert.deepEqual(stored(), []);
   });
 
-  it('are refused with a reason, which the node gets', async () => {
+  it('the node receives the reason when an attachment is refused', async () => {
     const open = begin();
     await open.ask({ id: 'a', network: 'nowhere' });
     assert.deepEqual(open.words(), [
@@ -83,10 +83,10 @@ describe('containers that are no tasks', () => {
       fields: { Description: { ...Description, Engine: { ...Description.Engine, Labels: {} } } },
     });
     await ask({ id: 'a', network: 'front' });
-    assert.match(words()[0]?.problem ?? '', /^node h1 has no networks between hosts/);
+    assert.match(words()[0]?.problem ?? '', /^node h1 has no overlay networks/);
   });
 
-  it('that could not be stored are refused, and stored when they are requested again', async () => {
+  it('are refused when they could not be stored, and are stored when requested again', async () => {
     const { bed, ask, stored, words } = begin();
     bed.refusal = new ShoalError('no-quorum', 'no quorum');
     await ask({ id: 'a', network: 'front' });
@@ -96,7 +96,7 @@ describe('containers that are no tasks', () => {
     assert.deepEqual(stored(), ['a']);
   });
 
-  it('are those of the last of many simultaneous reports', async () => {
+  it('match the node’s last report when many reports arrive at once', async () => {
     const { attachments, stored } = begin();
     for (let count = 1; count <= 20; count += 1) {
       attachments.request(

@@ -5,8 +5,11 @@ import {
   EndpointDrains,
   settleMs,
 } from '../../../../manager/dispatcher/endpoints/endpoint-draining.ts';
+import {
+  maxQueriesPerNode,
+  queryTimeoutMs,
+} from '../../../../manager/dispatcher/endpoints/endpoint-publisher.ts';
 import { problemsGapMs } from '../../../../manager/dispatcher/endpoints/node-problems.ts';
-import { maxQueriesPerNode, queryTimeoutMs } from '../../../../manager/dispatcher/endpoints/node-queries.ts';
 import type { AssignmentsMessage__Output } from '../../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { SessionMessage__Output } from '../../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { EndpointsUpdate } from '../../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
@@ -20,7 +23,7 @@ import { seededRandom } from '../../../simulation/effects/random.ts';
 import { makeCluster, TestBed, TestSink } from '../cluster.ts';
 import { fill, networkId, overlayLabels, overlayTask } from '../endpoint-objects.ts';
 
-/** Longer than the time in which changes are combined. */
+/** This delay is longer than the window in which the publisher combines changes. */
 const gatheredMs = 20;
 
 class Harness extends TestBed {
@@ -45,14 +48,14 @@ class Harness extends TestBed {
     });
   }
 
-  /** Another manager leads, without any state of the previous one. */
+  /** Switches to another leader, which has none of the previous leader's state. */
   changeLeader(): void {
     this.dispatcher.stop();
     this.dispatcher = this.#lead();
     this.dispatcher.start();
   }
 
-  /** A node's data plane: its updates and its reports. */
+  /** Simulates a node's data plane, which receives updates and sends reports. */
   async watcher(nodeId: string) {
     const sink = new TestSink<EndpointsUpdate>();
     const handle = this.dispatcher.watchEndpoints(asId<NodeId>(nodeId), sink);
@@ -64,7 +67,7 @@ class Harness extends TestBed {
     return { sink, handle, confirm };
   }
 
-  /** A node's agent: its tasks' desired states, as `id desired`. */
+  /** Simulates a node's agent, and records the desired states of its tasks as `id desired`. */
   async agent(nodeId: string, labels: Record<string, string> = overlayLabels) {
     const session = await this.dispatcher.session(
       { nodeId: asId<NodeId>(nodeId), role: 'worker', address: '192.0.2.1' },
@@ -107,7 +110,7 @@ const endpointsOf = (update: EndpointsUpdate | undefined) =>
   );
 
 describe('endpoints', () => {
-  it('are sent completely at first: networks with peers, services with addresses and endpoints', async () => {
+  it('the first message has the full state: all networks with their peers, and all services with their addresses and endpoints', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
     const [first] = sink.messages;
@@ -125,7 +128,7 @@ describe('endpoints', () => {
     assert.deepEqual(endpointsOf(first), ['t1', 't2']);
   });
 
-  it('are then sent as changes: stopping ones drain, ended ones are removed, and nothing is repeated', async () => {
+  it('later messages have only changes: a stopping task’s endpoint drains, an ended task’s endpoint is removed, and nothing is repeated', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
     await bed.stopTask('t2');
@@ -143,7 +146,7 @@ describe('endpoints', () => {
     assert.equal(sink.messages.length, 3);
   });
 
-  it('with the PROXY protocol are sent only to agents that support it', async () => {
+  it('endpoints that use the PROXY protocol are sent only to agents that support that protocol', async () => {
     const bed = new Harness();
     const service = bed.store.get('service', asId<ServiceId>('service1'))!;
     const port = {
@@ -153,7 +156,7 @@ describe('endpoints', () => {
       PublishMode: 'ingress' as const,
     };
     const Spec = { ...service.Spec, Labels: { 'shoal.ingress': 'proxy-protocol' } };
-    // Ports that agents would treat as TCP are not sent.
+    // SCTP ports are not sent, because agents would treat them as TCP.
     const sctp = { ...port, PublishedPort: 8081, Protocol: 'sctp' as const };
     const Endpoint = { ...service.Endpoint, Ports: [port, sctp] };
     bed.commit({ op: 'merge', kind: 'service', id: service.ID, fields: { Spec, Endpoint } });
@@ -165,7 +168,7 @@ describe('endpoints', () => {
     assert.deepEqual([await portsOf('n1'), await portsOf('n2')], [[[8080]], [[]]]);
   });
 
-  it('do not exist on a node that is down', async () => {
+  it('are omitted for a node that is down', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
     const { Status } = bed.node('n2');
@@ -179,7 +182,7 @@ describe('endpoints', () => {
     assert.deepEqual(endpointsOf(sink.messages.at(-1)), ['t1']);
   });
 
-  it('are sent once for simultaneous changes, and the newest state follows a message in progress', async () => {
+  it('simultaneous changes are sent in one message, and changes during a send are followed by the newest state', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
     sink.isBlocked = true;
@@ -201,9 +204,9 @@ describe('endpoints', () => {
   });
 });
 
-describe('the list of nodes that have programmed something', () => {
+describe('the list of nodes that have programmed an endpoint', () => {
   const published = (bed: Harness) => bed.dispatcher.endpoints.programmed(asId(networkId));
-  /** By node: what it has programmed of the network and the service. */
+  /** Returns what each node has programmed of the network and the service. */
   const heldBy = (bed: Harness) =>
     (published(bed).nodes ?? []).map(({ node_id, watches, confirmed = '', network = '', services }) => {
       const holds = (revision = '') => revision !== '' && Number(confirmed) >= Number(revision);
@@ -211,7 +214,7 @@ describe('the list of nodes that have programmed something', () => {
       return `${node_id}${holds(network) ? ' network' : ''}${holds(services?.service1) ? ' service' : ''}`;
     });
 
-  it('follows from the updates that each node was sent and confirmed', async () => {
+  it('is derived from the updates that each node received and confirmed', async () => {
     const bed = new Harness();
     assert.deepEqual(heldBy(bed), ['n1 silent', 'n2 silent']);
     const [one, two] = [await bed.watcher('n1'), await bed.watcher('n2')];
@@ -227,7 +230,7 @@ describe('the list of nodes that have programmed something', () => {
     assert.deepEqual(heldBy(bed), ['n1 network service', 'n2 silent']);
   });
 
-  it('excludes a node from a change until it has confirmed it, and ignores other changes', async () => {
+  it('excludes a node after a change until the node confirms it, and ignores unrelated changes', async () => {
     const bed = new Harness();
     const [one, two] = [await bed.watcher('n1'), await bed.watcher('n2')];
     await one.confirm();
@@ -245,7 +248,7 @@ describe('the list of nodes that have programmed something', () => {
 });
 
 describe('the programming latency', () => {
-  it('lasts from the change to each node’s report; a node’s first update is not measured', async () => {
+  it('is measured from a change to each node’s confirmation, except for a node’s first update', async () => {
     const bed = new Harness();
     const [one, two] = [await bed.watcher('n1'), await bed.watcher('n2')];
     await one.confirm();
@@ -262,7 +265,7 @@ describe('the programming latency', () => {
   });
 });
 
-describe('a query to a data plane', () => {
+describe('a query to a node’s data plane', () => {
   const ask = (bed: Harness, nodeId = 'n1') =>
     bed.dispatcher.endpoints.query(asId(nodeId), { difference: {} }).then(
       ({ operations }) => `answer ${operations?.join()}`,
@@ -271,7 +274,7 @@ describe('a query to a data plane', () => {
   const questionsOf = ({ sink }: { sink: TestSink<EndpointsUpdate> }) =>
     sink.messages.flatMap(({ question }) => question ?? []);
 
-  it('gets the response of its node and no other, in any order', async () => {
+  it('gets the response of the queried node, in whatever order responses arrive', async () => {
     const bed = new Harness();
     const [one, two] = [await bed.watcher('n1'), await bed.watcher('n2')];
     const answers = [ask(bed), ask(bed)];
@@ -287,26 +290,29 @@ describe('a query to a data plane', () => {
   it('fails with a reason when the node fails, times out, disconnects or was never connected', async () => {
     const bed = new Harness(3);
     const one = await bed.watcher('n1');
-    assert.match(await ask(bed, 'n2'), /^node h2 can't be asked: its agent is not connected/);
+    assert.match(await ask(bed, 'n2'), /^can't query node h2: its agent is not connected/);
     bed.commit({
       op: 'merge',
       kind: 'node',
       id: asId('n3'),
       fields: { Status: { State: 'down', Addr: '' } },
     });
-    assert.match(await ask(bed, 'n3'), /^node h3 can't be asked: it is down/);
+    assert.match(await ask(bed, 'n3'), /^can't query node h3: it is down/);
     const failing = ask(bed);
     one.handle.report({ answer: { question_id: questionsOf(one)[0]?.id, error: 'nft: broken' } });
-    assert.equal(await failing, 'node h1: nft: broken');
+    assert.equal(await failing, "can't query node h1: nft: broken");
     const silent = ask(bed);
     await bed.pass(queryTimeoutMs);
-    assert.match(await silent, /^node h1: the node did not answer within 8 s/);
+    assert.match(await silent, /^can't query node h1: its agent did not answer within 8 s/);
     const leaving = ask(bed);
     one.handle.close();
-    assert.match(await leaving, /^node h1: the node’s connection ended/);
+    assert.match(
+      await leaving,
+      /^can't query node h1: the connection between its agent and the leader ended/,
+    );
   });
 
-  it('is refused when too many are open', async () => {
+  it('is refused when too many queries are open', async () => {
     const bed = new Harness();
     const one = await bed.watcher('n1');
     const all = Array.from({ length: maxQueriesPerNode + 1 }, () => ask(bed));
@@ -321,7 +327,7 @@ describe('the problems of a data plane', () => {
   const told = { revision: '1', problems_known: true, problems: [problem] };
   const wordsOf = (bed: Harness) => (bed.node('n1').Problems ?? []).map(({ Message }) => Message);
 
-  it('are stored with their node until they end, across restarts of the agent and changes of leader', async () => {
+  it('are stored in the node’s record until they are resolved, even across agent restarts and leader changes', async () => {
     const bed = new Harness();
     const { handle } = await bed.watcher('n1');
     handle.report(told);
@@ -329,7 +335,7 @@ describe('the problems of a data plane', () => {
     assert.deepEqual(wordsOf(bed), [problem.message]);
     bed.changeLeader();
     const next = await bed.watcher('n1');
-    // It has not read its kernel's state yet.
+    // The restarted agent has not read its kernel's state yet.
     next.handle.report({ revision: '1' });
     await bed.pass(problemsGapMs);
     assert.deepEqual(wordsOf(bed), [problem.message]);
@@ -351,7 +357,7 @@ describe('the problems of a data plane', () => {
 });
 
 describe('draining an endpoint', () => {
-  it('ends a moment after the last node has confirmed; only then does the agent stop the task', async () => {
+  it('ends shortly after the last node has confirmed the drain, and only then does the agent stop the task', async () => {
     const bed = new Harness();
     const agent = await bed.agent('n1');
     const [one, two] = [await bed.watcher('n1'), await bed.watcher('n2')];
@@ -366,7 +372,7 @@ describe('draining an endpoint', () => {
     assert.deepEqual(agent.told(), ['t1 RUNNING', 't1 SHUTDOWN']);
   });
 
-  it('is not confirmed by a report about an older state', async () => {
+  it('is not confirmed by a node’s report about an earlier state', async () => {
     const bed = new Harness();
     const watchers = [await bed.watcher('n1'), await bed.watcher('n2')];
     const before = watchers.map(({ sink }) => sink.messages.at(-1));
@@ -430,7 +436,7 @@ describe('draining an endpoint', () => {
     }
   });
 
-  it('is started again by a new leader, which sends the task as running until it ends', async () => {
+  it('starts again under a new leader, and the agent is told to keep the task running until the drain ends', async () => {
     const bed = new Harness();
     await bed.watcher('n1');
     await bed.watcher('n2');
@@ -455,7 +461,7 @@ describe('draining an endpoint', () => {
     assert.ok(!bed.isWithheld('t1'));
   });
 
-  it('is not necessary for a task that no node can reach', async () => {
+  it('is skipped for a task that no node can reach', async () => {
     const bed = new Harness();
     const starting = { ...overlayTask('t9', 'n1', '10.1.0.19'), Status: { ...bed.task('t1').Status } };
     bed.commit({

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import {
-  hostNetworksOf,
+  changedHostNetworks,
+  changedProblems,
   NodeProblems,
   problemsGapMs,
-  problemsOf,
 } from '../../../../manager/dispatcher/endpoints/node-problems.ts';
 import type { EndpointsProblem } from '../../../../proto/generated/shoal/v1/EndpointsProblem.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
@@ -23,48 +23,48 @@ const stored: NodeProblem = {
 };
 
 describe('the problems of a node', () => {
-  it('are those in its report, each with the time of its first report', () => {
-    assert.deepEqual(problemsOf([port, { message: 'no tool', network_id: 'net1' }], [stored], now), [
+  it('match the node’s latest report, and each problem keeps the time at which it was first reported', () => {
+    assert.deepEqual(changedProblems([port, { message: 'no tool', network_id: 'net1' }], [stored], now), [
       stored,
       { Message: 'no tool', NetworkID: 'net1', Since: '2026-01-02T00:00:00.000Z' },
     ]);
-    assert.equal(problemsOf([port], [stored], now), undefined, 'nothing new');
-    assert.deepEqual(problemsOf([], [stored], now), [], 'one that ended disappears');
-    const moved = problemsOf([{ ...port, service_id: 'other' }], [stored], now);
+    assert.equal(changedProblems([port], [stored], now), undefined, 'nothing new');
+    assert.deepEqual(changedProblems([], [stored], now), [], 'one that ended disappears');
+    const moved = changedProblems([{ ...port, service_id: 'other' }], [stored], now);
     assert.deepEqual(moved?.[0]?.ServiceID, 'other');
   });
 
-  it('keep their time when they begin to block tasks', () => {
-    assert.deepEqual(problemsOf([{ ...port, blocks_tasks: true }], [stored], now), [
+  it('a problem keeps its start time when it begins to block tasks', () => {
+    assert.deepEqual(changedProblems([{ ...port, blocks_tasks: true }], [stored], now), [
       { ...stored, BlocksTasks: true },
     ]);
   });
 
-  it('come with the networks of its host, of which a limited number of valid ones is stored', () => {
+  it('only valid host networks from a node’s report are stored, and their number is limited', () => {
     const lan = { kind: 'address', address: '10.0.0.11/16', device: 'eth0' };
     const reported = [
       lan,
       { kind: 'other', address: '10.1.0.1' },
       { kind: 'route', address: 'x'.repeat(9_000) },
     ];
-    const networks = hostNetworksOf(reported, undefined);
+    const networks = changedHostNetworks(reported, undefined);
     assert.deepEqual(networks, [{ Kind: 'address', Address: '10.0.0.11/16', Device: 'eth0' }]);
-    assert.equal(hostNetworksOf(reported, networks), undefined, 'nothing new');
-    assert.equal(hostNetworksOf([], networks), undefined, 'an older agent');
-    assert.equal(hostNetworksOf(Array(500).fill(lan), undefined)?.length, 64);
+    assert.equal(changedHostNetworks(reported, networks), undefined, 'nothing new');
+    assert.equal(changedHostNetworks([], networks), undefined, 'an older agent');
+    assert.equal(changedHostNetworks(Array(500).fill(lan), undefined)?.length, 64);
   });
 
-  it('are limited, without duplicates, and an equal report changes nothing, whatever a node sends', () => {
+  it('are limited and deduplicated whatever a node sends, and an identical report changes nothing', () => {
     const problem = fc.record(
       { message: fc.string({ maxLength: 600 }), network_id: fc.string(), service_id: fc.string() },
       { requiredKeys: [] },
     );
     fc.assert(
       fc.property(fc.array(problem, { maxLength: 130 }), (told) => {
-        const kept = problemsOf(told, [], now) ?? [];
+        const kept = changedProblems(told, [], now) ?? [];
         assert.ok(kept.length <= 100 && kept.every(({ Message }) => Message.length <= 500));
         assert.equal(kept.length === 0, told.length === 0);
-        assert.equal(problemsOf(told, kept, now + 1), undefined);
+        assert.equal(changedProblems(told, kept, now + 1), undefined);
         assert.equal(new Set(kept.map((one) => JSON.stringify(one))).size, kept.length);
       }),
     );
@@ -94,7 +94,7 @@ describe('storing problems', () => {
     return { bed, problems, tell, pass, words };
   }
 
-  it('stores new ones at once, nothing twice, and removes ended ones', async () => {
+  it('stores new problems at once, stores nothing twice, and removes resolved problems', async () => {
     const { bed, tell, pass, words } = begin();
     await tell();
     await tell(port);
@@ -115,7 +115,7 @@ describe('storing problems', () => {
     assert.equal(bed.proposals.length, 2);
   });
 
-  it('stores with a later report what could not be stored', async () => {
+  it('retries a failed write when the next report arrives', async () => {
     const { bed, tell, pass, words } = begin();
     bed.refusal = new ShoalError('no-quorum', 'no');
     await tell(port);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { withTrafficWeights } from '../../../../manager/dispatcher/endpoints/traffic-split.ts';
+import { withTrafficWeights } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';
 import type { View } from '../../../../manager/model/view.ts';
 import type { Service, UpdateState } from '../../../../proto/objects/objects.ts';
 import { makeService } from '../cluster.ts';
@@ -11,7 +11,7 @@ interface Sample {
   readonly draining: number;
 }
 
-/** Each endpoint's weight, with its revision: `n:3`, `o:1`; without a weight `n`. */
+/** Returns each endpoint's revision and weight, such as `n:3` or `o:1`, or only `n` when it has no weight. */
 function weights(
   { fresh, old, draining }: Sample,
   share: string | undefined,
@@ -36,7 +36,7 @@ function weights(
     .map(({ task_id, weight }) => `${task_id?.[0]}${weight === undefined ? '' : `:${weight}`}`);
 }
 
-describe('the share of a rollout', () => {
+describe('the traffic share of a rollout', () => {
   it('is divided among the tasks of the new revision', () => {
     assert.deepEqual(weights({ fresh: 1, old: 1, draining: 0 }, '10%', 'updating'), ['n:1', 'o:9']);
     assert.deepEqual(weights({ fresh: 1, old: 3, draining: 2 }, '25%', 'paused'), [
@@ -48,7 +48,7 @@ describe('the share of a rollout', () => {
     assert.deepEqual(weights({ fresh: 2, old: 1, draining: 1 }, '1', 'updating'), ['n:1', 'n:1', 'o:198']);
   });
 
-  it('is not applied without the option, without an update, or with one revision only', () => {
+  it('is not applied when the option is unset, no update is running, or all tasks have the same revision', () => {
     const sample = { fresh: 1, old: 2, draining: 0 };
     for (const plain of [
       weights(sample, undefined, 'updating'),
@@ -62,7 +62,7 @@ describe('the share of a rollout', () => {
     assert.deepEqual(weights({ fresh: 2, old: 0, draining: 3 }, '10%', 'updating'), ['n', 'n']);
   });
 
-  it('is exact, and every task gets connections', () => {
+  it('is matched exactly by the endpoint weights, and every task has a weight of at least 1', () => {
     const some = fc.integer({ min: 1, max: 40 });
     fc.assert(
       fc.property(some, some, fc.integer({ min: 1, max: 99 }), (fresh, old, share) => {

@@ -1,4 +1,4 @@
-/** Keepalives from our agent's client to a dispatcher with many nodes, over gRPC and in virtual time. */
+/** Tests keepalives from Shoal's agent to a dispatcher with many nodes, over gRPC and in virtual time. */
 import assert from 'node:assert/strict';
 import { HeartbeatStream } from '../../../../agent/heartbeat-stream.ts';
 import { Dispatcher } from '../../../../manager/dispatcher/dispatcher.ts';
@@ -22,10 +22,10 @@ describe('keepalives in a large cluster', () => {
   let dispatcher: Dispatcher;
   let server: RpcServer;
   let channel: RpcChannel;
-  /** The agent stands still unless a test advances this. */
+  /** The agent does nothing unless a test advances this clock. */
   let agentClock: VirtualClock;
   let isHostUp: boolean;
-  /** What the manager has seen of the stream. */
+  /** The stream's events that the manager has seen. */
   let events: string[];
 
   beforeEach(async () => {
@@ -106,14 +106,14 @@ describe('keepalives in a large cluster', () => {
     [1_000, 3.75],
     [10_000, 7],
   ] as const) {
-    it(`find a host without power among ${nodes} after ${seconds} s`, async () => {
+    it(`a host that loses power is detected after ${seconds} s in a cluster of ${nodes} nodes`, async () => {
       await firstHeartbeat(nodes);
       assert.equal(await secondsUntilDown(), seconds);
       assert.match(bed.node(nodeId).Status.Message ?? '', /marked as down after/);
     });
   }
 
-  it('keep a node ready between its heartbeats, but don’t replace them', async () => {
+  it('keep a node ready between heartbeats, but are no substitute for heartbeats', async () => {
     await firstHeartbeat(1_000);
     for (let count = 0; count < 9; count += 1) {
       await bed.clock.run(1_400);
@@ -123,7 +123,7 @@ describe('keepalives in a large cluster', () => {
     assert.equal(await secondsUntilDown(), 0.4);
   });
 
-  it('cause no probe before one is overdue, also with a short heartbeat period', async () => {
+  it('no host is probed before its keepalive is overdue, even with a short heartbeat period', async () => {
     const { ID: id, Spec } = bed.store.cluster()!;
     bed.commit({
       op: 'merge',
@@ -138,7 +138,7 @@ describe('keepalives in a large cluster', () => {
     assert.deepEqual(events, ['probe']);
   });
 
-  it('find an agent that died on a host that is up', async () => {
+  it('a dead agent is detected while its host is still up', async () => {
     isHostUp = true;
     const session_id = await sessionAmong(1_000);
     const call = channel.client('Heartbeats').Exchange();
@@ -148,27 +148,27 @@ describe('keepalives in a large cluster', () => {
     assert.equal(await secondsUntilDown(), 3.75);
   });
 
-  it('leave 15 s to a slow agent on a host that is up', async () => {
+  it('a slow agent gets 15 s to respond while its host is up', async () => {
     isHostUp = true;
     await firstHeartbeat(1_000);
     assert.equal(await secondsUntilDown(), 15);
   });
 
-  describe('leave the time of 3.25 heartbeats', () => {
-    it('to an agent that ends its session to open another', async () => {
+  describe('the full timeout of 3.25 heartbeat periods', () => {
+    it('applies to an agent that ends its session to open a new session', async () => {
       (await firstHeartbeat(1_000)).close();
       channel.close();
       await arrival('close');
       assert.equal(await secondsUntilDown(), 13);
     });
 
-    it('to a newer session of the node', async () => {
+    it('applies to a newer session of the node', async () => {
       await firstHeartbeat(1_000);
       await register();
       assert.equal(await secondsUntilDown(), 13);
     });
 
-    it('to a node with a task that must never run twice', async () => {
+    it('applies to a node with a task that must never run twice', async () => {
       await firstHeartbeat(1_000);
       const revision = makeRevision('revision1');
       const Spec = { ...revision.Spec, Labels: { [isolationLabel]: 'true' } };

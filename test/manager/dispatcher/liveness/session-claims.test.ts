@@ -10,8 +10,8 @@ import { makeCluster, makeNode, TestBed, TestSink } from '../cluster.ts';
 
 const nodeId = asId<NodeId>('node1');
 
-describe('a request for the session of a node that has one', () => {
-  // A letter is a request from that address, and a dot is a heartbeat of the open session, which is from `a`.
+describe('a session request for a node that already has a session', () => {
+  // In `events`, a letter is a session request from that address, and a dot is a heartbeat of the open session from `a`.
   for (const [title, events, verdict] of [
     ['replaces it from the same address', '..a', 'replace'],
     ['waits when it is the first from another address', '...b', 'wait'],
@@ -49,7 +49,7 @@ describe('a request for the session of a node that has one', () => {
   const register = (address: string) =>
     dispatcher.session({ nodeId, role: 'worker', address }, {}, new TestSink());
 
-  it('from a clone is refused and recorded, and the original keeps its session', async () => {
+  it('is refused and recorded when it comes from a cloned host, and the original host keeps its session', async () => {
     const { sessionId } = await register('10.0.0.1');
     await assert.rejects(register('10.0.0.2'), { code: 'unavailable' });
     for (let count = 0; count < 2; count += 1) dispatcher.heartbeat(nodeId, sessionId);
@@ -62,13 +62,13 @@ describe('a request for the session of a node that has one', () => {
     );
   });
 
-  it('from a new address succeeds at once after the daemon has exited', async () => {
+  it('succeeds at once from a new address after the daemon has exited', async () => {
     (await register('10.0.0.1')).close();
     await register('10.0.0.2');
     assert.deepEqual(bed.node(nodeId).Status, { State: 'ready', Addr: '10.0.0.2' });
   });
 
-  it('from a new address succeeds when the session from before a power cut has timed out', async () => {
+  it('succeeds from a new address once the session from before a power cut has timed out', async () => {
     await register('10.0.0.1');
     await assert.rejects(register('10.0.0.2'), { code: 'unavailable' });
     await bed.clock.run(3_300);

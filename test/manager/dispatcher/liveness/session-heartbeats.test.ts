@@ -57,14 +57,14 @@ describe('session table', () => {
     }
   };
 
-  it('reports a silent node after 3.25 periods, and no other', async () => {
+  it('reports a node that has been silent for 3.25 heartbeat periods, and no other node', async () => {
     await beatFor(10_000);
     assert.deepEqual(missed, [{ nodeId: dead, atMs: downAfterMs(periodMs) }]);
     await clock.virtual.run(5_000);
     assert.deepEqual(missed[1], { nodeId: live, atMs: 9_000 + downAfterMs(periodMs) });
   });
 
-  it('reports no node while its own event loop is busy, and a silent one soon afterwards', async () => {
+  it('reports no node while the leader’s event loop is busy, and reports a silent node soon afterwards', async () => {
     await beatFor(1_000);
     clock.block(60_000);
     await clock.virtual.run(60_000);
@@ -77,7 +77,7 @@ describe('session table', () => {
     assert.ok(missed[0]!.atMs < 62_000 + downAfterMs(periodMs), `${missed[0]!.atMs}`);
   });
 
-  it('waits longer while connections are queued, and still finds a lost node', async () => {
+  it('waits longer while incoming connections are queued, but still detects a lost node', async () => {
     isBehind = true;
     await clock.virtual.run(30_000);
     assert.equal(missed.length, 0);
@@ -85,7 +85,7 @@ describe('session table', () => {
     assert.equal(missed.length, 2);
   });
 
-  it('applies a shorter or longer period', async () => {
+  it('adjusts the timeout when the heartbeat period is shortened or lengthened', async () => {
     table.changePeriod(10_000);
     await clock.virtual.run(20_000);
     table.beat(live, periodMs);
@@ -93,7 +93,7 @@ describe('session table', () => {
     assert.deepEqual(missed, [{ nodeId: live, atMs: 20_000 + downAfterMs(periodMs) }]);
   });
 
-  it('gives more time only to nodes that have not connected, when they are awaited', async () => {
+  it('extends the timeout only for expected nodes that have not connected yet', async () => {
     table.forget(dead);
     table.expect(dead, downAfterMs(periodMs));
     table.awaitExpected(60_000);
@@ -104,7 +104,7 @@ describe('session table', () => {
     ]);
   });
 
-  it('waits for the nodes of the previous leader for as long as many are returning', async () => {
+  it('keeps waiting for the previous leader’s nodes while many of them are reconnecting', async () => {
     table.clear();
     const startMs = clock.monotonicMs();
     const nodeIds = Array.from({ length: 1_000 }, (_, at) => asId<NodeId>(`node${at}`));

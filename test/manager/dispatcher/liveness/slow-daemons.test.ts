@@ -17,7 +17,7 @@ describe('a daemon whose heartbeats are overdue', () => {
     ['its host has never answered', 4_000, false, undefined, false],
     ['its host has stopped answering', 8_000, false, 3_000, false],
   ] as const) {
-    it(`is ${isSlow ? 'only slow' : 'lost'} when ${condition}`, () => {
+    it(`counts as ${isSlow ? 'only slow' : 'lost'} when ${condition}`, () => {
       assert.equal(isOnlySlow({ silentMs, hasDisconnected, hostSilentMs }), isSlow);
     });
   }
@@ -57,38 +57,38 @@ describe('a daemon whose heartbeats are overdue', () => {
     return waitedMs / 1000;
   }
 
-  it('is down after 15 s when its connection is open and its host answers', async () => {
+  it('is marked as down after 15 s when its connection is open and its host responds', async () => {
     await register();
     assert.equal(await secondsUntilDown(), 15);
     assert.match(bed.node(nodeId).Status.Message ?? '', /marked as down after 15 s/);
   });
 
-  it('is down after 3.25 s when its host has lost power', async () => {
+  it('is marked as down after 3.25 s when its host has lost power', async () => {
     port = 'silent';
     await register();
     assert.equal(await secondsUntilDown(), 3.25);
   });
 
-  it('is down after 3.25 s when it was killed', async () => {
+  it('is marked as down after 3.25 s when the process was killed', async () => {
     (await register()).close();
     assert.equal(await secondsUntilDown(), 3.25);
   });
 
-  it('is down at once when it is killed while it is slow', async () => {
+  it('is marked as down at once when it is killed while it already counts as slow', async () => {
     const session = await register();
     await bed.clock.run(6_000);
     session.close();
     assert.equal(await secondsUntilDown(), 0.25);
   });
 
-  it('is down within 3 s when its host loses power while it is slow', async () => {
+  it('is marked as down within 3 s when its host loses power while the daemon counts as slow', async () => {
     await register();
     await bed.clock.run(6_000);
     port = 'silent';
     assert.equal(await secondsUntilDown(), 3);
   });
 
-  it('keeps its session when it continues, and a later power loss is found after 3.25 s', async () => {
+  it('keeps its session when heartbeats resume, and a later power loss is detected after 3.25 s', async () => {
     const { sessionId } = await register();
     await bed.clock.run(14_000);
     dispatcher.heartbeat(nodeId, sessionId);
@@ -96,7 +96,7 @@ describe('a daemon whose heartbeats are overdue', () => {
     assert.equal(await secondsUntilDown(), 3.25);
   });
 
-  it('is not probed while its heartbeats arrive', async () => {
+  it('a daemon is not probed while its heartbeats arrive on time', async () => {
     const { sessionId } = await register();
     for (let count = 0; count < 10; count += 1) {
       await bed.clock.run(1_100);
@@ -109,7 +109,7 @@ describe('a daemon whose heartbeats are overdue', () => {
     ['accepts', 15],
     ['refuses', 3.25],
   ] as const) {
-    it(`is down after ${seconds} s when it was the leader and its port ${answer} connections`, async () => {
+    it(`is marked as down after ${seconds} s when it was the leader and its port ${answer} connections`, async () => {
       port = answer;
       const { Description } = bed.node(nodeId);
       const fields = {

@@ -23,7 +23,7 @@ function fault(labels: Record<string, string>, Mode?: ServiceMode, Resources?: o
 }
 
 describe('autoscale: labels', () => {
-  it('have defaults: cpu at 70 %, from 1, more at once, fewer after five minutes', () => {
+  it('default to 70 % CPU, at least 1 replica, scaling up at once and scaling down after five minutes', () => {
     assert.deepEqual(autoscaleOptions(labelled({ max: '5' })), {
       min: 1,
       max: 5,
@@ -55,7 +55,7 @@ describe('autoscale: labels', () => {
     ['none without a source', { max: '2', min: '0' }, /min=0 needs shoal\.autoscale\.source/],
     ['memory of what', { max: '2', metric: 'memory' }, /the service has neither: set one, or give a size/],
     ['memory as an amount', { max: '2', metric: 'memory', target: '5' }, /must be a percentage or a size/],
-    ['cpu in size', { max: '2', target: '5m' }, /of cpu must be a percentage/],
+    ['cpu in size', { max: '2', target: '5m' }, /for cpu must be a percentage/],
     ['cpu with a port', { max: '2', port: '5' }, /port is for shoal\.autoscale\.metric=prometheus:NAME/],
     ['a metric without a port', { ...queue, port: 'x' }, /port must be a whole number from 1 to 65535/],
     [

@@ -72,7 +72,7 @@ function setUp() {
 }
 
 describe('versions of configs and secrets', () => {
-  it('a new version gets the name, the previous one is kept, older ones are removed', () => {
+  it('a new version takes over the name, the previous version is kept, and older versions are removed', () => {
     const { store, config, update } = setUp();
     update('dHdv');
     update('dGhyZWU=');
@@ -90,7 +90,7 @@ describe('versions of configs and secrets', () => {
     assert.deepEqual(update('dGhyZWU=').changes, [], 'the same content is no new version');
   });
 
-  it('restarted services get a new spec, whose rollback uses the previous version', () => {
+  it('a service that restarts for the new version gets a new spec, and rolling that service back uses the previous version', () => {
     const { store, config, service, add, run, update, given } = setUp();
     run('t1', add('web'), 'ours');
     const { services } = update('dHdv');
@@ -103,7 +103,7 @@ describe('versions of configs and secrets', () => {
     assert.ok(dirtyTest(store, service('web'))(store.get('task', 't1' as TaskId)!));
   });
 
-  it('with a signal, a task also continues after an update that has left it running', () => {
+  it('with rotation by signal, a task keeps running even when it has survived an earlier service update', () => {
     const { store, ids, apply, service, add, run, update } = setUp();
     run('t1', add('web', 'signal:SIGHUP'), 'ours');
     const spec = { ...service('web').Spec, Mode: { Replicated: { Replicas: 2 } } };
@@ -112,7 +112,7 @@ describe('versions of configs and secrets', () => {
     assert.equal(dirtyTest(store, service('web'))(store.get('task', 't1' as TaskId)!), false);
   });
 
-  it('with a signal, tasks of Shoal agents continue with the new version; those of Docker Engines are replaced', () => {
+  it('with rotation by signal, tasks on Shoal agents keep running with the new version, and tasks on Docker Engines are replaced', () => {
     const { store, service, add, run, update, given, config } = setUp();
     const id = add('web', 'signal:SIGHUP');
     run('t1', id, 'ours');
@@ -128,7 +128,7 @@ describe('versions of configs and secrets', () => {
     assert.equal(task('t1').RevisionID, service('web').Private.RevisionID);
   });
 
-  it('with none a service keeps its version, also through updates, until it is given the newer one', () => {
+  it('with rotation "none", a service keeps its version across updates until the user gives it the newer version', () => {
     const { store, add, update, given, service, apply, ids } = setUp();
     add('web', 'none');
     for (const data of ['dHdv', 'dGhyZWU=', 'Zm91cg==']) {
@@ -145,7 +145,7 @@ describe('versions of configs and secrets', () => {
     assert.deepEqual(earlierRemovals(store, 'config', 'conf').length, 1, 'not the one in use');
   });
 
-  it('a job is not run again for it', () => {
+  it('a new version does not make a job run again', () => {
     const { add, update, given, service, config } = setUp();
     add('job', undefined, { ReplicatedJob: {} });
     const before = service('job').JobStatus;
@@ -157,7 +157,7 @@ describe('versions of configs and secrets', () => {
     assert.equal(given('job'), config().ID);
   });
 
-  it('returns to the previous version, and back again', () => {
+  it('a rollback returns to the previous version, and a second rollback reverses it', () => {
     const { store, ids, apply, config, add, update, given } = setUp();
     add('web');
     assert.throws(
@@ -176,7 +176,7 @@ describe('versions of configs and secrets', () => {
   });
 });
 
-describe('credentials of a registry', () => {
+describe('new registry credentials', () => {
   const withAuth = (spec: ServiceSpec, RegistryAuth: string): ServiceSpec => ({
     ...spec,
     TaskTemplate: {
@@ -185,7 +185,7 @@ describe('credentials of a registry', () => {
     },
   });
 
-  it('alone change no task, no update under way and no rollback; the next task pulls with them', () => {
+  it('changing only the credentials affects no task, running update or rollback, and the next task pulls with the new credentials', () => {
     const { store, ids, apply, add, run, service } = setUp();
     run('t1', add('web'), 'ours');
     const change = (spec: ServiceSpec) =>
@@ -206,7 +206,7 @@ describe('credentials of a registry', () => {
     assert.notDeepEqual(service('web').PreviousSpec, before.PreviousSpec, 'another change is an update');
   });
 
-  it('are those of now after a rollback, too, where they are for the same registry', () => {
+  it('are kept by a rollback when they are for the same registry', () => {
     const { store, ids, apply, service } = setUp();
     const spec = (Image: string) => makeSpec({ Name: 'app', TaskTemplate: { ContainerSpec: { Image } } });
     apply(createServiceChanges(withAuth(spec('registry.test/app:1'), 'stale'), now, ids).changes);
@@ -224,7 +224,7 @@ describe('credentials of a registry', () => {
     assert.deepEqual(back(), ['registry.test/app:1', 'stale'], 'as that revision was given them');
   });
 
-  it('alone do not run a job again', () => {
+  it('changing only the credentials does not make a job run again', () => {
     const { store, ids, apply, add, service } = setUp();
     add('job', undefined, { ReplicatedJob: {} });
     const { JobStatus, Spec } = service('job');

@@ -3,7 +3,7 @@ import { compareSpecs } from '../../../../manager/model/services/dirty-task.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { makeSpec } from '../../orchestrator/world/objects.ts';
 
-describe('what a new spec changes of a task', () => {
+describe('the effect of a new spec on a task', () => {
   const base = makeSpec();
   const cases: [string, ServiceSpec, 'none' | 'placement' | 'container'][] = [
     ['nothing', makeSpec(), 'none'],

@@ -42,7 +42,7 @@ const create = (spec: ServiceSpec): Change => ({
 });
 const removeService: Change = { op: 'remove', kind: 'service', id: 'web' as ServiceId };
 
-describe('references of services', () => {
+describe('references from services to other objects', () => {
   let store: Store;
   const apply = (...changes: Change[]): ApplyResult => store.applyEntry(store.index + 1, { now: 0, changes });
   const done = (...changes: Change[]): void => assert.deepEqual(apply(...changes), { ok: true });
@@ -59,19 +59,19 @@ describe('references of services', () => {
     store = new Store();
   });
 
-  it('can’t be created to missing objects', () => {
+  it('are refused when their target does not exist', () => {
     refused('not-found', 'network n1 not found', create(using(['n1'], [], [])));
     refused('not-found', 'secret name-of-s1 not found', create(using([], ['s1'], [])));
     refused('not-found', 'config name-of-c1 not found', create(using([], [], ['c1'])));
     assert.equal(store.count('service'), 0);
   });
 
-  it('can be created in the same entry as their target, after it', () => {
+  it('are accepted when their target is created earlier in the same log entry', () => {
     refused('not-found', 'network n1 not found', create(usingAll), createNetwork, createSecret, createConfig);
     done(createNetwork, createSecret, createConfig, create(usingAll));
   });
 
-  it('may name a network, and the networks that every engine has', () => {
+  it('may refer to a network by name, including the networks that every engine has', () => {
     done(createNetwork, create(using(['back', 'host', 'bridge', 'none'], [], [])));
     refused('in-use', 'network back is in use by service web', removeNetwork);
   });
@@ -92,14 +92,14 @@ describe('references of services', () => {
     done(removeNetwork, removeSecret, removeConfig);
   });
 
-  it('can be removed in the same entry as their target, before it', () => {
+  it('a target can be removed when the referring service is removed earlier in the same log entry', () => {
     done(createNetwork, createSecret, createConfig, create(usingAll));
     refused('in-use', 'secret password is in use by service web', removeSecret, removeService);
     done(removeService, removeNetwork, removeSecret, removeConfig);
     assert.deepEqual([store.count('service'), store.count('network'), store.count('secret')], [0, 0, 0]);
   });
 
-  it('count as they are after the entry', () => {
+  it('are checked against the state that results from the whole log entry', () => {
     done(createSecret, create(usingNothing));
     refused(
       'in-use',
@@ -111,7 +111,7 @@ describe('references of services', () => {
     done(update(usingNothing), removeSecret);
   });
 
-  it('don’t prevent later changes of the service', () => {
+  it('don’t prevent later changes to the service’s status', () => {
     done(createNetwork, create(using(['n1'], [], [])));
     done({
       op: 'merge',

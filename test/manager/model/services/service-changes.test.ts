@@ -35,7 +35,7 @@ describe('service changes', () => {
     assert.equal(service().PreviousSpec, undefined);
   });
 
-  it('copies networks from the deprecated field, unless the template has others', () => {
+  it('copies networks from the deprecated field, unless the task template has its own networks', () => {
     const { service } = setUp({ ...makeSpec(), Networks: [{ Target: 'host' }] });
     assert.deepEqual(service().Spec.TaskTemplate.Networks, [{ Target: 'host' }]);
     assert.deepEqual(service().Spec.Networks, [{ Target: 'host' }]);
@@ -60,7 +60,7 @@ describe('service changes', () => {
     assert.equal(store.count('revision'), 2);
   });
 
-  it('a job with a schedule runs again only when it is forced, and that run is remembered', () => {
+  it('a scheduled job runs again only on a forced update, and that run is recorded', () => {
     const Mode = { ReplicatedJob: {} };
     const labels = { Labels: { 'shoal.cron': '0 3 * * *' } };
     const { store, apply, service, ids } = setUp({ ...makeSpec(labels), Mode });
@@ -81,7 +81,7 @@ describe('service changes', () => {
     assert.equal(service().Private.Cron?.Runs.length, 2, 'a rollback forces no run');
   });
 
-  it('the endpoint follows the spec', () => {
+  it('an update of the spec also updates the service’s endpoint', () => {
     const { store, apply, service, ids } = setUp();
     assert.deepEqual(service().Endpoint, { Spec: { Mode: 'vip' } });
     const Ports = [{ TargetPort: 80, PublishedPort: 8080, PublishMode: 'host' as const }];
@@ -91,7 +91,7 @@ describe('service changes', () => {
     assert.deepEqual(service().Endpoint, { Spec: { Mode: 'vip', Ports: [port] }, Ports: [port] });
   });
 
-  it('a rollback returns to the previous revision, and a second one reverses it', () => {
+  it('a rollback returns to the previous revision, and a second rollback reverses it', () => {
     const { store, apply, service, ids } = setUp();
     const first = service();
     const spec = makeSpec({ Labels: { a: '1' } });
@@ -127,7 +127,7 @@ describe('service changes', () => {
     assert.throws(attempt({ spec: { ...makeSpec(), Mode: { Global: {} } } }), { message: /mode change/ });
   });
 
-  it('an update of a job runs it again', () => {
+  it('an update of a job makes the job run again', () => {
     const { store, apply, service, ids } = setUp({ ...makeSpec(), Mode: { ReplicatedJob: {} } });
     assert.equal(service().JobStatus?.JobIteration.Index, 0);
     apply(updateServiceChanges(store, service(), { spec: service().Spec }, now, ids).changes);
@@ -135,7 +135,7 @@ describe('service changes', () => {
   });
 });
 
-describe('specs that mean the same', () => {
+describe('equivalent specs', () => {
   const base = makeSpec();
   const same: [string, ServiceSpec][] = [
     ['one replica spelled out or not', { ...base, Mode: { Replicated: {} } }],

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { differencesOf } from '../../../../manager/model/services/spec-diff.ts';
+import { changeLine, fieldChanges, shortened } from '../../../../manager/model/services/spec-diff.ts';
 import type { Mount, ServiceSpec } from '../../../../proto/objects/objects.ts';
 
 const spec = (container: Partial<ServiceSpec['TaskTemplate']['ContainerSpec']>): ServiceSpec => ({
@@ -10,9 +10,11 @@ const spec = (container: Partial<ServiceSpec['TaskTemplate']['ContainerSpec']>):
 });
 const mounts = (...sources: [string, string][]): Mount[] =>
   sources.map(([Source, Target]) => ({ Type: 'bind', Source, Target }));
+const differencesOf = (before: ServiceSpec, after: ServiceSpec) =>
+  fieldChanges(before, after).map(changeLine);
 
-describe('what differs between two specs', () => {
-  it('is told for each item of a list, however long the list is', () => {
+describe('the difference between two specs', () => {
+  it('is reported for each item of a list, however long the list is', () => {
     const same: [string, string][] = [
       ['/srv/config/postgres', '/etc/postgresql'],
       ['/srv/backup/postgres', '/backup'],
@@ -25,14 +27,30 @@ describe('what differs between two specs', () => {
     ]);
   });
 
-  it('is shown word by word where each stands for itself', () => {
+  it('lists added and removed items when a list’s items are independent', () => {
     const differences = differencesOf(spec({ Env: ['A=1', 'V=1'] }), spec({ Env: ['A=1', 'V=2', 'W=3'] }));
     assert.deepEqual(differences, ['ContainerSpec.Env: -V=1 +V=2 +W=3']);
   });
 
-  it('is shown from where long texts differ', () => {
+  it('shows only the differing part of a long text', () => {
     const start = 'x'.repeat(200);
     const [line] = differencesOf(spec({ User: `${start}old` }), spec({ User: `${start}new` }));
     assert.equal(line, `ContainerSpec.User: …${'x'.repeat(20)}old → …${'x'.repeat(20)}new`);
+  });
+
+  it('is shortened to a size limit, and a shortened value stays marked as possibly secret', () => {
+    const Options = { password: 'x'.repeat(2_000) };
+    const VolumeOptions = { DriverConfig: { Name: 'nfs', Options } };
+    const Args = Array.from({ length: 500 }, (_, at) => `word${at}`);
+    const after = spec({
+      Args,
+      Mounts: [{ Type: 'volume', Source: 'data', Target: '/data', VolumeOptions }],
+    });
+    const changes = fieldChanges(spec({}), after).map(shortened);
+    assert.deepEqual(changes.map(({ Field, MayBeSecret }) => [Field, MayBeSecret]).sort(), [
+      ['ContainerSpec.Args', true],
+      ['ContainerSpec.Mounts', true],
+    ]);
+    assert.ok(JSON.stringify(changes).length < 600);
   });
 });

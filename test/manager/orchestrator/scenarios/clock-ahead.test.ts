@@ -1,4 +1,4 @@
-/** Times that were stored while the leader's clock was a year ahead delay nothing for longer than intended. */
+/** Tests that times stored while the leader's clock was a year ahead do not prolong any wait. */
 import assert from 'node:assert/strict';
 import { networkKeyRotation, rotationPeriodMs } from '../../../../manager/ca/network-keys.ts';
 import { autoscaleOptions } from '../../../../manager/model/services/autoscaling.ts';
@@ -13,9 +13,7 @@ const second = 1_000;
 const minute = 60 * second;
 const year = 365 * 24 * 60 * minute;
 
-/**
- * Runs `happens` while the clock is a year ahead; then the clock is corrected, and the loop has detected the step.
- */
+/** Calls `happens` while the clock is a year ahead, then corrects the clock and lets the reconcile loop detect the jump. */
 function whileAhead(world: World, happens: () => void): World {
   world.now += year;
   happens();
@@ -30,7 +28,7 @@ const web = (Replicas = 1, over: Parameters<typeof makeSpec>[0] = {}) => ({
 });
 
 describe('orchestrator: times stored by a clock that was ahead', () => {
-  it('count from the start of the present clock', () => {
+  it('are treated as the time at which the clock was corrected', () => {
     const present = { now: 100, steadySince: 40 };
     assert.deepEqual(
       [beganAt(90, present), beganAt(101, present), beganAt(101, { now: 100 })],
@@ -43,7 +41,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     );
   });
 
-  it('a restart delay ends after the delay', () => {
+  it('do not prolong a restart delay', () => {
     const world = new World().createService('web', web()).run();
     whileAhead(world, () => world.report(world.running('web')[0]!.ID, 'failed').settle());
     assert.equal(world.run().running('web').length, 0);
@@ -67,7 +65,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.ok(serves());
   });
 
-  it('an update continues and completes', () => {
+  it('do not prevent an update from completing', () => {
     const config = { Parallelism: 1, Delay: 5e9, Monitor: 5e9 };
     const world = new World().createService('web', web(3, { UpdateConfig: config })).run();
     whileAhead(world, () => {
@@ -82,7 +80,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.deepEqual(new Set(world.running('web').map((task) => world.image(task))), new Set(['web:2']));
   });
 
-  it('an update that started then still detects failed tasks', () => {
+  it('do not prevent an update from detecting failed tasks', () => {
     const world = new World().createService('web', web(3, { UpdateConfig: { Parallelism: 1 } })).run();
     whileAhead(world, () => {
       world.updateService('web', (spec) => ({
@@ -103,7 +101,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.equal(world.service('web').UpdateStatus?.State, 'paused');
   });
 
-  it('a schedule runs at its next time', () => {
+  it('do not prevent a scheduled job from running at its next time', () => {
     const spec = { ...makeSpec({ Labels: { 'shoal.cron': '*/10 * * * *' } }), Mode: { ReplicatedJob: {} } };
     const world = new World().createService('job', spec).settle();
     whileAhead(world, () => world.pass(10 * minute).run());
@@ -112,7 +110,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.equal(world.service('job').Private.Cron?.Runs.length, before + 1);
   });
 
-  it('a schedule does not run twice with a leader whose clock is slightly behind', () => {
+  it('a scheduled job does not run twice under a new leader whose clock is slightly behind', () => {
     const spec = { ...makeSpec({ Labels: { 'shoal.cron': '*/10 * * * *' } }), Mode: { ReplicatedJob: {} } };
     const world = new World()
       .createService('job', spec)
@@ -125,7 +123,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.equal(world.service('job').Private.Cron?.Runs.length, 1);
   });
 
-  it('tasks leave a node whose engine does not respond, and are orphaned on a lost one', () => {
+  it('do not prevent replacing the tasks of an unresponsive engine, or orphaning the tasks of a lost node', () => {
     const world = new World(2).createService('web', web()).run();
     const [task] = world.running('web');
     const Engine = { EngineVersion: '', Labels: { [engineUnavailableLabel]: 'gone' }, Plugins: [] };
@@ -137,7 +135,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.equal(world.task(task!.ID).Status.State, 'orphaned');
   });
 
-  it('network keys are rotated within their period', () => {
+  it('do not delay the rotation of network keys beyond its period', () => {
     const world = new World();
     const cluster = world.store.cluster()!;
     const Private = { ...cluster.Private, NetworkKeysSince: world.now + year };
@@ -148,7 +146,7 @@ describe('orchestrator: times stored by a clock that was ahead', () => {
     assert.equal(look(world.now + rotationPeriodMs).changes.length, 1);
   });
 
-  it('a service is scaled after its cooldown and windows', () => {
+  it('do not delay scaling beyond the cooldown and windows', () => {
     const options = autoscaleOptions({ 'shoal.autoscale.max': '9', 'shoal.autoscale.target': '50%' })!;
     const now = Date.UTC(2026, 0, 1);
     const ahead = { Advice: [{ At: now + year, Replicas: 2 }], ChangedAt: now + year };

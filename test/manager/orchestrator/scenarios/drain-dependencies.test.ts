@@ -1,13 +1,13 @@
 /**
- * Drained nodes whose tasks depend on each other: running tasks are not stopped for that, and the node becomes empty.
+ * Tests draining nodes whose tasks depend on each other. No running task may be stopped only to wait for a dependency, and the
+ * node must become empty.
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { explain, reasonForList, reasonOf } from '../../../../manager/model/task-reason.ts';
+import { explain, explainTask, reasonForList } from '../../../../manager/model/task-reason.ts';
 import { drainPatienceMs } from '../../../../manager/orchestrator/relocation.ts';
-import { isActive } from '../../../../manager/orchestrator/slot/slot.ts';
 import type { Task, UpdateConfig } from '../../../../proto/objects/objects.ts';
-import { isTerminal } from '../../../../proto/objects/task-state.ts';
+import { isActive, isTerminal } from '../../../../proto/objects/task-state.ts';
 import { makeSpec } from '../world/objects.ts';
 import { World } from '../world/world.ts';
 
@@ -31,7 +31,7 @@ function spec(Name: string, { replicas, update }: Shape, dependsOn?: string) {
 
 const single: Shape = { replicas: 1 };
 
-/** `db` and `web`, which depends on it, both on node n1. */
+/** Returns a cluster in which `db` and `web` both run on node n1, and `web` depends on `db`. */
 function together(db = single, web = single, condition = 'service_healthy'): World {
   const world = new World(3).setNode('n2', drain).setNode('n3', drain);
   world
@@ -42,7 +42,7 @@ function together(db = single, web = single, condition = 'service_healthy'): Wor
   return world.setNode('n2', active).setNode('n3', active).settle();
 }
 
-/** The replacement of a service's running task. */
+/** Returns the task that will replace a service's running task. */
 function nextOf(world: World, service: string): Task {
   return world.active(service).find((task) => task.Status.State !== 'running')!;
 }
@@ -54,7 +54,7 @@ function leftOn(world: World, ...nodes: readonly (string | undefined)[]): Task[]
 }
 
 describe('manager/orchestrator: a drain of tasks that depend on each other', () => {
-  it('moves a task after its dependency, and interrupts it only for its own move', () => {
+  it('moves the dependency first, and keeps the dependent task running until the moved dependency runs', () => {
     const world = together();
     const [web] = world.active('web');
     world.setNode('n1', drain).settle().schedule().settle();
@@ -71,7 +71,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     assert.deepEqual(leftOn(world, 'n1'), []);
   });
 
-  it('starts the replacement of a stopped task although the dependency was lost in the meantime', () => {
+  it('starts the replacement of an already stopped task even when the dependency has failed in the meantime', () => {
     const world = together();
     const [old] = world.active('web');
     world.updateService('web', (one) => ({ ...one, TaskTemplate: { ...one.TaskTemplate, ForceUpdate: 1 } }));
@@ -98,7 +98,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
           TaskTemplate: { ...one.TaskTemplate, Placement: bound },
         }));
         world.runFor(20_000).setNode('n1', drain).settle().schedule().settle();
-        // The next web is prepared when db has stopped already.
+        // The next task of `web` is prepared only after `db` has stopped.
         change(world).settle().schedule().pass(drainPatienceMs).settle();
         for (const task of world.tasks('db')) if (!isActive(task)) world.report(task.ID, 'shutdown');
         assert.equal(world.running('db').length, 0);
@@ -110,10 +110,10 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     });
   }
 
-  it('reports for each remaining task what it waits for', () => {
+  it('reports what each task that is still on the node waits for', () => {
     const world = together(single, { replicas: 2 });
     world.setNode('n1', drain).settle().schedule().settle();
-    const why = (task: Task) => reasonOf(world.store, world.task(task.ID), world.now);
+    const why = (task: Task) => explainTask(world.store, world.task(task.ID), world.now);
     const [first, second] = world.running('web');
     const [db] = world.active('db');
     const [next, nextDb] = [nextOf(world, 'web'), nextOf(world, 'db')];
@@ -128,12 +128,12 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     );
     assert.equal(
       why(second!),
-      'node n1 is drained; waiting for its turn: 1 of the service’s tasks at a time',
+      'node n1 is drained; waiting for its turn: the service moves 1 of its tasks at a time',
     );
     assert.match(reasonForList(world.store, second!, world.now), /^node n1 is drained/);
   });
 
-  it('a failed task is still not started before its dependency runs', () => {
+  it('the replacement of a failed task still waits until its dependency runs', () => {
     const world = together();
     world.setNode('n1', drain).settle().schedule().settle();
     const next = nextOf(world, 'db');
@@ -148,7 +148,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     assert.equal(world.running('web').length, 1);
   });
 
-  it('ends for any order of events, with every replica running and none stopped and waiting', () => {
+  it('ends with every replica running after any order of events, and never stops a task whose replacement would have to wait', () => {
     const update = fc.option(
       fc.record({
         Parallelism: fc.constantFrom(0, 1, 2),
@@ -189,7 +189,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
   });
 });
 
-/** Slots whose tasks have all stopped while the next one has to wait. */
+/** Returns the slots in which all old tasks have stopped while the next task still has to wait. */
 function downAndHeld(world: World): string[] {
   return [...world.bySlot('web')].flatMap(([slot, tasks]) => {
     const isHeld = tasks.every(

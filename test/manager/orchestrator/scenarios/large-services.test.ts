@@ -1,4 +1,4 @@
-/** Services with very many tasks, or with an impossible number: what the leader does, and how much at a time. */
+/** Tests how the leader handles services with a huge or impossible number of tasks, and how large its batches are. */
 import assert from 'node:assert/strict';
 import type { ReconcileLoop } from '../../../../manager/leader/reconcile-loop.ts';
 import type { Change } from '../../../../manager/model/change.ts';
@@ -19,7 +19,7 @@ function setLimit(count: number): Change {
   return { op: 'merge', kind: 'cluster', id: 'cluster' as ClusterId, fields: { Spec } };
 }
 
-/** A cluster with a limit, its loop, and functions for the tests. */
+/** A cluster with a replica limit, its reconcile loop, and helpers for the tests. */
 class Cluster {
   readonly bench = new Bench();
   #loop: ReconcileLoop;
@@ -71,7 +71,7 @@ class Cluster {
     this.#loop.start();
   }
 
-  /** Runs until nothing is left to do, and checks that no entry was large and no slot has two tasks. */
+  /** Runs until nothing is left to do, and checks that no log entry was large and that no slot has two tasks. */
   async rest(): Promise<void> {
     await this.bench.clock.run(1_000);
     const largest = Math.max(...this.bench.proposed.map((changes) => changes.length));
@@ -83,7 +83,7 @@ class Cluster {
 }
 
 describe('manager/orchestrator: very many tasks', () => {
-  it('fills a service up to the limit in batches, and others get their tasks in between', async () => {
+  it('creates a service’s tasks in batches up to the replica limit, and creates other services’ tasks in between', async () => {
     const cluster = new Cluster();
     cluster.create('big', { Replicated: { Replicas: aBillion } });
     await cluster.proposals(2);
@@ -110,7 +110,7 @@ describe('manager/orchestrator: very many tasks', () => {
     assert.equal(cluster.tasks('big').length, limit);
   });
 
-  it('stops creating tasks when the service is scaled down, and removes them in batches, too', async () => {
+  it('stops creating tasks when the service is scaled down, and removes surplus tasks in batches', async () => {
     const cluster = new Cluster();
     cluster.create('big', { Replicated: { Replicas: aBillion } });
     await cluster.proposals(3);
@@ -122,7 +122,7 @@ describe('manager/orchestrator: very many tasks', () => {
     assert.equal(cluster.tasks('big').length, 2);
   });
 
-  it('a lower limit removes no task, and a higher one is used', async () => {
+  it('removes no task when the replica limit is lowered, and adds tasks when the limit is raised', async () => {
     const cluster = new Cluster();
     cluster.create('big', { Replicated: { Replicas: aBillion } });
     await cluster.until(() => cluster.tasks('big').length === limit);
@@ -134,7 +134,7 @@ describe('manager/orchestrator: very many tasks', () => {
     assert.equal(cluster.tasks('big').length, limit + 7);
   });
 
-  it('starts as many tasks of a job as the limit allows', async () => {
+  it('starts only as many tasks of a job as the replica limit allows', async () => {
     const cluster = new Cluster();
     cluster.create('big', { ReplicatedJob: { MaxConcurrent: aBillion, TotalCompletions: aBillion } });
     await cluster.rest();

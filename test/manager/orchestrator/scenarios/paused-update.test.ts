@@ -1,4 +1,4 @@
-/** Which revision replaces a task while an update is paused, and what resumes the update. */
+/** Tests which revision replaces a task while an update is paused, and what resumes the update. */
 import assert from 'node:assert/strict';
 import { updateServiceChanges } from '../../../../manager/model/services/service-changes.ts';
 import type { SecretId } from '../../../../proto/objects/ids.ts';
@@ -27,7 +27,7 @@ function update(world: World, fields: Partial<ContainerSpec>): World {
   return world.settle();
 }
 
-/** For a minute, tasks of `missing:…` are rejected, those of `broken:…` fail when they start, and all others succeed. */
+/** Advances a minute. Tasks with the image `missing:…` are rejected, those with `broken:…` fail, and all others succeed. */
 function run(world: World): World {
   for (let second = 0; second < 60; second += 1) {
     for (let task = next(world); task; task = next(world)) {
@@ -51,7 +51,7 @@ function crashAll(world: World): World {
   return world;
 }
 
-describe('update: while it is paused', () => {
+describe('a paused update', () => {
   const modes: [string, ServiceSpec['Mode']][] = [
     ['replicated', { Replicated: { Replicas: 3 } }],
     ['global', { Global: {} }],
@@ -61,14 +61,14 @@ describe('update: while it is paused', () => {
     for (const [name, mode] of modes) {
       const paused = (history?: number) => run(update(started(order, mode, history), { Image: 'missing:2' }));
 
-      it(`crashed tasks are replaced by the old version, again and again: ${name}, ${order}`, () => {
+      it(`each crashed task is replaced by a task of the old version: ${name}, ${order}`, () => {
         const world = run(crashAll(run(crashAll(paused(0)))));
         assert.deepEqual([state(world), images(world)], ['paused', old]);
         assert.deepEqual(images(run(update(world, { Image: 'web:3' }))), ['web:3', 'web:3', 'web:3']);
       });
 
       for (const change of [{ Status: { State: 'down' } }, { Spec: { Availability: 'drain' } }] as const) {
-        it(`the old version returns after ${JSON.stringify(change)} of each node: ${name}, ${order}`, () => {
+        it(`tasks of the old version start again after ${JSON.stringify(change)} on each node: ${name}, ${order}`, () => {
           const world = paused();
           for (const node of ['n1', 'n2', 'n3']) {
             run(world.setNode(node, change));
@@ -80,19 +80,19 @@ describe('update: while it is paused', () => {
       }
     }
 
-    it(`the old version returns when it crashed while the new image was pulled: ${order}`, () => {
+    it(`a task that crashed while the new image was being pulled is replaced by the old version: ${order}`, () => {
       const world = run(crashAll(update(started(order, oneReplica, 0), { Image: 'missing:2' })));
       assert.deepEqual([state(world), images(world)], ['paused', ['web:1']]);
     });
   }
 
-  it('the version that ran returns, not that of an earlier update that also failed', () => {
+  it('a replacement uses the last version that ran, not the version of an earlier update that also failed', () => {
     const world = run(update(started('stop-first', oneReplica), { Image: 'missing:2' }));
     run(crashAll(run(update(world, { Image: 'missing:3' }))));
     assert.deepEqual(images(world), ['web:1']);
   });
 
-  it('a slot keeps the new version once that has started in place of the old one', () => {
+  it('a slot stays on the new version once the new task has started in place of the old task', () => {
     const world = run(update(started('stop-first', oneReplica), { Image: 'broken:2' }));
     assert.deepEqual(
       [state(world), world.active('s').map((task) => world.image(task))],
@@ -100,7 +100,7 @@ describe('update: while it is paused', () => {
     );
   });
 
-  it('the old version returns when it has outlived a new task that started beside it', () => {
+  it('a replacement uses the old version when the old task outlived the new task that started beside it', () => {
     const world = run(crashAll(run(update(started('start-first', oneReplica), { Image: 'broken:2' }))));
     assert.deepEqual([state(world), images(world)], ['paused', ['web:1']]);
   });
@@ -125,14 +125,14 @@ describe('update: while it is paused', () => {
 
   const PullOptions = { RegistryAuth: 'bmV3' };
 
-  it('new credentials resume it after a task was rejected, and a rollback still returns to the old version', () => {
+  it('new credentials resume the update after a task was rejected, and a rollback still returns to the old version', () => {
     const world = run(update(started('stop-first', oneReplica, 0), { Image: 'missing:2' }));
     update(world, { PullOptions }).runFor(20_000);
     assert.deepEqual([state(world), images(world)], ['completed', ['missing:2']]);
     assert.equal(world.service('s').PreviousSpec?.TaskTemplate.ContainerSpec.Image, 'web:1');
   });
 
-  it('new credentials do not resume it after a task has failed', () => {
+  it('new credentials do not resume the update after a task has failed', () => {
     const world = run(update(started('stop-first', { Replicated: { Replicas: 3 } }), { Image: 'broken:2' }));
     assert.equal(state(update(world, { PullOptions })), 'paused');
     assert.deepEqual(images(run(world)), ['web:1', 'web:1']);

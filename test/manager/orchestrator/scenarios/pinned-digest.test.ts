@@ -1,8 +1,8 @@
-/** Updates that add a digest to the name of the image. */
+/** Tests updates that add a digest to the name of the image. */
 import assert from 'node:assert/strict';
 import { taskResponse } from '../../../../manager/api/http/object-responses.ts';
 import { updateServiceChanges } from '../../../../manager/model/services/service-changes.ts';
-import { reasonOf } from '../../../../manager/model/task-reason.ts';
+import { explainTask } from '../../../../manager/model/task-reason.ts';
 import { preview } from '../../../../manager/preview.ts';
 import type { ServiceSpec, TaskStatus } from '../../../../proto/objects/objects.ts';
 import { makeSpec } from '../world/objects.ts';
@@ -10,7 +10,7 @@ import { World } from '../world/world.ts';
 
 const pinned = 'web:latest@sha256:a';
 
-/** A service of the image `web` whose tasks have reported these digests. */
+/** Returns a cluster with a service that uses the image `web`, and whose tasks have reported the given digests. */
 function running(digests: readonly (string | undefined)[], Mode?: ServiceSpec['Mode']): World {
   const spec = makeSpec({ TaskTemplate: { ContainerSpec: { Image: 'web' } } });
   const world = new World(3);
@@ -24,7 +24,7 @@ function report(world: World, at: number, fields: Partial<TaskStatus>): void {
   world.apply([{ op: 'merge', kind: 'task', id, fields: { Status: { ...Status, ...fields } } }]);
 }
 
-/** As a client does it, with the platforms of the image. */
+/** Updates the image, and also sets the image's platforms as a client does. */
 function changesFor(world: World, Image: string, Env: string[] = []) {
   const service = world.service('s');
   const Placement = { Platforms: [{ Architecture: 'amd64', OS: 'linux' }] };
@@ -40,7 +40,7 @@ function update(world: World, Image: string, Env?: string[]): World {
 const images = (world: World) => world.running('s').map((task) => world.image(task));
 
 describe('update: a digest is added to the image', () => {
-  it('restarts no task that runs that image, as the plan says, and replaces it later with the digest', () => {
+  it('tasks that already run that image are not restarted, as the plan predicts, and later replacements use the digest', () => {
     const world = running(['sha256:a', 'sha256:a']);
     const [plan] = preview(world.store, changesFor(world, pinned), world.now, world.newId as never);
     assert.deepEqual([plan?.Replaced, plan?.Untouched], [[], 2]);
@@ -50,18 +50,18 @@ describe('update: a digest is added to the image', () => {
     assert.deepEqual(images(world), ['web', pinned]);
   });
 
-  it('replaces tasks that run another image or have reported none', () => {
+  it('tasks that run another image or have reported no digest are replaced', () => {
     const world = update(running(['sha256:a', 'sha256:b', undefined]), pinned);
     assert.deepEqual(images(world), ['web', pinned, pinned]);
     assert.equal(world.service('s').UpdateStatus?.State, 'completed');
   });
 
-  it('replaces tasks when the tag or anything else of the container changes, too', () => {
+  it('tasks are replaced when the tag or another container setting changes as well', () => {
     assert.deepEqual(images(update(running(['sha256:a']), 'web:2@sha256:a')), ['web:2@sha256:a']);
     assert.deepEqual(images(update(running(['sha256:a']), pinned, ['A=1'])), [pinned]);
   });
 
-  it('replaces a crashed task with the digest while a later update is paused', () => {
+  it('the replacement of a crashed task uses the digest while a later update is paused', () => {
     const world = update(running(['sha256:a']), pinned);
     world.apply(changesFor(world, 'missing:1'));
     world.settle().schedule();
@@ -71,19 +71,19 @@ describe('update: a digest is added to the image', () => {
     assert.deepEqual([world.service('s').UpdateStatus?.State, images(world)], ['paused', [pinned]]);
   });
 
-  it('runs a job again only if its last run had another image', () => {
+  it('a job runs again only if its last run used another image', () => {
     const job = { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } };
     const runs = (digest: string) => update(running([digest], job), pinned).tasks('s').length;
     assert.deepEqual([runs('sha256:a'), runs('sha256:b')], [1, 2]);
   });
 
-  it('ends the warning that the image of a task may be outdated', () => {
+  it('the warning that a task’s image may be outdated is cleared', () => {
     const world = running(['sha256:a']);
     report(world, 0, { PullWarning: 'the pull failed' });
-    assert.equal(reasonOf(update(world, pinned).store, world.tasks('s')[0]!, world.now), '');
+    assert.equal(explainTask(update(world, pinned).store, world.tasks('s')[0]!, world.now), '');
   });
 
-  it('the API shows no digests, and the warning of a pull only while the task runs', () => {
+  it('the API hides reported digests, and shows a pull warning only while the task runs', () => {
     const world = running(['sha256:a']);
     const shown = () => taskResponse(world.store, world.tasks('s')[0]!, world.now).Status as TaskStatus;
     report(world, 0, { PullWarning: 'the pull failed' });

@@ -1,4 +1,4 @@
-/** As many tasks as fit run when a resource is short, and updates continue. The real scheduler and allocator decide. */
+/** Tests, with the real scheduler and allocator, that scarce resources are fully used and don't stall updates. */
 import assert from 'node:assert/strict';
 import { explainUpdate } from '../../../../manager/model/services/update-progress.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
@@ -8,7 +8,7 @@ import { World } from '../world/world.ts';
 
 type Over = NonNullable<Parameters<typeof makeSpec>[0]>;
 
-/** Nodes with 4 CPUs, 8 GB and 2 GPUs. The networks `a` and `b` have 13 addresses each. */
+/** Returns a cluster whose nodes have 4 CPUs, 8 GB and 2 GPUs. The networks `a` and `b` have 13 addresses each. */
 function cluster(nodes: number): World {
   const Description = {
     Engine: { Plugins: [{ Type: 'Network', Name: 'overlay' }] },
@@ -53,7 +53,7 @@ const reasons = (world: World, id: string) => [
   ...new Set(world.active(id).flatMap(({ Status }) => (Status.State === 'pending' ? [Status.Err] : []))),
 ];
 
-/** Lets two minutes pass, and returns the fewest and most tasks that ran at any step. */
+/** Advances two minutes, and returns the lowest and highest number of tasks that ran at any step. */
 function watch(world: World): [number, number] {
   const counts: number[] = [];
   for (let second = 0; second < 120; second += 1) {
@@ -67,7 +67,7 @@ function watch(world: World): [number, number] {
   return [Math.min(...counts), Math.max(...counts)];
 }
 
-/** What two nodes have too little of for 20 tasks, how many tasks fit, and the reason of the others. */
+/** Each row has a resource that is too scarce for 20 tasks on two nodes, how many tasks fit, and why the other tasks wait. */
 const shortages: [string, Over, number, RegExp][] = [
   [
     'addresses',
@@ -101,7 +101,7 @@ const shortages: [string, Over, number, RegExp][] = [
 
 for (const [name, needs, fitting, reason] of shortages) {
   describe(`a shortage of ${name}`, () => {
-    it('runs as many tasks as fit, also after crashes, and the others say why they wait', () => {
+    it('as many tasks run as fit, even after crashes, and the other tasks show why they wait', () => {
       const world = create(cluster(2), 's', 20, needs);
       assert.equal(world.running('s').length, fitting);
       for (const task of world.running('s')) world.report(task.ID, 'failed');
@@ -109,25 +109,25 @@ for (const [name, needs, fitting, reason] of shortages) {
       for (const text of reasons(world, 's')) assert.match(text ?? '', reason);
     });
 
-    it('does not hold up a stop-first update, which stops one task at a time', () => {
+    it('a stop-first update still proceeds, and stops one task at a time', () => {
       const world = update(create(cluster(2), 's', 20, needs));
       assert.deepEqual(watch(world), [fitting - 1, fitting]);
       assert.deepEqual([state(world), images(world)], ['completed', Array(fitting).fill('web:2')]);
     });
 
-    it('pauses a start-first update with the remedy, and stops no task', () => {
+    it('a start-first update pauses without stopping a task, and its status names the remedy', () => {
       const world = update(create(cluster(2), 's', 20, needs, startFirst)).runFor(20_000);
       assert.deepEqual([state(world), images(world)], ['paused', Array(fitting).fill('web:1')]);
       assert.match(world.service('s').UpdateStatus!.Message, /use the update order stop-first$/);
     });
 
-    it('stops no task for a spec that fits nowhere', () => {
+    it('an update to a spec that fits on no node stops no task', () => {
       const world = update(create(cluster(2), 's', 20, needs), nowhere).runFor(60_000);
       assert.deepEqual([state(world), images(world)], ['updating', Array(fitting).fill('web:1')]);
     });
 
     if (needs === onePerNode) return;
-    it('does not let tasks that wait for a dependency keep that dependency from starting', () => {
+    it('tasks that wait for a dependency don’t keep that dependency from starting', () => {
       const once: Over = { TaskTemplate: { RestartPolicy: { Condition: 'none' } } };
       const world = create(cluster(2), 's', 20, needs, once, { Labels: { 'shoal.depends-on': 'db' } });
       assert.equal(world.active('s').filter(({ Status }) => Status.State === 'ready').length, fitting);
@@ -140,14 +140,14 @@ for (const [name, needs, fitting, reason] of shortages) {
   });
 }
 
-describe('a full network', () => {
-  it('gives the addresses of unschedulable tasks to another service and its tasks', () => {
+describe('a network that has run out of addresses', () => {
+  it('the addresses of unschedulable tasks are given to another service and its tasks', () => {
     const world = create(create(cluster(1), 'stuck', 20, on('a'), nowhere), 's', 20, on('a'));
     assert.equal(world.running('s').length, 10);
     for (const text of reasons(world, 'stuck')) assert.match(text ?? '', /placement constraint/);
   });
 
-  it('runs tasks that could each get an address on only one of their two networks', () => {
+  it('tasks that need addresses on two networks run only when both networks have free addresses', () => {
     const world = create(create(cluster(1), 'x', 11, on('a')), 'y', 11, on('b'));
     create(world, 's', 6, on('a', 'b'), { EndpointSpec: { Mode: 'dnsrr' } });
     assert.equal(world.scale('x', 8).run().running('s').length, 0);
@@ -155,7 +155,7 @@ describe('a full network', () => {
     assert.equal(world.scale('x', 8).scale('y', 9).run().running('s').length, 2);
   });
 
-  it('gives its last address to a task on a node that has an address already', () => {
+  it('the last address goes to a task on a node that already has its own address on the network', () => {
     const world = create(create(cluster(3), 'x', 9, on('a'), only('node.id==n2')), 's', 5, on('a'));
     assert.deepEqual(
       world.running('s').map((task) => task.NodeID),
@@ -163,7 +163,7 @@ describe('a full network', () => {
     );
   });
 
-  it('takes back the address of a node whose tasks have ended', () => {
+  it('a node’s address is reclaimed when the node’s tasks have ended', () => {
     const world = create(
       create(cluster(2), 'x', 1, on('a'), only('node.id==n1')),
       's',
@@ -176,7 +176,7 @@ describe('a full network', () => {
     assert.equal(world.removeService('x').run().running('s').length, 11);
   });
 
-  it('is limited by the smaller of its IPv4 and IPv6 subnets', () => {
+  it('the number of tasks is limited by the smaller of the IPv4 and IPv6 subnets', () => {
     const world = cluster(1);
     const Configs = [{ Subnet: '10.9.2.0/24' }, { Subnet: 'fd00::/125' }];
     const object = makeNetwork('both', { IPv6Enabled: true, IPAMOptions: { Configs } });
@@ -189,11 +189,11 @@ describe('a full network', () => {
     assert.match(reasons(world, 's').join(), /no free address in network both \(subnet fd00::\/125\)/);
   });
 
-  it('runs a global service on as many nodes as fit', () => {
+  it('a global service runs on as many nodes as there are addresses for', () => {
     assert.equal(create(cluster(9), 's', 'global', on('a')).running('s').length, 6);
   });
 
-  it('lets a start-first update use one spare address', () => {
+  it('a start-first update can proceed with a single spare address', () => {
     const world = update(create(cluster(1), 's', 10, on('a'), startFirst));
     assert.deepEqual([watch(world), state(world)], [[10, 11], 'completed']);
   });
@@ -202,7 +202,7 @@ describe('a full network', () => {
 describe('update: a slot without a suitable node', () => {
   const small = { Description: { Resources: { MemoryBytes: 1e9 } } };
 
-  it('is updated after the others, and keeps its old task until its node is suitable', () => {
+  it('is updated after the other slots, and keeps its old task until its node is suitable', () => {
     const world = update(create(cluster(3), 's', 'global').setNode('n1', small), memory(2));
     assert.deepEqual(watch(world), [2, 3]);
     assert.deepEqual([state(world), images(world)], ['updating', ['web:1', 'web:2', 'web:2']]);
@@ -215,7 +215,7 @@ describe('update: a slot without a suitable node', () => {
     { Spec: { Availability: 'drain' } },
     { Spec: { Availability: 'pause' } },
   ] as const) {
-    it(`does not hold up the others when the node with its volume has ${JSON.stringify(change)}`, () => {
+    it(`does not delay the other slots when the node with its volume has ${JSON.stringify(change)}`, () => {
       const Mounts = [{ Type: 'volume' as const, Source: 'data.{{.Task.Slot}}', Target: '/data' }];
       const world = create(cluster(3), 's', 3, { TaskTemplate: { ContainerSpec: { Mounts } } });
       const node = world.running('s')[0]!.NodeID!;
@@ -226,26 +226,26 @@ describe('update: a slot without a suitable node', () => {
     });
   }
 
-  it('stops one task at a time when all nodes become suitable at once', () => {
+  it('only one task is stopped at a time when all nodes become suitable at once', () => {
     const world = update(create(cluster(3), 's', 'global'), memory(9)).runFor(60_000);
     for (const id of ['n1', 'n2', 'n3'])
       world.setNode(id, { Description: { Resources: { MemoryBytes: 1e10 } } });
     assert.deepEqual([watch(world), state(world)], [[2, 3], 'completed']);
   });
 
-  it('is monitored when the update makes it schedulable', () => {
+  it('is monitored for failures once the update makes its task schedulable', () => {
     const world = update(create(cluster(3), 's', 3, nowhere), only('node.role==worker')).settle();
     assert.equal(world.workable().length, 1);
     assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
   });
 
-  it('does not count for the share of failed tasks', () => {
+  it('does not count towards the failure ratio', () => {
     const tolerant: Over = { UpdateConfig: { MaxFailureRatio: 0.4 } };
     const world = update(create(cluster(2), 's', 20, onePerNode, tolerant)).settle();
     assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
   });
 
-  it('is rejected only once by a start-first update that continues after failures', () => {
+  it('has its new task rejected only once in a start-first update that continues after failures', () => {
     const tolerant: Over = { UpdateConfig: { FailureAction: 'continue' } };
     const world = update(create(cluster(3), 's', 3, onePerNode, startFirst, tolerant)).runFor(60_000);
     const rejections = world.active('s').flatMap(({ Private }) => Private.Failures?.Count ?? []);
@@ -258,7 +258,7 @@ describe('update: a slot without a suitable node', () => {
     );
   });
 
-  it('does not let the update complete while no slot has a node', () => {
+  it('the update does not complete while no slot has a node', () => {
     const world = update(create(cluster(3), 's', 3, nowhere)).runFor(20_000);
     assert.deepEqual(
       [state(world), world.active('s').map((task) => world.image(task))],
@@ -267,18 +267,18 @@ describe('update: a slot without a suitable node', () => {
   });
 });
 
-describe('update: a dependency that has no room', () => {
+describe('update: a dependency that fits on no node', () => {
   it('is named as the reason why the update waits', () => {
     const world = create(create(cluster(1), 's', 1), 'db', 1, memory(9));
     update(world, { Labels: { 'shoal.depends-on': 'db' } }).runFor(10_000);
     assert.deepEqual(explainUpdate(world.store, world.service('s'), world.now), {
       kind: 'cause',
-      text: "0 of 1 tasks updated; the next task follows when the service's dependencies are met",
+      text: "0 of 1 tasks updated; the next task will be updated when the service's dependencies are met",
     });
   });
 });
 
-describe('update of a global service: a node that is paused meanwhile', () => {
+describe('update of a global service: a node that is paused during the update', () => {
   const pause = { Spec: { Availability: 'pause' } } as const;
   const assertUpdatedLater = (world: World, node: NodeId) => {
     assert.deepEqual(
@@ -293,13 +293,13 @@ describe('update of a global service: a node that is paused meanwhile', () => {
     const started = () =>
       create(cluster(3), 's', 'global', { UpdateConfig: { Order, FailureAction: 'continue' } });
 
-    it(`is updated when it is active again, although its new task has failed: ${Order}`, () => {
+    it(`is updated once the node is active again, even though its new task has failed: ${Order}`, () => {
       const world = update(started()).settle();
       const { ID, NodeID } = world.workable()[0]!;
       assertUpdatedLater(world.setNode(NodeID!, pause).report(ID, 'rejected'), NodeID!);
     });
 
-    it(`is updated when it is active again, although its new task was not assigned: ${Order}`, () => {
+    it(`is updated once the node is active again, even though its new task was never assigned: ${Order}`, () => {
       const world = update(started().setNode('n1', { Status: { State: 'disconnected' } })).settle();
       assertUpdatedLater(world.setNode('n1', { ...pause, Status: { State: 'ready' } }), 'n1' as NodeId);
     });

@@ -1,4 +1,4 @@
-/** Updates with stop-first: which tasks are stopped, and when. */
+/** Tests which tasks a stop-first update stops, and when. */
 import assert from 'node:assert/strict';
 import type { TaskId } from '../../../../proto/objects/ids.ts';
 import { makeSpec } from '../world/objects.ts';
@@ -20,8 +20,8 @@ function images(world: World): string[] {
   return world.active('s').map((task) => world.image(task));
 }
 
-describe('manager/orchestrator/scenarios/takeover', () => {
-  /** A service during its update to web:2: a serving task, and its replacement, which has a node. */
+describe('manager/orchestrator: replacing a task in a stop-first update', () => {
+  /** Returns a cluster in the middle of an update to web:2, the serving task, and its replacement, which already has a node. */
   function swapping(replicas = 1): [World, TaskId, TaskId] {
     const world = service(replicas);
     setImage(world, 'web:2').settle().schedule().settle();
@@ -45,7 +45,7 @@ describe('manager/orchestrator/scenarios/takeover', () => {
     assert.deepEqual(desired(world, old, next), ['shutdown', 'running']);
   });
 
-  it('nothing is stopped for a task that can’t be prepared', () => {
+  it('the old task is not stopped when its replacement can’t be prepared', () => {
     const [world, old, next] = swapping();
     world.report(next, 'rejected').settle().pass(600_000);
     assert.equal(world.service('s').UpdateStatus?.State, 'paused');
@@ -60,13 +60,13 @@ describe('manager/orchestrator/scenarios/takeover', () => {
     assert.deepEqual(images(world), ['web:3']);
   });
 
-  it('the new task need not wait when none serves', () => {
+  it('the new task starts at once when the old task has failed', () => {
     const [world, old, next] = swapping();
     world.report(old, 'failed').settle();
     assert.deepEqual(desired(world, old, next), ['shutdown', 'running']);
   });
 
-  it('a pause keeps serving tasks although their replacements are prepared', () => {
+  it('a paused update does not stop serving tasks, even when their replacements are prepared', () => {
     const world = service(2, 2);
     const before = world.active('s').map(({ ID }) => ID);
     setImage(world, 'web:2').settle().schedule().settle();
@@ -78,7 +78,7 @@ describe('manager/orchestrator/scenarios/takeover', () => {
     );
   });
 
-  it('does not wait forever for an old task that does not stop', () => {
+  it('the new task does not wait forever for an old task that does not stop', () => {
     const [world, old, next] = swapping();
     world.report(next, 'ready').settle().pass(59_000);
     assert.deepEqual(desired(world, old, next), ['shutdown', 'ready']);
@@ -87,7 +87,7 @@ describe('manager/orchestrator/scenarios/takeover', () => {
     assert.equal(world.task(old).Status.State, 'running');
   });
 
-  it('stops no serving task while another one is still starting from an earlier update', () => {
+  it('no serving task is stopped while a task from an earlier update is still starting', () => {
     const [world, old, next] = swapping(2);
     world.report(next, 'ready').settle().report(old, 'shutdown');
     setImage(world, 'web:3').settle();

@@ -1,9 +1,9 @@
-/** Maintenance and partitions: tasks on drained nodes, and on nodes that are disconnected. */
+/** Tests tasks on drained nodes and on disconnected nodes. */
 import assert from 'node:assert/strict';
 import { drainPatienceMs } from '../../../../manager/orchestrator/relocation.ts';
-import { isActive } from '../../../../manager/orchestrator/slot/slot.ts';
 import { engineUnavailableLabel } from '../../../../proto/objects/node-labels.ts';
 import type { ServiceSpec, Task } from '../../../../proto/objects/objects.ts';
+import { isActive } from '../../../../proto/objects/task-state.ts';
 import { makeSpec } from '../world/objects.ts';
 import { World } from '../world/world.ts';
 
@@ -30,7 +30,7 @@ function on(world: World, node: string): Task[] {
   return world.active('s').filter((task) => task.NodeID === node);
 }
 
-/** Runs the agents step by step. Returns the minimum of serving tasks and the maximum of active ones. */
+/** Runs the agents step by step. Returns the lowest number of serving tasks and the highest number of active tasks. */
 function watch(world: World): { fewest: number; most: number } {
   let [fewest, most] = [Number.POSITIVE_INFINITY, 0];
   for (let step = 0; step < 1_000; step += 1) {
@@ -45,7 +45,7 @@ function watch(world: World): { fewest: number; most: number } {
 }
 
 describe('draining without interruption', () => {
-  it('a service with several replicas loses none, and has one more at a time', () => {
+  it('keeps all replicas of a service serving, with one extra task at a time', () => {
     const world = running(spec(6));
     assert.equal(on(world, 'n1').length, 2);
     world.setNode('n1', drain);
@@ -57,7 +57,7 @@ describe('draining without interruption', () => {
     assert.match(moved[0]!.Status.Message, /running/);
   });
 
-  it('as many at a time as its updates', () => {
+  it('moves as many tasks at a time as the update parallelism allows', () => {
     const world = running(spec(9, {}, { UpdateConfig: { Parallelism: 2 } }));
     world.setNode('n1', drain);
     assert.deepEqual(watch(world), { fewest: 9, most: 11 });
@@ -66,14 +66,14 @@ describe('draining without interruption', () => {
     assert.deepEqual(watch(all), { fewest: 9, most: 12 });
   });
 
-  it('stop-first when the updates are, one at a time', () => {
+  it('stops tasks first, one at a time, when the update order is stop-first', () => {
     const world = running(spec(6, {}, { UpdateConfig: { Parallelism: 1, Order: 'stop-first' } }));
     world.setNode('n1', drain);
     assert.deepEqual(watch(world), { fewest: 5, most: 6 });
     assert.equal(on(world, 'n1').length, 0);
   });
 
-  it('a single replica stops first, unless its updates or its label allow two', () => {
+  it('stops a single replica first, unless its update order or its label allows two tasks', () => {
     const single = running(spec(1), 2);
     const { NodeID } = single.active('s')[0]!;
     single.setNode(NodeID!, drain);
@@ -88,7 +88,7 @@ describe('draining without interruption', () => {
     }
   });
 
-  it('at once when the service or the node says so', () => {
+  it('stops all tasks at once when the service or the node has shoal.drain=at-once', () => {
     const hasty = running(spec(6, { 'shoal.drain': 'at-once' }));
     hasty.setNode('n1', drain).settle();
     assert.equal(hasty.running('s').length, 4);
@@ -100,7 +100,7 @@ describe('draining without interruption', () => {
   describe('without another suitable node', () => {
     const patient = drainPatienceMs - 1;
 
-    it('they keep serving for a while, and stay when the node is available again', () => {
+    it('tasks keep serving for a while, and stay when the node is available again', () => {
       const world = running(spec(2), 1);
       const before = world.active('s').map((task) => task.ID);
       world.setNode('n1', drain).run().pass(patient);
@@ -116,7 +116,7 @@ describe('draining without interruption', () => {
       assert.deepEqual(world.unsettled(), []);
     });
 
-    it('they are then all stopped, each with the reason', () => {
+    it('all tasks are stopped when the wait times out, and each task shows the reason', () => {
       const world = running(spec(3), 1);
       const [task] = world.active('s');
       world.setNode('n1', drain).run().pass(patient).run();
@@ -138,7 +138,7 @@ describe('draining without interruption', () => {
       assert.equal(world.running('s').length, 3);
     });
 
-    it('stop-first, the others do not wait forever for the first', () => {
+    it('with stop-first, the remaining tasks do not wait forever for the first task’s replacement', () => {
       const world = running(spec(3, { 'shoal.drain': 'stop-first' }), 1);
       world.setNode('n1', drain).run();
       assert.equal(world.running('s').length, 3);
@@ -147,7 +147,7 @@ describe('draining without interruption', () => {
       assert.equal(world.active('s').length, 3);
     });
 
-    it('they stay without a limit when the service explicitly requires start-first', () => {
+    it('tasks stay without a time limit when the service explicitly requires start-first', () => {
       const world = running(spec(3, { 'shoal.drain': 'start-first' }), 1);
       world
         .setNode('n1', drain)
@@ -158,7 +158,7 @@ describe('draining without interruption', () => {
       assert.equal(world.active('s').length, 3);
     });
 
-    it('they are not kept because of a replacement that failed and is unschedulable', () => {
+    it('tasks still leave the node when a replacement has failed and its successor is unschedulable', () => {
       const world = running(spec(2), 2);
       world.setNode('n1', drain).settle().schedule().settle();
       const [fresh] = world.active('s').filter((task) => task.Private.Cause === 'move');
@@ -167,7 +167,7 @@ describe('draining without interruption', () => {
       assert.equal(on(world, 'n1').length, 0);
     });
 
-    it('a new leader does not wait longer than the previous one', () => {
+    it('a change of leader does not prolong the wait', () => {
       const world = running(spec(2), 1);
       world
         .setNode('n1', drain)
@@ -181,7 +181,7 @@ describe('draining without interruption', () => {
       assert.equal(world.running('s').length, 0);
     });
 
-    it('one that was only moved for balance stays where it is', () => {
+    it('a task that was to be moved only for rebalancing stays on its node', () => {
       const world = running(spec(1, { 'shoal.drain': 'start-first' }), 2);
       const [task] = world.active('s');
       const other = task!.NodeID === 'n1' ? 'n2' : 'n1';
@@ -212,7 +212,7 @@ describe('draining without interruption', () => {
     assert.equal(world.running('s').length, 2);
   });
 
-  it('a new leader continues', () => {
+  it('a new leader continues the drain', () => {
     const world = running(spec(9));
     world.setNode('n1', drain);
     for (let step = 0; step < 200; step += 1) {
@@ -239,19 +239,19 @@ describe('draining without interruption', () => {
 describe('partition policy', () => {
   const guard = { 'shoal.partition.stop-on-isolation': 'after:20s' };
 
-  it('replaces at once by default', () => {
+  it('replaces a lost node’s tasks at once by default', () => {
     const world = running(spec(3));
     world.setNode('n1', down).settle();
     assert.equal(on(world, 'n1').length, 0);
   });
 
-  it('waits for the node of a replacement that had not started, longer each time, with the reason', () => {
+  it('waits longer each time a replacement’s node is lost before the replacement has started, and reports the reason', () => {
     const world = running(spec(1), 4);
     for (const waitMs of [0, 5_000, 10_000, 20_000]) {
       const [task] = world.settle().schedule().settle().active('s');
       world.setNode(task!.NodeID!, down).settle();
       if (waitMs > 0) {
-        const text = `replaced in turn ${waitMs / 1_000}s after the loss unless the node comes back`;
+        const text = `had not started yet; it will be replaced once the node has been down for ${waitMs / 1_000}s`;
         assert.ok(world.task(task!.ID).Status.Err?.endsWith(text), world.task(task!.ID).Status.Err);
         world.pass(waitMs - 1);
         assert.equal(world.active('s')[0]!.ID, task!.ID);
@@ -263,11 +263,14 @@ describe('partition policy', () => {
     assert.equal(world.running('s').length, 1);
   });
 
-  it('waits as long as configured, with the reason', () => {
+  it('waits for the configured time before it replaces a task, and reports the reason', () => {
     const world = running(spec(3, { 'shoal.partition': 'wait:10m' }));
     world.setNode('n1', down).settle();
     const [task] = on(world, 'n1');
-    assert.match(task!.Status.Err!, /node n1 is down: replaced 10m after its loss/);
+    assert.match(
+      task!.Status.Err!,
+      /node n1 is down: the task will be replaced once the node has been down for 10m/,
+    );
     assert.equal(world.active('s').length, 3);
     world.pass(10 * 60_000 - 1);
     assert.equal(on(world, 'n1').length, 1);
@@ -276,7 +279,7 @@ describe('partition policy', () => {
     assert.equal(world.run().running('s').length, 3);
   });
 
-  it('does nothing when the node is back in time', () => {
+  it('replaces nothing when the node comes back in time', () => {
     const world = running(spec(3, { 'shoal.partition': 'wait:10m' }));
     const before = world.active('s').map((task) => task.ID);
     world.setNode('n1', down).pass(9 * 60_000);
@@ -287,7 +290,7 @@ describe('partition policy', () => {
     );
   });
 
-  it('never replaces while the node exists', () => {
+  it('with shoal.partition=never, never replaces a task while its node exists', () => {
     const world = running(spec(3, { 'shoal.partition': 'never' }));
     world.setNode('n1', down).pass(24 * 3_600_000);
     assert.equal(on(world, 'n1').length, 1);
@@ -296,7 +299,7 @@ describe('partition policy', () => {
     assert.equal(world.run().running('s').length, 3);
   });
 
-  it('a task that its agent stops by itself is not started elsewhere before that has happened', () => {
+  it('a stop-on-isolation task is not replaced until the time by which its agent must have stopped it', () => {
     const world = running(spec(1, guard));
     const { NodeID } = world.active('s')[0]!;
     world.setNode(NodeID!, down).settle();
@@ -309,7 +312,7 @@ describe('partition policy', () => {
     assert.equal(world.run().running('s').length, 1);
   });
 
-  it('a leader with another clock neither shortens nor extends the wait: it starts again', () => {
+  it('a new leader restarts the wait, so that a difference between clocks neither shortens nor extends it', () => {
     for (const aheadMs of [30_000, -3_600_000]) {
       const world = running(spec(1, guard));
       const { NodeID } = world.active('s')[0]!;
@@ -323,7 +326,7 @@ describe('partition policy', () => {
     }
   });
 
-  it('it is never replaced automatically when the engine did not respond as the node was lost', () => {
+  it('a stop-on-isolation task is never replaced automatically if its engine was unresponsive when the node was lost', () => {
     const world = running(spec(1, guard));
     const { NodeID } = world.active('s')[0]!;
     const silent = { Engine: { Labels: { [engineUnavailableLabel]: 'it hangs' } } };
@@ -340,7 +343,7 @@ describe('partition policy', () => {
     assert.equal(world.run().running('s').length, 1);
   });
 
-  it('it is not replaced by an update, a drain or scaling either', () => {
+  it('a stop-on-isolation task on a lost node is not replaced by an update, a drain or scaling', () => {
     for (const change of [
       (world: World) =>
         world.updateService('s', (old) => ({
@@ -361,7 +364,7 @@ describe('partition policy', () => {
     }
   });
 
-  it('its updates are stop-first, and wait for a node that does not stop it', () => {
+  it('a stop-on-isolation task is updated stop-first, and its replacement waits until the old task has stopped', () => {
     const world = running(spec(1, guard, { UpdateConfig: { Parallelism: 1, Order: 'start-first' } }));
     const before = world.active('s')[0]!.ID;
     world.updateService('s', (old) => ({ ...old, TaskTemplate: { ...old.TaskTemplate, ForceUpdate: 1 } }));

@@ -6,7 +6,7 @@ import { World } from '../world/world.ts';
 
 const second = 1e9;
 
-/** A service with one running replica. */
+/** Returns a cluster with a service that has one running replica. */
 function running(policy: RestartPolicy | undefined): World {
   const spec = makeSpec(policy ? { TaskTemplate: { RestartPolicy: policy } } : {});
   return new World(2).createService('s', spec).run();
@@ -45,7 +45,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     });
   }
 
-  it('starts the replacement after the delay, by default five seconds', () => {
+  it('starts the replacement after the restart delay, which is five seconds by default', () => {
     for (const [delay, expectedMs] of [
       [undefined, 5_000],
       [2 * second, 2_000],
@@ -65,7 +65,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     }
   });
 
-  it('keeps waiting after a change of leader', () => {
+  it('keeps waiting for the restart delay after a change of leader', () => {
     const world = running({ Delay: 10 * second });
     world.report(only(world), 'failed').settle().pass(6_000);
     const next = only(world);
@@ -76,7 +76,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.task(next).DesiredState, 'running');
   });
 
-  it('does not loop when a delayed task is rejected early', () => {
+  it('still waits for the restart delay when the replacement is rejected during that delay', () => {
     const world = running({ Delay: 10 * second });
     world.report(only(world), 'failed').settle().schedule().settle();
     const delayed = only(world);
@@ -89,7 +89,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.task(only(world)).Private.StartAt, world.now + 10_000);
   });
 
-  it('stops restarting after the maximum of attempts, also under a new leader', () => {
+  it('stops restarting after the maximum number of attempts, even across a change of leader', () => {
     const world = running({ MaxAttempts: 2, Delay: 0 });
     for (let restart = 0; restart < 2; restart += 1) {
       world.report(only(world), 'failed').run();
@@ -102,7 +102,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.runFor(60_000).active('s').length, 0);
   });
 
-  it('counts only the attempts of the window', () => {
+  it('counts only the attempts within the window', () => {
     const world = running({ MaxAttempts: 1, Delay: 0, Window: 20 * second });
     world.report(only(world), 'failed').runFor(30_000);
     world.report(only(world), 'failed').runFor(1_000);
@@ -111,7 +111,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.active('s').length, 0, 'the second is not');
   });
 
-  it('counts separately for a new revision', () => {
+  it('counts attempts separately for a new revision', () => {
     const world = running({ MaxAttempts: 1, Delay: 0 });
     world.report(only(world), 'failed').run();
     world.report(only(world), 'failed').runFor(10_000);
@@ -126,7 +126,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.running('s').length, 1);
   });
 
-  it('does not count the replacement on a lost node, which happens at once', () => {
+  it('replaces a lost node’s task at once, without counting an attempt', () => {
     const world = running({ MaxAttempts: 1, Delay: 60 * second });
     for (let move = 0; move < 3; move += 1) {
       const task = world.task(only(world));
@@ -138,7 +138,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     }
   });
 
-  it('does not rerun a task with condition none, though its node is lost', () => {
+  it('does not rerun a task with the restart condition "none", even when its node is lost', () => {
     const world = running({ Condition: 'none' });
     const first = world.task(only(world));
     world.setNode(first.NodeID!, { Status: { State: 'down' } }).runFor(10_000);
@@ -146,7 +146,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.tasks('s').length, 1);
   });
 
-  it('lets a replacement wait for the drained task to stop, but not forever', () => {
+  it('a replacement waits for the task on a drained node to stop, but only for a limited time', () => {
     const world = running({ Delay: 0 });
     const first = world.task(only(world));
     world
@@ -165,7 +165,7 @@ describe('manager/orchestrator/slot/restart-policy', () => {
     assert.equal(world.task(next).DesiredState, 'running');
   });
 
-  it('starts a replacement as soon as the drained task has stopped', () => {
+  it('starts a replacement as soon as the task on the drained node has stopped', () => {
     const world = running({ Delay: 0 });
     const first = world.task(only(world));
     world.setNode(first.NodeID!, { Spec: { Availability: 'drain' } }).settle();

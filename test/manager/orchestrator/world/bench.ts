@@ -1,4 +1,4 @@
-/** The loop with a store, on virtual time, for tests with special reconcilers. */
+/** Runs the reconcile loop with a store in virtual time, for tests with their own reconcilers. */
 import { ReconcileLoop } from '../../../../manager/leader/reconcile-loop.ts';
 import type { Change, Propose } from '../../../../manager/model/change.ts';
 import type { Reconciler } from '../../../../manager/model/reconciler-interface.ts';
@@ -16,7 +16,7 @@ export const random = {
   float: () => 0.5,
 };
 
-/** A store whose proposals take `latencyMs`, and which records them. */
+/** A store that records its proposals and applies each after `latencyMs`. */
 export class Bench {
   readonly clock = new VirtualClock();
   readonly store = new Store();

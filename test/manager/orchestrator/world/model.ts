@@ -1,7 +1,7 @@
-/** What may happen to a service in the property tests: settings, steps, and how a step is taken. */
+/** Defines the service settings and the steps that the property tests generate, and applies those steps. */
 import fc from 'fast-check';
-import { isActive } from '../../../../manager/orchestrator/slot/slot.ts';
 import type { ServiceSpec, UpdateConfig } from '../../../../proto/objects/objects.ts';
+import { isActive } from '../../../../proto/objects/task-state.ts';
 import { makeSpec } from './objects.ts';
 import type { World } from './world.ts';
 

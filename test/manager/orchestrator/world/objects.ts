@@ -1,4 +1,4 @@
-/** Functions that create complete simple objects for tests, with given fields replaced. */
+/** Functions that create simple but complete objects for tests. Callers can override fields. */
 import type {
   ClusterId,
   NetworkId,
@@ -27,7 +27,7 @@ function isPlain(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** `base` merged with `over`, field by field. */
+/** Returns `base` with the fields of `over` merged into it. */
 export function overlay<T>(base: T, over: Overlay<T> | undefined): T {
   if (!isPlain(base) || !isPlain(over)) return (over === undefined ? base : over) as T;
   const result: Record<string, unknown> = { ...base };
@@ -96,7 +96,7 @@ export function makeSpec(over: Overlay<ServiceSpec> = {}): ServiceSpec {
   );
 }
 
-/** A service of revision `${id}-1`. */
+/** Returns a service whose revision is `${id}-1`. */
 export function makeService(id: string, spec: ServiceSpec, over: Overlay<Service> = {}): Service {
   return overlay<Service>(
     {
@@ -110,7 +110,7 @@ export function makeService(id: string, spec: ServiceSpec, over: Overlay<Service
   );
 }
 
-/** An overlay network without a subnet. */
+/** Returns an overlay network without a subnet. */
 export function makeNetwork(id: string, over: Partial<NetworkSpec> = {}): Network {
   return {
     ID: id as NetworkId,
@@ -132,7 +132,7 @@ export function makeRevision(serviceId: string, number: number, spec: ServiceSpe
   };
 }
 
-/** A running task of revision `${serviceId}-1`. */
+/** Returns a running task whose revision is `${serviceId}-1`. */
 export function makeTask(id: string, serviceId: string, over: Overlay<Task> = {}): Task {
   return overlay<Task>(
     {

@@ -13,13 +13,17 @@ import type { Commit } from '../../../../manager/model/store-event.ts';
 import { slotKey } from '../../../../manager/model/tables.ts';
 import { autoscaler } from '../../../../manager/orchestrator/autoscale.ts';
 import { reconcilers as plain } from '../../../../manager/orchestrator/orchestrator.ts';
-import { isActive } from '../../../../manager/orchestrator/slot/slot.ts';
 import { schedulerReconciler } from '../../../../manager/scheduler/scheduler.ts';
 import { Store } from '../../../../manager/store/store.ts';
 import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import type { NodeId, RevisionId, ServiceId, TaskId } from '../../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../../proto/objects/objects.ts';
-import { compareTaskStates, isTerminal, type TaskState } from '../../../../proto/objects/task-state.ts';
+import {
+  compareTaskStates,
+  isActive,
+  isTerminal,
+  type TaskState,
+} from '../../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
 import { makeCluster, makeNode, makeRevision, makeService } from './objects.ts';
 
@@ -33,12 +37,12 @@ function jobStatus(spec: ServiceSpec, Index: number): Pick<Service, 'JobStatus'>
 export class World {
   readonly store = new Store();
   now = Date.UTC(2026, 0, 1);
-  /** Entries proposed by the reconcilers. */
+  /** The number of log entries that the reconcilers have proposed. */
   proposals = 0;
   #index = 0;
   #ids = 0;
   #wakeTimes = new WakeQueue();
-  /** The time of the present leader's start. */
+  /** The time when the current leader started. */
   #steadySince = this.now;
   /** Tasks' resource usage, as their agents would report it. */
   readonly usage = new Map<string, TaskUsage>();
@@ -46,7 +50,7 @@ export class World {
   #dirty: Set<string>[];
   readonly #hasRealScheduler: boolean;
 
-  /** `hasRealScheduler`: the product's scheduler and allocator place the tasks. */
+  /** When `hasRealScheduler` is true, the real scheduler and allocator place the tasks. */
   constructor(nodes: number | readonly ClusterNode[] = 3, { hasRealScheduler = false } = {}) {
     this.#hasRealScheduler = hasRealScheduler;
     if (hasRealScheduler) this.#reconcilers.push(networkReconciler(), schedulerReconciler());
@@ -106,7 +110,7 @@ export class World {
         const wanted = this.#ask(reconciler, key);
         this.#wakeTimes.set(at, key, wanted.wakeAt);
         changes.push(...wanted.changes);
-        // The next reconciliation decides the rest.
+        // The key stays dirty, so that the next reconciliation decides the remaining batches.
         if (wanted.rest) this.#dirty[at]!.add(key);
       }
       if (changes.length === 0) continue;
@@ -117,9 +121,7 @@ export class World {
     return false;
   }
 
-  /**
-   * The changes that a complete reconciliation would still make: none, if events trigger everything that they should.
-   */
+  /** Returns the changes that a full reconciliation would still make. The list is empty if events triggered all necessary work. */
   unsettled(): Change[] {
     return this.#reconcilers.flatMap((reconciler) =>
       reconciler.allKeys(this.store).flatMap((key) => this.#ask(reconciler, key).changes),
@@ -130,7 +132,7 @@ export class World {
     return reconciler.reconcile(this.store, key, this.now, this.newId as never, this.#steadySince);
   }
 
-  /** Advances the time, and wakes the reconcilers when they requested it. */
+  /** Advances the time, and wakes the reconcilers at the times that they requested. */
   pass(durationMs: number): this {
     const end = this.now + durationMs;
     this.settle();
@@ -157,10 +159,7 @@ export class World {
     return this;
   }
 
-  /**
-   * Updates a service as the API does: with a new revision, the previous spec stored, and the update's status
-   * cleared.
-   */
+  /** Updates a service as the API does: creates a revision, stores the previous spec, and clears the update status. */
   updateService(id: string, change: (spec: ServiceSpec) => ServiceSpec): this {
     const { UpdateStatus: _, ...service } = this.service(id);
     const number = this.store.find('revision', 'service', id).reduce((max, r) => Math.max(max, r.Number), 0);
@@ -277,7 +276,7 @@ export class World {
     return this;
   }
 
-  /** Tasks whose agents are connected and have something to do. */
+  /** Returns the tasks that have not reached their desired state and whose agents are connected. */
   workable(): Task[] {
     return this.store.list('task').filter((task) => {
       const node = this.store.get('node', task.NodeID);
@@ -288,7 +287,7 @@ export class World {
     });
   }
 
-  /** One step of an agent for a task, towards its desired state. */
+  /** Moves a task one step towards its desired state, as its agent would. */
   work(task: Task): this {
     if (!isActive(task)) return this.report(task.ID, 'shutdown');
     if (task.DesiredState === 'complete' && task.Status.State === 'running') {
@@ -302,7 +301,7 @@ export class World {
     );
   }
 
-  /** All tasks succeed until nothing is left except waiting. */
+  /** Lets all tasks reach their desired state, until only work that waits for a timer remains. */
   run(): this {
     for (let step = 0; step < 1_000; step += 1) {
       this.settle().schedule().settle();
@@ -313,7 +312,7 @@ export class World {
     throw new Error('the agents did not come to rest');
   }
 
-  /** As run, while time passes. */
+  /** Like `run`, but also advances the time. */
   runFor(durationMs: number, stepMs = 500): this {
     for (let passed = 0; passed < durationMs; passed += stepMs) this.run().pass(stepMs);
     return this.run();
@@ -346,7 +345,7 @@ export class World {
     return revision?.Spec.TaskTemplate.ContainerSpec.Image ?? '';
   }
 
-  /** Active tasks by slot. */
+  /** Returns a service's active tasks, grouped by slot. */
   bySlot(service: string): Map<string, Task[]> {
     const slots = new Map<string, Task[]>();
     for (const task of this.active(service)) {

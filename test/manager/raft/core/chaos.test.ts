@@ -1,8 +1,7 @@
 /**
- * Raft's safety properties (paper, figure 3) on groups that live through lost, doubled and reordered
- * messages, crashes at every point between two writes, snapshots and membership changes; and that they
- * agree again once left in peace. A failure prints the seed that shows it; SHOAL_SEED and SHOAL_RUNS ask
- * for other runs and more of them.
+ * Checks Raft's safety properties (paper, figure 3) under lost, duplicated and reordered messages, crashes between any two
+ * writes, snapshots and membership changes. The members must agree again once the faults end. A failure prints its seed.
+ * SHOAL_SEED selects other runs, and SHOAL_RUNS sets their number.
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
@@ -10,10 +9,10 @@ import type { ConfChangeSingle, Message } from '../../../../manager/raft/core/ty
 import { seededRandom } from '../../../simulation/effects/random.ts';
 import { confStateOf, Group, type Member, type Options } from './group.ts';
 
-/** What is known to be true of the whole group, and must stay so. */
+/** Records facts about the whole group, and checks that they stay true. */
 class Witness {
   readonly #leaders = new Map<number, number>();
-  /** By index: the state after it, and the lowest term in which someone knew it committed. */
+  /** Maps each index to the state after that entry, and to the lowest term in which any member saw the entry as committed. */
   readonly #history = new Map<number, { digest: string; term: number }>();
   #highest = 0;
 
@@ -33,7 +32,7 @@ class Witness {
     known.term = Math.min(known.term, term);
   }
 
-  /** To be asked after every step. */
+  /** Records and checks a member's state. Call it after every step. */
   observe(member: Member): void {
     const { role, term } = member.core.status();
     if (role !== 'leader') return;
@@ -60,7 +59,7 @@ class Witness {
   }
 }
 
-/** Two logs that share an entry's index and term are the same up to there. */
+/** Two logs that have an entry with the same index and term must be identical up to that entry. */
 function assertLogsMatch(a: Member, b: Member): void {
   const first = Math.max(a.storage.firstIndex(), b.storage.firstIndex());
   let agree = false;
@@ -77,7 +76,7 @@ class Chaos {
   readonly group: Group;
   readonly #dice: ReturnType<typeof seededRandom>;
   readonly #withChanges: boolean;
-  /** What is left to do of a Ready that was taken. */
+  /** The remaining steps of each member's current Ready. */
   readonly #steps = new Map<Member, (() => void)[]>();
   #proposed = 0;
 
@@ -129,7 +128,7 @@ class Chaos {
   #deliverSome(): void {
     const { network } = this.group;
     for (let count = this.#dice.integer(5); count > 0 && network.length > 0; count--) {
-      // Mostly in order, with stragglers.
+      // Most messages arrive in order, and a few out of order.
       const at = this.#dice.integer(10) === 0 ? this.#dice.integer(network.length) : 0;
       const [message] = network.splice(at, 1) as [Message];
       const fate = this.#dice.integer(20);
@@ -159,7 +158,7 @@ class Chaos {
     }
   }
 
-  /** A Ready step by step: between two of them other things happen to the member, or it crashes. */
+  /** Processes a Ready step by step. Between two steps, the member may handle other events or crash. */
   #processInSteps(member: Member): void {
     const steps = this.#steps.get(member) ?? [];
     const next = steps.shift();
@@ -179,7 +178,7 @@ class Chaos {
     ]);
   }
 
-  /** Finishes the member's Ready. */
+  /** Runs all remaining steps of the member's current Ready. */
   #drain(member: Member): void {
     for (const step of this.#steps.get(member) ?? []) step();
     this.#steps.delete(member);
@@ -210,7 +209,7 @@ class Chaos {
       }
     }
     const leaves = configuration.votersOutgoing.length > 0;
-    // Someone who votes now goes on voting, so that the change can be applied whatever became of others.
+    // One current voter stays a voter, so that the change can be applied whatever happens to the other members.
     const stays = configuration.voters.find((id) => !changes.some((change) => change.member === id));
     if (!leaves && stays === undefined) return;
     const transition = this.#pick(['auto', 'implicit', 'explicit'] as const);
@@ -221,9 +220,9 @@ class Chaos {
   }
 
   /**
-   * The one way in which a group that changes can come to a halt, in etcd's raft as here: memberships count
-   * from when they are applied, so the voters left after a change may still ask one whom it retired, and
-   * that one has entries that they lack, yet cannot lead.
+   * Detects the only way in which membership changes can halt a group, both here and in etcd's raft. A membership takes effect
+   * only when it is applied, so the remaining voters may still need a removed member's vote. The removed member has entries that
+   * they lack, but it can't become the leader.
    */
   #isDeadEnd(): boolean {
     const { members } = this;
@@ -242,8 +241,8 @@ class Chaos {
   }
 
   /**
-   * Everyone is up and heard: the group must find a leader and come to the same state. Whether it did;
-   * only a group that changes may not.
+   * Ends all faults, and returns whether the group then elects a leader and converges. Only a group with membership changes may
+   * fail to do so.
    */
   makePeace(): boolean {
     for (const member of this.members) {
@@ -314,7 +313,7 @@ describe('raft group under lost messages, crashes and snapshots', () => {
         { numRuns: runs, seed: Number(process.env.SHOAL_SEED ?? 1) },
       );
       assert.ok(deadEnds * 4 < runs, `${deadEnds} dead ends`);
-      // A group that never elects or commits would be safe too.
+      // A group that never elects or commits would pass the safety checks too.
       assert.ok(elections > runs, `${elections} elections`);
       assert.ok(entries > runs * 10, `${entries} entries`);
     });

@@ -9,7 +9,7 @@ function request(type: MessageType, from: number, to: number, term: number, log:
   return { type, from, to, term, logTerm: log[0], index: log[1] };
 }
 
-/** What a member sends when it is told something. */
+/** Returns the messages that a member sends in response to `message`. */
 function answers(group: Group, id: number, message: Message): readonly Message[] {
   group.core(id).step(message);
   return group.process(group.get(id)).messages;
@@ -17,7 +17,7 @@ function answers(group: Group, id: number, message: Message): readonly Message[]
 
 describe('raft elections', () => {
   describe('terms (Raft paper, 5.1)', () => {
-    it('are adopted from whoever has a later one, whatever the role', () => {
+    it('are adopted from any message with a later term, in every role', () => {
       for (const role of ['follower', 'candidate', 'leader']) {
         const group = new Group(3, plain);
         if (role === 'leader') group.elect(1);
@@ -29,7 +29,7 @@ describe('raft elections', () => {
       }
     });
 
-    it('make messages of earlier ones go unheard', () => {
+    it('messages from earlier terms are ignored', () => {
       const group = new Group(3, plain);
       group.elect(2);
       const { term } = group.core(1).status();
@@ -39,7 +39,7 @@ describe('raft elections', () => {
   });
 
   describe('votes (Raft paper, 5.2 and 5.4.1)', () => {
-    it('are given to one candidate a term, first come, first served, and again to the same', () => {
+    it('go only to the first candidate of a term, also when that candidate asks again', () => {
       const group = new Group(3, plain);
       const vote = (from: number, term: number): boolean => {
         const [answer] = answers(group, 1, request('MsgVote', from, 1, term, [1, 1]));
@@ -51,7 +51,7 @@ describe('raft elections', () => {
       assert.equal(vote(3, 3), true);
     });
 
-    it('outlive a crash', () => {
+    it('survive a crash', () => {
       const group = new Group(3, plain);
       answers(group, 1, request('MsgVote', 2, 1, 2, [1, 1]));
       group.get(1).crash();
@@ -77,7 +77,7 @@ describe('raft elections', () => {
       }
     });
 
-    it('must be flushed before they are told', () => {
+    it('must be flushed to disk before they are sent', () => {
       const group = new Group(3, plain);
       group.core(1).step(request('MsgVote', 2, 1, 2, [1, 1]));
       const ready = group.process(group.get(1));
@@ -85,7 +85,7 @@ describe('raft elections', () => {
       assert.deepEqual(ready.hardState, { term: 2, vote: 2, commit: 1 });
     });
 
-    it('are refused to a log that ends earlier', () => {
+    it('are refused to a candidate whose log is behind', () => {
       const group = new Group(3, plain);
       group.elect(1);
       group.propose(1, 'x');
@@ -117,7 +117,7 @@ describe('raft elections', () => {
       [5, 1, 0, 'candidate'],
       [5, 1, 3, 'follower'],
     ] as const) {
-      it(`of ${count}: ${granted} given and ${refused} refused make a ${role}`, () => {
+      it(`a candidate is a ${role} after ${granted} of ${count} votes are granted and ${refused} are refused`, () => {
         const group = new Group(count, plain);
         const core = group.core(1);
         core.campaign();
@@ -130,7 +130,7 @@ describe('raft elections', () => {
       });
     }
 
-    it('are not counted twice, nor the own one once the election is lost', () => {
+    it('are not counted twice, and a candidate’s own vote does not count after it has lost', () => {
       const group = new Group(5, plain);
       const core = group.core(1);
       core.campaign();
@@ -144,7 +144,7 @@ describe('raft elections', () => {
   });
 
   describe('timeouts', () => {
-    it('lie between one and two election times, by chance', () => {
+    it('are random, between one and two times the configured election timeout', () => {
       for (const [chance, ticks] of [
         [0, 10],
         [0.5, 15],
@@ -158,7 +158,7 @@ describe('raft elections', () => {
       }
     });
 
-    it('start over when the leader is heard of, or a vote is given', () => {
+    it('restart when the leader sends a message or a vote is granted', () => {
       const group = new Group(3, plain);
       const core = group.core(1);
       for (let i = 0; i < 9; i++) core.tick();
@@ -171,7 +171,7 @@ describe('raft elections', () => {
       assert.equal(core.status().role, 'candidate');
     });
 
-    it('elect a leader in a group left to itself, and another when that one is gone', () => {
+    it('a group without a leader holds an election, and holds another when the leader is lost', () => {
       const group = new Group(3);
       for (const { core, id } of group.members.values()) core.setRandomizedElectionTicks(10 + 2 * id);
       group.tick(12);
@@ -185,7 +185,7 @@ describe('raft elections', () => {
   });
 
   describe('learners', () => {
-    it('never stand, whether they time out or are told to', () => {
+    it('never campaign, even after a timeout or a request to campaign', () => {
       const group = new Group(3, plain, [1, 2], [3]);
       const core = group.core(3);
       for (let i = 0; i < 40; i++) core.tick();
@@ -194,7 +194,7 @@ describe('raft elections', () => {
       assert.equal(core.status().role, 'follower');
     });
 
-    it('vote when asked, for they may be voters without knowing yet', () => {
+    it('vote when asked, because they may have been promoted without knowing it', () => {
       const group = new Group(3, plain, [1, 2], [3]);
       const [answer] = answers(group, 3, request('MsgVote', 2, 3, 2, [1, 1]));
       assert.notEqual(answer!.reject, true);
@@ -212,7 +212,7 @@ describe('raft elections', () => {
   });
 
   describe('pre-votes (dissertation, 9.6)', () => {
-    it('keep a member that was cut off from disturbing the others', () => {
+    it('keep a member that was disconnected from disrupting the group', () => {
       const group = new Group(3, preVote);
       group.elect(1);
       const terms = group.terms();
@@ -227,7 +227,7 @@ describe('raft elections', () => {
       assert.deepEqual(group.texts(3), ['x']);
     });
 
-    it('without them, such a member deposes the leader', () => {
+    it('without pre-votes, a member that was disconnected deposes the leader', () => {
       const group = new Group(3, plain);
       group.elect(1);
       const [term] = group.terms();
@@ -238,7 +238,7 @@ describe('raft elections', () => {
       assert.ok(group.terms()[0]! > term!);
     });
 
-    it('are no promise: two pre-candidates may get the same, and one of them leads', () => {
+    it('are not binding: two pre-candidates may get the same pre-vote, and one of them becomes the leader', () => {
       const group = new Group(3, preVote);
       group.core(1).campaign();
       group.core(2).campaign();
@@ -247,7 +247,7 @@ describe('raft elections', () => {
       assert.equal(group.roles().filter((role) => role === 'leader').length, 1);
     });
 
-    it('let a member behind in term win where the leader is gone', () => {
+    it('let a member with an older term win when the leader is gone', () => {
       const group = new Group(3, preVote);
       group.elect(1);
       group.isolate(3);
@@ -267,7 +267,7 @@ describe('raft elections', () => {
       );
     });
 
-    it('refused for want of entries make who refuses stand itself, where that is asked for', () => {
+    it('with replacesOutdatedCandidates, a member campaigns itself after it refuses a candidate with an outdated log', () => {
       for (const replacesOutdatedCandidates of [false, true]) {
         const group = new Group(3, { replacesOutdatedCandidates });
         group.elect(1);
@@ -287,7 +287,7 @@ describe('raft elections', () => {
       }
     });
 
-    it('can be introduced member by member', () => {
+    it('can be enabled one member at a time', () => {
       const dice = seededRandom(1);
       const random = (): number => dice.float();
       const group = new Group(2, { ...preVote, random }, [1, 2, 3]);
@@ -297,7 +297,7 @@ describe('raft elections', () => {
       group.propose(1, 'x');
       group.tick(40);
       group.heal();
-      // Member 3, as yet without, is ahead in term and behind in its log.
+      // Member 3 does not use pre-votes yet. Its term is ahead and its log is behind.
       group.tick(60);
       assert.equal(group.roles().filter((role) => role === 'leader').length, 1);
       assert.notEqual(group.roles()[2], 'leader');
@@ -308,10 +308,10 @@ describe('raft elections', () => {
     });
   });
 
-  describe('checked quorum (dissertation, 6.2 and 4.2.3)', () => {
+  describe('check-quorum (dissertation, 6.2 and 4.2.3)', () => {
     const checked = { preVote: false, checkQuorum: true };
 
-    it('makes a leader step down that hears of no majority', () => {
+    it('makes a leader step down when no majority responds', () => {
       const group = new Group(3, checked);
       group.elect(1);
       group.tick(25);
@@ -321,7 +321,7 @@ describe('raft elections', () => {
       assert.equal(group.roles()[0], 'follower');
     });
 
-    it('keeps a leader that hears of a bare majority', () => {
+    it('keeps a leader when a bare majority responds', () => {
       const group = new Group(3, checked);
       group.elect(1);
       group.get(3).crash();
@@ -329,7 +329,7 @@ describe('raft elections', () => {
       assert.equal(group.roles()[0], 'leader');
     });
 
-    it('gives no vote while the leader was heard of', () => {
+    it('makes members refuse votes while the leader was recently active', () => {
       const group = new Group(3, checked);
       group.elect(1);
       group.tick(1);
@@ -343,7 +343,7 @@ describe('raft elections', () => {
       assert.notEqual(answer!.reject, true);
     });
 
-    it('counts a newcomer as heard of, until it had its chance', () => {
+    it('counts a new member as active until it has had time to respond', () => {
       const group = new Group(1, checked);
       group.elect(1);
       const changes = [{ type: 'add-voter', member: 2 }] as const;
@@ -355,7 +355,7 @@ describe('raft elections', () => {
       assert.equal(group.roles()[0], 'follower', 'two voters, and the other was never there');
     });
 
-    it('frees a candidate whose term ran ahead, by telling the leader of it', () => {
+    it('lets a candidate with a higher term rejoin, because the leader steps down for that term', () => {
       const group = new Group(3, checked);
       group.elect(1);
       group.isolate(3);
@@ -376,7 +376,7 @@ describe('raft elections', () => {
     group.elect(1);
     const changes = [{ type: 'add-voter', member: 2 }] as const;
     member.core.proposeConfChange({ transition: 'auto', changes, context: new Uint8Array(0) });
-    // Committed but not applied: written, and back after a crash.
+    // The change is written and committed, but the member crashes before it applies the change.
     const ready = member.core.ready();
     member.write(ready.hardState, ready.entries, ready.snapshot);
     member.storage.setHardState({ ...member.storage.initialState().hardState, commit: 3 });
@@ -389,7 +389,7 @@ describe('raft elections', () => {
     assert.equal(member.core.status().role, 'candidate');
   });
 
-  it('are not for those who are no members', () => {
+  it('are not started by a node outside the membership', () => {
     const group = new Group(1, plain, []);
     assert.deepEqual(group.get(1).confState, confStateOf([]));
     group.core(1).campaign();
@@ -397,7 +397,7 @@ describe('raft elections', () => {
     assert.equal(group.core(1).status().role, 'follower');
   });
 
-  it('are not held by a leader, who goes on leading', () => {
+  it('are not started by a leader, which keeps leading', () => {
     const group = new Group(3);
     group.elect(1);
     const [term] = group.terms();
@@ -406,7 +406,7 @@ describe('raft elections', () => {
     assert.deepEqual([group.roles()[0], group.terms()[0]], ['leader', term]);
   });
 
-  it('may follow at once where the leader is forgotten, though its lease holds', () => {
+  it('can succeed during the leader’s lease when a voter has called forgetLeader', () => {
     const group = new Group(3);
     group.elect(1);
     group.tick(1);

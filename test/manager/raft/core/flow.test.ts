@@ -4,8 +4,8 @@ import { Group, plain } from './group.ts';
 
 const noBytes = new Uint8Array(0);
 
-describe('raft flow to a member', () => {
-  /** Member 1 leads 2 and 3, who are in step. */
+describe('raft flow control for a follower', () => {
+  /** Returns a group in which member 1 leads, and members 2 and 3 are up to date. */
   function leading(options = {}): Group {
     const group = new Group(3, { ...plain, maxInflightMessages: 4, ...options });
     group.elect(1);
@@ -13,7 +13,7 @@ describe('raft flow to a member', () => {
     return group;
   }
 
-  it('runs ahead of the answers up to the window, and on as they come', () => {
+  it('sends entries without waiting for responses until the window is full, and continues as responses arrive', () => {
     const group = leading();
     for (let i = 0; i < 6; i++) group.propose(1, `${i}`);
     group.flush(1);
@@ -26,7 +26,7 @@ describe('raft flow to a member', () => {
     assert.equal(group.texts(2).length, 6);
   });
 
-  it('is bounded in bytes too', () => {
+  it('limits the number of bytes in flight, as well as the number of messages', () => {
     const group = leading({ maxInflightBytes: 1_000, maxInflightMessages: 99 });
     for (let i = 0; i < 6; i++) group.propose(1, 'x'.repeat(400));
     group.flush(1);
@@ -35,7 +35,7 @@ describe('raft flow to a member', () => {
     assert.equal(group.texts(2).length, 6);
   });
 
-  it('cuts what is sent at once by size', () => {
+  it('limits the size of each message', () => {
     const group = leading({ maxSizePerMessageBytes: 100 });
     group.get(3).crash();
     for (let i = 0; i < 6; i++) group.propose(1, 'x'.repeat(40));
@@ -51,7 +51,7 @@ describe('raft flow to a member', () => {
     assert.ok(sizes.length > 1 && sizes.every((count) => count <= 2), String(sizes));
   });
 
-  it('stops for a member that is not reachable, but for a probe with each heartbeat', () => {
+  it('sends an unreachable member only one probe per heartbeat', () => {
     const group = leading();
     group.get(3).crash();
     group.core(1).reportUnreachable(3);
@@ -70,7 +70,7 @@ describe('raft flow to a member', () => {
     );
   });
 
-  it('survives messages that come out of order, late or twice', () => {
+  it('tolerates reordered, late and duplicated messages', () => {
     const group = leading();
     for (let i = 0; i < 4; i++) group.propose(1, `${i}`);
     group.flush(1);
@@ -81,7 +81,7 @@ describe('raft flow to a member', () => {
     assert.deepEqual(group.texts(2), ['0', '1', '2', '3']);
   });
 
-  it('answers what lies before its commit with that', () => {
+  it('a follower answers an append below its commit index with that commit index', () => {
     const group = leading();
     for (let i = 0; i < 4; i++) group.propose(1, `${i}`);
     group.settle();
@@ -92,7 +92,7 @@ describe('raft flow to a member', () => {
     assert.deepEqual([answer!.reject, answer!.index], [undefined, commit]);
   });
 
-  it('tells a follower of the commit even if nothing else is to be said', () => {
+  it('sends a follower the commit index even when there are no new entries', () => {
     const group = leading();
     group.propose(1, 'x');
     group.loses = ({ to, type, commit }) => to === 2 && type === 'MsgApp' && commit === 3;
@@ -107,9 +107,9 @@ describe('raft flow to a member', () => {
 describe('raft with asynchronous writes', () => {
   const options = { ...plain, asyncStorageWrites: true };
 
-  it('keeps entries until the very ones are durable that stand there now', () => {
-    // 2 follows leader 1 in term 2, then 3 in term 3 who replaces its entries, then 1 again in term 4 who
-    // brings back the first ones; the writes of all three are still under way.
+  it('keeps entries in memory until the write of their current version is durable', () => {
+    // Member 2 follows leader 1 in term 2. Leader 3 replaces its entries in term 3, and leader 1 restores the first entries in
+    // term 4. All three writes are still in progress.
     const group = new Group(3, options);
     const follower = group.get(2);
     const entry = (term: number): Entry => ({ term, index: 2, type: 'normal', data: noBytes });
@@ -133,7 +133,7 @@ describe('raft with asynchronous writes', () => {
     assert.deepEqual([follower.storage.term(2), follower.applied], [2, 2]);
   });
 
-  it('hands out on and on, without waiting for the disk', () => {
+  it('keeps sending new entries without waiting for the disk', () => {
     const group = new Group(3, options);
     group.elect(1);
     for (let i = 0; i < 3; i++) {

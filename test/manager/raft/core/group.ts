@@ -1,7 +1,7 @@
 /**
- * A group of cores in one process: each with a disk that keeps what was written, a state machine that is
- * a chain of digests, and a network that holds every message until someone delivers or loses it. Nothing
- * happens by itself; who drives it decides on order, loss and crashes.
+ * A group of Raft cores in one process. Each core has a disk that keeps what was written, and a state machine that is a chain of
+ * digests. The network holds every message until the test delivers or drops it. Nothing happens by itself: the test decides on
+ * order, loss and crashes.
  */
 import assert from 'node:assert/strict';
 import {
@@ -41,7 +41,7 @@ export const defaults = {
   readOnly: 'safe',
 } as const;
 
-/** The bare algorithm. */
+/** Options for basic Raft, without pre-vote and check-quorum. */
 export const plain = { preVote: false, checkQuorum: false };
 
 export type Options = Partial<Omit<CoreConfig, 'id' | 'storage' | 'applied'>>;
@@ -56,7 +56,7 @@ export class Member {
   readonly options: Options;
   core: Core;
   isUp = true;
-  /** The last applied index and the digest of everything up to there. */
+  /** The last applied index, and the digest of all entries up to that index. */
   applied = 0;
   digest = '';
   confState: ConfState;
@@ -64,7 +64,7 @@ export class Member {
   readonly readStates: ReadState[] = [];
   readonly appendWork: Message[] = [];
   readonly applyWork: Message[] = [];
-  /** Called for every entry that is applied, and for every snapshot taken over. */
+  /** Called for every applied entry and every installed snapshot. */
   onApplied: (member: Member) => void = () => {};
 
   constructor(id: number, confState: ConfState, options: Options) {
@@ -87,7 +87,7 @@ export class Member {
     return createRawNode({ ...defaults, random: () => 0, ...options, id, storage, applied });
   }
 
-  /** Forgets all but what was written. */
+  /** Discards all state that was not written to disk. */
   crash(): void {
     this.isUp = false;
     this.appendWork.length = 0;
@@ -127,7 +127,7 @@ export class Member {
     }
   }
 
-  /** Writes a snapshot of the state machine and drops the log before it, but for `keep` entries. */
+  /** Writes a snapshot of the state machine and drops the log before it, except for `keep` entries. */
   compact(keep: number): void {
     if (this.applied <= this.storage.snapshot().metadata.index) return;
     this.storage.createSnapshot(this.applied, this.confState, encoder.encode(this.digest));
@@ -136,7 +136,7 @@ export class Member {
   }
 }
 
-/** A short text that depends on all of `text` (32-bit FNV-1a). */
+/** Returns a short hash of `text` (32-bit FNV-1a). */
 function digestOf(text: string): string {
   let hash = 0x811c9dc5;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
@@ -146,10 +146,10 @@ function digestOf(text: string): string {
 export class Group {
   readonly members = new Map<number, Member>();
   network: Message[] = [];
-  /** Messages for which this holds get lost. */
+  /** Messages for which this function returns true are dropped. */
   loses: (message: Message) => boolean = () => false;
 
-  /** `count` members, of which `voters` (all of them unless named) make up the group. */
+  /** Creates `count` members. The group consists of `voters`, which defaults to all members. */
   constructor(
     count: number,
     options: Options = {},
@@ -176,7 +176,7 @@ export class Group {
     return this.get(id).core;
   }
 
-  /** Takes a Ready and does all of its work at once, or hands it to the member's threads. */
+  /** Takes the member's Ready, and either processes all of it at once or passes it to the member's simulated threads. */
   process(member: Member): Ready {
     const ready = member.core.ready();
     member.readStates.push(...ready.readStates);
@@ -199,7 +199,7 @@ export class Group {
     }
   }
 
-  /** Does the next piece of work of one of the member's threads; false if it has none. */
+  /** Runs the next job of one of the member's threads. Returns false when that thread has no job. */
   work(member: Member, thread: 'append' | 'apply'): boolean {
     const message = (thread === 'append' ? member.appendWork : member.applyWork).shift();
     if (message === undefined) return false;
@@ -213,7 +213,7 @@ export class Group {
     return true;
   }
 
-  /** Delivers a message, or loses it when nobody is there or `loses` says so. */
+  /** Delivers a message, or drops it when its receiver is absent or `loses` returns true. */
   deliver(message: Message): void {
     const to = this.members.get(message.to);
     if (to?.isUp !== true || this.loses(message)) {
@@ -228,7 +228,7 @@ export class Group {
     this.#reportSnapshot(message, false);
   }
 
-  /** What becomes of a snapshot must be told to its sender, who sends nothing else meanwhile. */
+  /** Reports a snapshot's outcome to the sender. Until then, the sender sends the receiver nothing else. */
   #reportSnapshot({ type, from, to }: Message, ok: boolean): void {
     const sender = this.members.get(from);
     if (type === 'MsgSnap' && sender?.isUp === true) sender.core.reportSnapshot(to, ok);
@@ -238,12 +238,12 @@ export class Group {
     try {
       to.core.step(message);
     } catch (error) {
-      // Proposals without a leader, and answers of members who are no longer in the group.
+      // Proposals without a leader and responses from removed members are expected to fail.
       if (!(error instanceof ProposalDropped || error instanceof StepError)) throw error;
     }
   }
 
-  /** Lets everyone work and delivers everything, in order, until nothing is left to do. */
+  /** Processes all members and delivers all messages, in order, until nothing is left to do. */
   settle(): void {
     for (let busy = true, rounds = 0; busy; rounds++) {
       assert.ok(rounds < 1_000, 'the group does not come to rest');
@@ -263,7 +263,7 @@ export class Group {
     }
   }
 
-  /** One tick for everyone, in order, each settled before the next. */
+  /** Ticks every member in order, and settles the group after each tick. */
   tick(count = 1): void {
     for (let i = 0; i < count; i++) {
       for (const member of this.members.values()) {
@@ -283,7 +283,7 @@ export class Group {
     this.core(id).propose(encoder.encode(text));
   }
 
-  /** Nothing gets through between those in `ids` and the others. */
+  /** Drops all messages between the members in `ids` and the other members. */
   isolate(...ids: number[]): void {
     this.loses = ({ from, to }) => ids.includes(from) !== ids.includes(to);
   }
@@ -292,14 +292,14 @@ export class Group {
     this.loses = () => false;
   }
 
-  /** Has members make all they have to send, and keeps it in the network. */
+  /** Makes the given members send their pending messages, but does not deliver the messages. */
   flush(...ids: number[]): void {
     for (const id of ids) {
       while (this.core(id).hasReady()) this.process(this.get(id));
     }
   }
 
-  /** The MsgApps in the network, as `to:first-last`, or `to:-` without entries. */
+  /** Returns the undelivered MsgApp messages, each as `to:first-last`, or as `to:-` when it has no entries. */
   appends(): string[] {
     return this.network
       .filter(({ type }) => type === 'MsgApp')
@@ -308,7 +308,7 @@ export class Group {
       );
   }
 
-  /** Gives a member entries of these terms, from index 2 on, as if from earlier leaders. */
+  /** Gives a member log entries with the given terms, starting at index 2, as if earlier leaders had sent them. */
   setLog(id: number, terms: readonly number[], term: number): void {
     const member = this.get(id);
     const data = new Uint8Array(0);

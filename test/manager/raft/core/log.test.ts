@@ -14,12 +14,12 @@ import type { Entry } from '../../../../manager/raft/core/types.ts';
 const noBytes = new Uint8Array(0);
 const unlimited = Number.POSITIVE_INFINITY;
 
-/** Entries of the given terms, from `first` on. */
+/** Returns entries with the given terms, starting at index `first`. */
 function entriesOf(first: number, ...terms: number[]): Entry[] {
   return terms.map((term, i) => ({ term, index: first + i, type: 'normal', data: noBytes }));
 }
 
-/** A log whose first `stable` entries are in the storage. */
+/** Returns a log whose first `stable` entries are already in the storage. */
 function logOf(terms: readonly number[], stable = terms.length): { log: RaftLog; storage: MemoryStorage } {
   const storage = new MemoryStorage();
   storage.append(entriesOf(1, ...terms.slice(0, stable)));
@@ -33,7 +33,7 @@ function termsOf(log: RaftLog): number[] {
 }
 
 describe('raft log', () => {
-  describe('takes what a leader sends (Raft paper, 5.3)', () => {
+  describe('appending a leader’s entries (Raft paper, 5.3)', () => {
     const cases: {
       name: string;
       previous: [term: number, index: number];
@@ -138,7 +138,7 @@ describe('raft log', () => {
       }
     }
 
-    it('and refuses to go on when a committed entry would change', () => {
+    it('throws when a committed entry would change', () => {
       const { log } = logOf([1, 2, 3]);
       log.commitTo(2);
       assert.throws(() => log.tryAppend(1, 1, entriesOf(2, 4), 2), { code: 'corrupted' });
@@ -146,14 +146,14 @@ describe('raft log', () => {
     });
   });
 
-  it('writes a replaced tail again, whether it was on its way to the disk or not', () => {
+  it('rewrites a replaced tail, whether or not the old tail was being written', () => {
     const { log } = logOf([1, 2, 2, 2], 1);
     assert.deepEqual(log.unstable.nextEntries(), entriesOf(2, 2, 2, 2));
     log.unstable.acceptInProgress();
     assert.deepEqual(log.unstable.nextEntries(), []);
     log.append(entriesOf(3, 3));
     assert.deepEqual(log.unstable.nextEntries(), entriesOf(3, 3));
-    // What was written before is not there any more; its report must not pass for the new entry's.
+    // The entries that were being written have been replaced, so their completion must not count for the new entry.
     log.unstable.stableTo(2, 4);
     log.unstable.stableTo(2, 3);
     assert.equal(log.unstable.offset, 2);
@@ -162,7 +162,7 @@ describe('raft log', () => {
     assert.equal(log.term(3), 3);
   });
 
-  it('keeps entries that arrive while others are written', () => {
+  it('keeps entries that arrive while earlier entries are being written', () => {
     const { log, storage } = logOf([1, 1], 0);
     storage.append(log.unstable.nextEntries());
     log.unstable.acceptInProgress();
@@ -173,7 +173,7 @@ describe('raft log', () => {
     assert.deepEqual(termsOf(log), [1, 1, 1, 1]);
   });
 
-  it('finds where it may agree with another log of which one entry is known', () => {
+  it('finds the last index that may match another log, given one entry of that log', () => {
     const { log } = logOf([2, 2, 5, 5, 5]);
     assert.deepEqual(log.findConflictByTerm(5, 5), { index: 5, term: 5 });
     assert.deepEqual(log.findConflictByTerm(5, 4), { index: 2, term: 2 });
@@ -182,7 +182,7 @@ describe('raft log', () => {
     assert.deepEqual(log.findConflictByTerm(9, 5), { index: 9, term: 0 }, 'not known: assume it does');
   });
 
-  it('finds that place as going back one by one would', () => {
+  it('finds the same conflict index as a linear search backwards', () => {
     const rising = fc.array(fc.integer({ min: 0, max: 3 }), { maxLength: 12 }).map((steps) => {
       let term = 1;
       return steps.map((step) => (term += step));
@@ -204,7 +204,7 @@ describe('raft log', () => {
     );
   });
 
-  it('knows whose log is ahead (Raft paper, 5.4.1)', () => {
+  it('decides which of two logs is more up to date (Raft paper, 5.4.1)', () => {
     const { log } = logOf([1, 2, 3]);
     for (const [term, index, ahead] of [
       [2, 9, false],
@@ -217,7 +217,7 @@ describe('raft log', () => {
     }
   });
 
-  it('commits by counting only what is of the term', () => {
+  it('commits by counting replicas only for entries of the current term', () => {
     const { log } = logOf([1, 2, 2]);
     assert.equal(log.tryCommit(3, 3), false);
     assert.equal(log.tryCommit(2, 4), false);
@@ -226,7 +226,7 @@ describe('raft log', () => {
     assert.equal(log.committed, 3);
   });
 
-  it('reads across what is durable and what is not, up to a size', () => {
+  it('reads across durable and unwritten entries, up to a size limit', () => {
     for (const stable of [0, 1, 2, 3, 4]) {
       const { log } = logOf([1, 1, 1, 1], stable);
       const one = entrySizeBytes(entriesOf(1, 1)[0]!);
@@ -245,7 +245,7 @@ describe('raft log', () => {
     }
   });
 
-  it('hands out committed entries once, in pages, and no more than are to be applied at a time', () => {
+  it('returns each committed entry once, in batches, up to the limit on entries that are being applied', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, 1, 1, 1));
     const one = entrySizeBytes(entriesOf(1, 1)[0]!);
@@ -260,14 +260,14 @@ describe('raft log', () => {
     assert.deepEqual(log.nextCommitted(true), entriesOf(3, 1));
   });
 
-  it('holds back committed entries that are not durable, if asked to', () => {
+  it('can withhold committed entries that are not durable yet', () => {
     const { log } = logOf([1, 1, 1], 2);
     log.commitTo(3);
     assert.equal(log.nextCommitted(true).length, 3);
     assert.equal(log.nextCommitted(false).length, 2);
   });
 
-  it('starts over behind a snapshot, applying nothing until it is stored', () => {
+  it('restarts from a received snapshot, and applies nothing until the snapshot is stored', () => {
     const { log } = logOf([1, 1, 1], 2);
     const metadata = { index: 9, term: 4, confState: nobody.configuration };
     log.restore({ metadata, data: noBytes });
@@ -282,7 +282,7 @@ describe('raft log', () => {
     assert.equal(log.unstable.nextSnapshot(), undefined);
   });
 
-  it('tells what is compacted from what is not there', () => {
+  it('distinguishes compacted entries from entries that do not exist yet', () => {
     const { log, storage } = logOf([1, 1, 2, 2]);
     storage.compact(3);
     assert.equal(log.firstIndex, 4);
@@ -297,7 +297,7 @@ describe('raft log', () => {
 });
 
 describe('raft storage in memory', () => {
-  it('replaces an overlapping tail, and ignores what is compacted', () => {
+  it('replaces an overlapping tail, and ignores compacted entries', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, 1, 1, 1, 1));
     storage.compact(2);
@@ -308,7 +308,7 @@ describe('raft storage in memory', () => {
     assert.throws(() => storage.append(entriesOf(9, 3)), UnavailableError);
   });
 
-  it('gives as many entries as fit, at least one, from wherever it is asked', () => {
+  it('returns as many entries as fit the size limit, but at least one, from any index', () => {
     const sizes = fc.array(fc.nat(20), { minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(sizes, fc.nat(30), fc.nat(30), fc.nat(100), fc.nat(5), (lengths, at, count, max, gone) => {
@@ -329,7 +329,7 @@ describe('raft storage in memory', () => {
     );
   });
 
-  it('refuses a snapshot that is not newer', () => {
+  it('refuses a snapshot that is not newer than the stored snapshot', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, 1, 1));
     const confState = { ...nobody.configuration, voters: [1] };

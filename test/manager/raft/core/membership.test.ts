@@ -39,7 +39,7 @@ function stateOf(partial: Partial<ConfState>): ConfState {
   return { ...nobody.configuration, ...partial };
 }
 
-/** What every membership must be, said without looking at how it is made. */
+/** Checks the invariants of a membership, independently of how it was built. */
 function assertSound({ configuration, progress }: Membership): void {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration;
   for (const list of [voters, votersOutgoing, learners, learnersNext, [...progress.keys()]]) {
@@ -58,7 +58,7 @@ function assertSound({ configuration, progress }: Membership): void {
 }
 
 describe('raft membership', () => {
-  it('stays sound under any changes, and is what its own names restore', () => {
+  it('keeps its invariants under any changes, and can be restored from its list of members', () => {
     fc.assert(
       fc.property(fc.array(change, { maxLength: 20 }), (changes) => {
         let current = simpleChange(context(nobody), [{ type: 'add-voter', member: 1 }]);
@@ -82,7 +82,7 @@ describe('raft membership', () => {
     );
   });
 
-  it('reaches by a joint change what one-by-one changes reach', () => {
+  it('gives the same result for a joint change as for single changes', () => {
     const voters = fc.uniqueArray(fc.integer({ min: 2, max: 6 }), { maxLength: 5 });
     fc.assert(
       fc.property(voters, voters, (from, to) => {
@@ -99,7 +99,7 @@ describe('raft membership', () => {
     );
   });
 
-  it('changes several voters only jointly', () => {
+  it('changes several voters at once only in a joint change', () => {
     const current = restoreMembership(stateOf({ voters: [1, 2, 3] }), 10, limits);
     const several: ConfChangeSingle[] = [
       { type: 'remove', member: 3 },
@@ -120,7 +120,7 @@ describe('raft membership', () => {
     );
   });
 
-  it('leaves the membership it changes as it was', () => {
+  it('does not modify the membership that a change starts from', () => {
     const current = restoreMembership(stateOf({ voters: [1, 2, 3] }), 10, limits);
     const joint = enterJoint(context(current), [{ type: 'add-learner', member: 3 }], true);
     leaveJoint(context(joint));
@@ -129,7 +129,7 @@ describe('raft membership', () => {
     assert.deepEqual(joint.configuration.learnersNext, [3]);
   });
 
-  it('probes a newcomer from the end of the log, and counts it as heard of', () => {
+  it('probes a new member from the end of the log, and counts it as recently active', () => {
     const current = restoreMembership(stateOf({ voters: [1] }), 10, limits);
     const { progress } = simpleChange(context(current, 42), [{ type: 'add-voter', member: 2 }]);
     assert.deepEqual([progress.get(2)!.next, progress.get(2)!.recentActive], [42, true]);
@@ -147,8 +147,8 @@ describe('raft membership', () => {
   }
 });
 
-describe('raft membership changes as bytes', () => {
-  it('come back as they went', () => {
+describe('encoded raft membership changes', () => {
+  it('decode to the original change', () => {
     const changes = fc.array(
       fc.record({ type: single.map(({ type }) => type), member: fc.maxSafeNat() }, { noNullPrototype: true }),
       { maxLength: 4 },
@@ -161,7 +161,7 @@ describe('raft membership changes as bytes', () => {
     );
   });
 
-  it('are those of etcd: protobuf, with nothing for leaving a joint group', () => {
+  it('match etcd’s protobuf format, in which leaving a joint configuration is empty', () => {
     assert.deepEqual([...encodeConfChange(leaveJointChange)], []);
     const bytes = encodeConfChange({
       transition: 'explicit',

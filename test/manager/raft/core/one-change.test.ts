@@ -1,4 +1,7 @@
-/** One membership change at a time: another one that comes before the first is applied becomes an empty entry. */
+/**
+ * Tests that only one membership change is pending at a time. A second change that arrives before the first is applied becomes an
+ * empty entry.
+ */
 import assert from 'node:assert/strict';
 import type { ConfChangeV2, EntryType } from '../../../../manager/raft/core/types.ts';
 import { Group, plain } from './group.ts';
@@ -16,7 +19,7 @@ function types(group: Group, id: number): EntryType[] {
 }
 
 describe('raft membership changes in the log', () => {
-  it('are taken one at a time', () => {
+  it('are accepted one at a time', () => {
     const group = new Group(3, plain);
     group.elect(1);
     group.core(1).proposeConfChange(change(4));
@@ -29,10 +32,10 @@ describe('raft membership changes in the log', () => {
     assert.deepEqual(group.get(2).confState.learners, [4, 5], 'after the first is applied');
   });
 
-  it('are not taken by a new leader that may have one unapplied in its log', () => {
+  it('are not accepted by a new leader whose log may contain an unapplied change', () => {
     const group = new Group(3, plain);
     group.elect(1);
-    // The change reaches member 2 alone, and nobody hears of that: it is not committed.
+    // The change reaches only member 2, whose response is lost, so it is not committed.
     group.loses = ({ type, to }) => type === 'MsgAppResp' || (type === 'MsgApp' && to === 3);
     group.core(1).proposeConfChange(change(4));
     group.settle();

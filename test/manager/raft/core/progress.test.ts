@@ -8,8 +8,8 @@ function progressAt(match: number, next: number, messages = 256): Progress {
   return progress;
 }
 
-describe('raft window of messages on their way', () => {
-  it('counts like a plain list', () => {
+describe('raft window of in-flight messages', () => {
+  it('counts messages the same way as a reference implementation with a plain list', () => {
     const step = fc.oneof(
       fc.record({ add: fc.integer({ min: 1, max: 3 }), bytes: fc.integer({ min: 0, max: 40 }) }),
       fc.record({ free: fc.integer({ min: 0, max: 60 }) }),
@@ -38,7 +38,7 @@ describe('raft window of messages on their way', () => {
 });
 
 describe('raft progress of a member', () => {
-  it('pauses after one probe, until it is answered', () => {
+  it('pauses after one probe until the member responds', () => {
     const progress = progressAt(3, 5);
     assert.equal(progress.paused, false);
     progress.sentEntries(2, 10);
@@ -48,7 +48,7 @@ describe('raft progress of a member', () => {
     assert.deepEqual([progress.paused, progress.match, progress.next], [false, 6, 7]);
   });
 
-  it('sends ahead while it replicates, up to the window', () => {
+  it('sends without waiting for responses while it replicates, until the window is full', () => {
     const progress = progressAt(3, 4, 2);
     progress.becomeReplicate();
     progress.sentEntries(2, 10);
@@ -60,7 +60,7 @@ describe('raft progress of a member', () => {
     assert.equal(progress.paused, false);
   });
 
-  it('takes old news for what they are', () => {
+  it('ignores outdated acknowledgements and rejections', () => {
     const progress = progressAt(5, 10);
     assert.equal(progress.acknowledge(5), false);
     assert.equal(progress.acknowledge(4), false);
@@ -69,7 +69,7 @@ describe('raft progress of a member', () => {
     assert.equal(progress.backOff(5, 2), false, 'refused before it matched');
   });
 
-  it('backs off to the hint, never behind what matched', () => {
+  it('backs off to the follower’s hint, but never below the matched index', () => {
     const probing = progressAt(0, 10);
     assert.equal(probing.backOff(9, 4), true);
     assert.equal(probing.next, 5);
@@ -83,7 +83,7 @@ describe('raft progress of a member', () => {
     assert.equal(replicating.next, 6);
   });
 
-  it('goes on behind a snapshot that was sent, or where it was if that failed', () => {
+  it('resumes after the snapshot’s index when the snapshot was sent, and from the previous index when sending failed', () => {
     const sent = progressAt(1, 2);
     sent.becomeSnapshot(10);
     assert.deepEqual([sent.paused, sent.next, sent.pendingSnapshot], [true, 11, 10]);
@@ -96,7 +96,7 @@ describe('raft progress of a member', () => {
     assert.equal(failed.next, 2);
   });
 
-  it('tells a commit index again that went with what was refused', () => {
+  it('resends a commit index that was part of a rejected append', () => {
     const progress = progressAt(5, 6);
     progress.becomeReplicate();
     progress.sentEntries(5, 1);
@@ -107,7 +107,7 @@ describe('raft progress of a member', () => {
     assert.equal(progress.canBumpCommit(10), true);
   });
 
-  it('tells a commit index only where that can help', () => {
+  it('sends a commit index only when it would advance the member’s commit index', () => {
     const progress = progressAt(4, 5);
     progress.becomeReplicate();
     assert.equal(progress.canBumpCommit(3), true);

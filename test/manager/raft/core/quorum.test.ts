@@ -15,7 +15,7 @@ const votes = fc
   .array(fc.tuple(fc.integer({ min: 1, max: 9 }), fc.boolean()), { maxLength: 9 })
   .map((pairs) => new Map(pairs));
 
-/** By definition: the highest index that more than half of the voters hold. */
+/** Computes the commit index by its definition: the highest index that more than half of the voters hold. */
 function committedByCounting(voters: readonly number[], acked: ReadonlyMap<number, number>): number {
   for (let index = 20; index > 0; index--) {
     const holders = voters.filter((voter) => (acked.get(voter) ?? 0) >= index);
@@ -24,7 +24,7 @@ function committedByCounting(voters: readonly number[], acked: ReadonlyMap<numbe
   return voters.length === 0 ? Number.POSITIVE_INFINITY : 0;
 }
 
-/** By definition: decided when no way to cast the missing votes changes the outcome. */
+/** Computes the result by its definition: a vote is decided when the missing votes can't change the outcome. */
 function voteByTrying(halves: readonly (readonly number[])[], cast: ReadonlyMap<number, boolean>): string {
   const outcome = (missing: boolean): boolean =>
     halves.every((half) => {
@@ -36,7 +36,7 @@ function voteByTrying(halves: readonly (readonly number[])[], cast: ReadonlyMap<
 }
 
 describe('raft quorums', () => {
-  it('commit what a majority holds, as counted one by one', () => {
+  it('the committed index is the highest index that a majority holds, as a naive count confirms', () => {
     fc.assert(
       fc.property(members, acks, (voters, acked) => {
         const index = majorityCommitted(voters, (id) => acked.get(id));
@@ -45,7 +45,7 @@ describe('raft quorums', () => {
     );
   });
 
-  it('commit jointly what both halves hold, whichever is named first', () => {
+  it('a joint configuration commits only what a majority of both halves holds, in either order of the halves', () => {
     fc.assert(
       fc.property(members, members, acks, (first, second, acked) => {
         const index = jointCommitted(first, second, (id) => acked.get(id));
@@ -58,7 +58,7 @@ describe('raft quorums', () => {
     );
   });
 
-  it('never lower the committed index when a member acknowledges more', () => {
+  it('the committed index never falls when a member acknowledges more entries', () => {
     fc.assert(
       fc.property(members, acks, fc.integer({ min: 1, max: 9 }), (voters, acked, member) => {
         const before = majorityCommitted(voters, (id) => acked.get(id));
@@ -68,7 +68,7 @@ describe('raft quorums', () => {
     );
   });
 
-  it('decide an election exactly when missing votes no longer matter', () => {
+  it('an election is decided exactly when the missing votes can no longer change the outcome', () => {
     fc.assert(
       fc.property(members, members, votes, (first, second, cast) => {
         assert.equal(majorityVote(first, cast), voteByTrying([first], cast));
@@ -79,7 +79,7 @@ describe('raft quorums', () => {
     );
   });
 
-  it('two majorities of the same voters always share one', () => {
+  it('two majorities of the same voters always have a voter in common', () => {
     fc.assert(
       fc.property(
         fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1 }),

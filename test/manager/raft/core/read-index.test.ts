@@ -8,13 +8,13 @@ function context(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** The read points a member was given, as `index context`. */
+/** Returns the read indexes that a member received, as `index context`. */
 function reads(group: Group, id: number): string[] {
   return group.get(id).readStates.map((state) => `${state.index} ${new TextDecoder().decode(state.context)}`);
 }
 
 describe('raft reads (dissertation, 6.4)', () => {
-  it('are given the commit index as it was when they were asked, on every member', () => {
+  it('get the commit index from the time of the request, on every member', () => {
     const group = new Group(3, {}, [1, 2], [3]);
     group.elect(1);
     const expected: string[] = [];
@@ -37,7 +37,7 @@ describe('raft reads (dissertation, 6.4)', () => {
     group.isolate(1);
     group.core(1).readIndex(context('stale'));
     group.settle();
-    // Meanwhile others may elect another and write.
+    // Meanwhile the other members may elect another leader and write.
     group.core(2).forgetLeader();
     group.core(3).forgetLeader();
     group.elect(2);
@@ -52,7 +52,7 @@ describe('raft reads (dissertation, 6.4)', () => {
     assert.deepEqual(reads(group, 1), [`${group.core(2).status().commit} fresh`]);
   });
 
-  it('of a new leader wait until it has committed something itself', () => {
+  it('wait on a new leader until it has committed an entry of its own', () => {
     const group = new Group(3);
     group.elect(1);
     group.loses = ({ type }) => type === 'MsgAppResp';
@@ -69,7 +69,7 @@ describe('raft reads (dissertation, 6.4)', () => {
     assert.deepEqual(reads(group, 2), [`${group.core(2).status().commit} early`]);
   });
 
-  it('of a group of one are answered at once', () => {
+  it('are answered at once in a single-member group', () => {
     const group = new Group(1);
     group.elect(1);
     group.core(1).readIndex(context('r'));
@@ -77,7 +77,7 @@ describe('raft reads (dissertation, 6.4)', () => {
     assert.deepEqual(reads(group, 1), [`${group.core(1).status().commit} r`]);
   });
 
-  it('of a group of one wait for the first entry of its term, for before that its commit index may be behind', () => {
+  it('wait in a single-member group for the first entry of the term, because the commit index may be behind until then', () => {
     const group = new Group(1);
     group.core(1).campaign();
     for (let left = 5; left > 0 && group.core(1).status().role !== 'leader'; left--)
@@ -90,14 +90,14 @@ describe('raft reads (dissertation, 6.4)', () => {
     assert.deepEqual(reads(group, 1), [`${commit} early`]);
   });
 
-  it('without a leader are dropped', () => {
+  it('are dropped when there is no leader', () => {
     const group = new Group(3);
     group.core(1).readIndex(context('r'));
     group.settle();
     assert.deepEqual(reads(group, 1), []);
   });
 
-  it('with the same context asked twice are both answered', () => {
+  it('two reads with the same context are both answered', () => {
     const group = new Group(3);
     group.elect(1);
     group.core(1).readIndex(context('r'));
@@ -106,7 +106,7 @@ describe('raft reads (dissertation, 6.4)', () => {
     assert.equal(reads(group, 1).length, 2);
   });
 
-  it('by lease cost no round, on the leader nor on a follower', () => {
+  it('need no heartbeat round while the leader has a lease, whether they start on the leader or on a follower', () => {
     const group = new Group(3, { readOnly: 'lease-based' });
     group.elect(1);
     group.loses = ({ type }) => type.startsWith('MsgHeartbeat');
@@ -122,7 +122,7 @@ describe('raft reads (dissertation, 6.4)', () => {
     });
   });
 
-  it('are confirmed in order, each once, by any majority that answered after it was asked', () => {
+  it('are confirmed once each and in order, by any majority that responded after the request', () => {
     const configuration = confStateOf([1, 2, 3]);
     const action = fc.oneof(
       fc.constant({ kind: 'ask' as const }),

@@ -10,8 +10,8 @@ function termsOf({ storage }: Member): number[] {
 }
 
 describe('raft replication', () => {
-  describe('of what is proposed (Raft paper, 5.3)', () => {
-    it('goes to all at once, and is committed when a majority holds it', () => {
+  describe('a proposal (Raft paper, 5.3)', () => {
+    it('is sent to all members at once, and is committed when a majority holds it', () => {
       const group = new Group(5, plain);
       group.elect(1);
       group.propose(1, 'x');
@@ -41,7 +41,7 @@ describe('raft replication', () => {
       assert.deepEqual(group.texts(1), ['x']);
     });
 
-    it('counts the leader only once its own disk holds it', () => {
+    it('counts the leader towards the majority only once the entry is on the leader’s disk', () => {
       const group = new Group(3, plain);
       group.elect(1);
       group.get(3).crash();
@@ -56,7 +56,7 @@ describe('raft replication', () => {
       assert.equal(group.core(1).status().commit, 3);
     });
 
-    it('is committed at once when the one who is missing is removed', () => {
+    it('is committed at once when the member that has not responded is removed', () => {
       const group = new Group(2, plain);
       group.elect(1);
       const changes = [{ type: 'remove', member: 2 }] as const;
@@ -70,7 +70,7 @@ describe('raft replication', () => {
       assert.deepEqual(group.texts(2), []);
     });
 
-    it('reaches learners, whose answers do not count', () => {
+    it('is sent to learners, but their responses do not count towards the majority', () => {
       const group = new Group(3, plain, [1, 2], [3]);
       group.elect(1);
       group.get(2).crash();
@@ -80,7 +80,7 @@ describe('raft replication', () => {
       assert.equal(group.core(1).status().commit, 2);
     });
 
-    it('by way of a follower ends at the leader', () => {
+    it('is forwarded from a follower to the leader', () => {
       const group = new Group(3);
       group.elect(1);
       group.propose(2, 'x');
@@ -88,7 +88,7 @@ describe('raft replication', () => {
       assert.deepEqual(group.texts(3), ['x']);
     });
 
-    it('is refused without a leader, or where it must not be passed on', () => {
+    it('is refused without a leader, or when forwarding is disabled', () => {
       const group = new Group(3, { disableProposalForwarding: true });
       const reasons = (): string => {
         try {
@@ -106,7 +106,7 @@ describe('raft replication', () => {
       assert.equal(reasons(), 'no-leader', 'a candidate knows of none');
     });
 
-    it('is refused while too much waits, but for one of any size, and empty ones', () => {
+    it('is refused while too much data is uncommitted, unless the proposal is empty or the only pending proposal', () => {
       const group = new Group(3, { maxUncommittedEntriesSizeBytes: 20 });
       group.elect(1);
       group.propose(1, 'a'.repeat(50));
@@ -123,8 +123,8 @@ describe('raft replication', () => {
     });
   });
 
-  describe('of another leader’s entries', () => {
-    it('commits them only with one of its own (Raft paper, 5.4.2, figure 8)', () => {
+  describe('entries from an earlier leader', () => {
+    it('are committed only together with an entry of the current term (Raft paper, 5.4.2, figure 8)', () => {
       const group = new Group(3, plain);
       group.setLog(1, [2, 2], 2);
       group.setLog(2, [2, 2], 2);
@@ -148,7 +148,7 @@ describe('raft replication', () => {
       ['e: it has others of the same term', [2, 2, 2, 5, 5, 5, 5]],
       ['f: it has others of many terms', [2, 2, 2, 3, 3, 3, 4, 4, 4, 4, 4]],
     ] as const) {
-      it(`brings a follower's log in line (figure 7 ${name})`, () => {
+      it(`are repaired until a follower's log matches the leader's (figure 7 ${name})`, () => {
         const group = new Group(3, plain);
         const lead = [2, 2, 2, 5, 5, 6, 6, 7, 7, 7];
         group.setLog(1, lead, 9);
@@ -165,7 +165,7 @@ describe('raft replication', () => {
       });
     }
 
-    it('finds where logs part in a round per term, not per entry', () => {
+    it('the first conflicting entry is found with one round trip per term, not one per entry', () => {
       const group = new Group(3, plain);
       group.setLog(1, [...Array(50).fill(2), ...Array(50).fill(5)], 9);
       group.setLog(2, [...Array(50).fill(2), ...Array(80).fill(3)], 8);
@@ -182,14 +182,14 @@ describe('raft replication', () => {
     });
   });
 
-  it('is handed out again only after it was dealt with', () => {
+  it('refuses to return another Ready before the previous Ready was processed', () => {
     const group = new Group(1);
     group.core(1).campaign();
     group.core(1).ready();
     assert.throws(() => group.core(1).ready(), { code: 'internal' });
   });
 
-  it('takes no message that a member can only send to itself', () => {
+  it('refuses local message types that come from another member', () => {
     const group = new Group(3);
     for (const type of ['MsgHup', 'MsgBeat', 'MsgUnreachable', 'MsgSnapStatus', 'MsgCheckQuorum'] as const) {
       assert.throws(() => group.core(1).step({ type, from: 2, to: 1, term: 0 }), { reason: 'local-message' });

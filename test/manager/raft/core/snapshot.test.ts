@@ -5,7 +5,7 @@ import { confStateOf, Group, plain } from './group.ts';
 const noBytes = new Uint8Array(0);
 
 describe('raft snapshots', () => {
-  /** Member 3 missed ten entries that the leader has compacted. */
+  /** Returns a group in which member 3 missed ten entries that the leader has compacted. */
   function behind(): Group {
     const group = new Group(3, plain);
     group.elect(1);
@@ -16,7 +16,7 @@ describe('raft snapshots', () => {
     return group;
   }
 
-  it('bring a member up to date whose entries are gone, and replication goes on', () => {
+  it('bring a member up to date when its missing entries were compacted, and replication then continues', () => {
     const group = behind();
     group.get(3).restart();
     group.tick(3);
@@ -27,7 +27,7 @@ describe('raft snapshots', () => {
     assert.equal(group.core(1).status().progress.get(3)!.state, 'replicate');
   });
 
-  it('are not sent to a member that was not heard of', () => {
+  it('are not sent to a member that has not responded recently', () => {
     const group = behind();
     group.loses = ({ type }) => type === 'MsgHeartbeatResp';
     for (let i = 0; i < 10; i++) group.core(1).tick();
@@ -35,7 +35,7 @@ describe('raft snapshots', () => {
     assert.notEqual(group.core(1).status().progress.get(3)!.state, 'snapshot');
   });
 
-  it('stop everything else until they are reported on', () => {
+  it('pause replication to the member until their outcome is reported', () => {
     const group = behind();
     group.core(1).step({ type: 'MsgHeartbeatResp', from: 3, to: 1, term: 2 });
     group
@@ -56,7 +56,7 @@ describe('raft snapshots', () => {
     assert.deepEqual([status().state, status().next, status().paused], ['probe', 3, true]);
   });
 
-  it('that bring nothing new are answered and otherwise ignored', () => {
+  it('are answered but otherwise ignored when they contain nothing new', () => {
     const group = behind();
     const { core, storage } = group.get(2);
     const { metadata, data } = storage.snapshot();
@@ -69,7 +69,7 @@ describe('raft snapshots', () => {
     );
   });
 
-  it('of what is compacted already are ignored', () => {
+  it('are ignored when their index is already compacted', () => {
     const group = behind();
     group.get(2).compact(0);
     const { core, storage } = group.get(2);
@@ -82,7 +82,7 @@ describe('raft snapshots', () => {
     assert.equal(core.status().commit, commit);
   });
 
-  it('only move the commit where the log agrees with them', () => {
+  it('only advance the commit index when the log already contains their last entry', () => {
     const group = new Group(2, plain);
     group.setLog(2, [2, 2, 2], 2);
     const metadata = { index: 3, term: 2, confState: confStateOf([1, 2]) };
@@ -92,7 +92,7 @@ describe('raft snapshots', () => {
     assert.equal(group.get(2).storage.lastIndex(), 4, 'the log is kept');
   });
 
-  it('replace the membership, whatever it was, and hold elections off until they are stored', () => {
+  it('replace any previous membership, and prevent elections until they are stored', () => {
     const group = new Group(3, plain);
     const metadata = { index: 9, term: 4, confState: { ...confStateOf([1, 2]), learners: [3] } };
     group.core(3).step({ type: 'MsgSnap', from: 1, to: 3, term: 4, snapshot: { metadata, data: noBytes } });
@@ -112,7 +112,7 @@ describe('raft snapshots', () => {
     assert.equal(group.core(2).status().role, 'candidate');
   });
 
-  it('bring in a newcomer even if they are older than its admission', () => {
+  it('initialize a new member even when they were taken before the member was added', () => {
     const group = behind();
     group.add(4, confStateOf([]), plain);
     const changes = [{ type: 'add-learner', member: 4 }] as const;
@@ -123,7 +123,7 @@ describe('raft snapshots', () => {
     assert.deepEqual(group.get(4).confState.learners, [4]);
   });
 
-  it('wait while entries are applied, lest a change among them be made twice', () => {
+  it('are not installed while entries are being applied, so that no membership change is applied twice', () => {
     const group = new Group(3, plain);
     const member = group.get(3);
     const change = encodeConfChange({

@@ -14,7 +14,7 @@ function change(group: Group, leader: number, type: ConfChangeType, member: numb
 describe('raft transfer of leadership (dissertation, 3.10)', () => {
   let group: Group;
 
-  /** Member 3 hears nothing for a while, so that a transfer to it stays pending. */
+  /** Disconnects member 3 for a while, so that a leadership transfer to that member stays pending. */
   function pendingToThree(): void {
     group.isolate(3);
     group.propose(1, 'missed by 3');
@@ -32,7 +32,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
   });
 
   for (const asked of [1, 2, 3]) {
-    it(`to a member that is up to date, asked of ${asked}, takes one round and no timeout`, () => {
+    it(`to an up-to-date member takes one round trip and no timeout, when requested on ${asked}`, () => {
       group.core(asked).transferLeader(2);
       group.settle();
       assert.deepEqual(group.roles(), ['follower', 'leader', 'follower']);
@@ -40,7 +40,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     });
   }
 
-  it('works under a lease and with pre-vote: the leader itself asked for it', () => {
+  it('succeeds despite a lease and pre-vote, because the leader requested the election', () => {
     group.tick(3);
     group.core(1).transferLeader(3);
     group.settle();
@@ -72,7 +72,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     assert.equal(group.roles()[2], 'leader');
   });
 
-  it('to itself, to nobody known or to a learner is none', () => {
+  it('is ignored when the target is the leader itself, an unknown member or a learner', () => {
     for (const to of [1, 9]) {
       group.core(1).transferLeader(to);
       group.settle();
@@ -88,7 +88,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     assert.equal(group.roles()[0], 'leader');
   });
 
-  it('refuses proposals until it is done', () => {
+  it('makes the leader refuse proposals until the transfer is done', () => {
     pendingToThree();
     assert.throws(
       () => group.propose(1, 'x'),
@@ -96,7 +96,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     );
   });
 
-  it('is given up after an election time', () => {
+  it('is aborted after an election timeout', () => {
     pendingToThree();
     for (let i = 0; i < 9; i++) group.core(1).tick();
     assert.equal(group.core(1).status().leadTransferee, 3);
@@ -107,7 +107,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     assert.deepEqual(group.texts(2), ['a', 'missed by 3', 'b']);
   });
 
-  it('is over when someone else wins meanwhile', () => {
+  it('ends when another member wins an election meanwhile', () => {
     pendingToThree();
     group.core(2).forgetLeader();
     const { term } = group.core(2).status();
@@ -118,7 +118,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     assert.deepEqual([status.role, status.leadTransferee, status.term], ['follower', 0, term + 1]);
   });
 
-  it('asked for again does not last longer', () => {
+  it('is not extended by a repeated request', () => {
     pendingToThree();
     for (let i = 0; i < 5; i++) group.core(1).tick();
     group.core(1).transferLeader(3);
@@ -126,7 +126,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     assert.equal(group.core(1).status().leadTransferee, 0);
   });
 
-  it('gives way to one to another member, or back to itself', () => {
+  it('is replaced by a transfer to another member, or back to the leader', () => {
     pendingToThree();
     group.core(1).transferLeader(1);
     assert.equal(group.core(1).status().leadTransferee, 0);
@@ -137,13 +137,13 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     assert.equal(group.roles()[1], 'leader');
   });
 
-  it('ends when the member is removed or made a learner', () => {
+  it('ends when the target is removed or becomes a learner', () => {
     for (const type of ['remove', 'add-learner'] as const) {
       group = new Group(4);
       group.elect(1);
       group.isolate(3);
       change(group, 1, type, 3);
-      // Committed and applied only after the transfer began.
+      // The change is committed and applied only after the transfer has begun.
       group.process(group.get(1));
       group.core(1).transferLeader(3);
       group.settle();
@@ -151,7 +151,7 @@ describe('raft transfer of leadership (dissertation, 3.10)', () => {
     }
   });
 
-  it('means nothing to a member that was removed', () => {
+  it('does not make a removed member campaign', () => {
     change(group, 1, 'remove', 3);
     group.settle();
     assert.ok(!group.get(3).confState.voters.includes(3));

@@ -28,8 +28,8 @@ async function textOf(disk: Disk, name: string): Promise<string> {
 }
 
 for (const [name, make] of makers) {
-  describe(`${name}, as the log needs it`, () => {
-    it('appends, and lists what is there', async () => {
+  describe(`${name}: the operations that the log needs`, () => {
+    it('appends to files and lists them', async () => {
       const disk = await make();
       const file = await disk.create('b');
       await file.append(Buffer.from('one '));
@@ -40,7 +40,7 @@ for (const [name, make] of makers) {
       assert.equal(await textOf(disk, 'b'), 'one two');
     });
 
-    it('keeps appended data separate from the zeros written ahead', async () => {
+    it('keeps appended data separate from the preallocated zeros', async () => {
       const disk = await make();
       const file = await disk.create('long');
       const pieces = Array.from({ length: 60 }, (_, number) => Buffer.alloc(100_000, number + 1));
@@ -53,7 +53,7 @@ for (const [name, make] of makers) {
       assert.ok(whole.equals(Buffer.from(await disk.read('long'))), 'cut to what was appended');
     });
 
-    it('reopens a file after the part that is kept', async () => {
+    it('reopens a file, truncates it to the given length, and appends from there', async () => {
       const disk = await make();
       const file = await disk.create('log');
       await file.append(Buffer.from('kept and cut'));
@@ -64,7 +64,7 @@ for (const [name, make] of makers) {
       assert.equal(await textOf(disk, 'log'), 'kept!');
     });
 
-    it('truncates on create, replaces and removes', async () => {
+    it('truncates a file on create, and replaces and removes files', async () => {
       const disk = await make();
       await disk.replace('file', Buffer.from('old'));
       await disk.replace('file', Buffer.from('new'));
@@ -83,7 +83,7 @@ describe('the real disk', () => {
     for (const folder of folders) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('makes files readable for their owner only, and removes incomplete ones', async () => {
+  it('makes files readable only by their owner, and removes incomplete files', async () => {
     const folder = newFolder();
     writeFileSync(join(folder, 'file.tmp'), 'half');
     const disk = await openDisk(folder, realClock);
@@ -93,7 +93,7 @@ describe('the real disk', () => {
     for (const name of ['data-keys', 'log']) assert.equal(statSync(join(folder, name)).mode & 0o777, 0o600);
   });
 
-  it('names the full path and what to do', async () => {
+  it('includes the full path and a remedy in its errors', async () => {
     const folder = newFolder();
     // /dev/full answers every write with ENOSPC, as a full disk does.
     symlinkSync('/dev/full', join(folder, 'log'));
@@ -105,7 +105,7 @@ describe('the real disk', () => {
     await file.close();
   });
 
-  it('has all data appended inline and through the pool, in pieces of any size', async () => {
+  it('stores all data that is appended inline or through the thread pool, in pieces of any size', async () => {
     const sizes = fc.array(
       fc.oneof(fc.integer({ min: 1, max: 300 }), fc.integer({ min: 3_000, max: 9_000 })),
       {
@@ -117,7 +117,7 @@ describe('the real disk', () => {
       fc.asyncProperty(sizes, fc.integer({ min: 0, max: 40 }), async (pieces, reopenedAt) => {
         const disk = await openDisk(newFolder(), realClock);
         let file = await disk.create('log');
-        // The first ones are left to the pool.
+        // The first appends go through the thread pool.
         let whole = Buffer.alloc(0);
         for (const [number, size] of [...Array(20).fill(1), ...pieces].entries()) {
           if (number === reopenedAt) {
@@ -129,7 +129,7 @@ describe('the real disk', () => {
           await file.append(piece);
           whole = Buffer.concat([whole, piece]);
         }
-        // What stands behind it is written ahead.
+        // The bytes after the data are preallocated zeros.
         const found = Buffer.from(await disk.read('log'));
         assert.ok(found.subarray(0, whole.length).equals(whole));
         assert.equal(
@@ -143,7 +143,7 @@ describe('the real disk', () => {
     );
   });
 
-  it('is flushed inline while it is quick, and in the thread pool when it is not', async () => {
+  it('is flushed inline while flushes are fast, and in the thread pool when they are slow', async () => {
     let flushMs = 0;
     let nowMs = 0;
     const clock: Clock = {
@@ -159,7 +159,7 @@ describe('the real disk', () => {
     const append = async (text: string): Promise<void> => {
       const flush = file.append(Buffer.from(text));
       ways.push(flush === undefined ? 'here' : 'pool');
-      // Whichever way it went, it is durable from here on.
+      // After this wait the data is durable, whether it was flushed inline or in the thread pool.
       await flush;
       assert.ok((await textOf(disk, 'log')).startsWith(expected + text));
       expected += text;

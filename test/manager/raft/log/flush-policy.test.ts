@@ -1,11 +1,11 @@
-/** When flushes are inline: on quick disks, and only briefly on others. */
+/** Tests that flushes run inline on quick disks, and only briefly on slow disks. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { FlushPolicy } from '../../../../manager/raft/log/flush-policy.ts';
 
 /**
- * Flushes `count` times; an inline flush takes `hereMs`, one in the pool a millisecond. Returns the number of
- * inline flushes.
+ * Flushes `count` times and returns the number of inline flushes. An inline flush takes `hereMs`, and a flush in the thread pool
+ * takes a millisecond.
  */
 function flush(pace: FlushPolicy, count: number, hereMs: number | (() => number)): number {
   let here = 0;
@@ -19,13 +19,13 @@ function flush(pace: FlushPolicy, count: number, hereMs: number | (() => number)
 }
 
 describe('raft: the flush policy', () => {
-  it('flushes inline on a quick disk, after some flushes in the pool', () => {
+  it('flushes inline on a fast disk, after measuring some flushes in the thread pool', () => {
     const pace = new FlushPolicy();
     assert.equal(flush(pace, 16, 0.2), 0);
     assert.equal(flush(pace, 1_000, 0.2), 1_000);
   });
 
-  it('ignores single flushes that are slow because of a busy processor', () => {
+  it('ignores an occasional flush that is slow because the processor is busy', () => {
     const pace = new FlushPolicy();
     flush(pace, 16, 0.2);
     let number = 0;
@@ -36,7 +36,7 @@ describe('raft: the flush policy', () => {
     assert.equal(flush(pace, 1_000, mixed), 1_000);
   });
 
-  it('uses the pool for a slow disk, and tries inline flushes less and less often', () => {
+  it('uses the thread pool for a slow disk, and tries inline flushes less and less often', () => {
     const pace = new FlushPolicy();
     const shares = [1_000, 10_000, 100_000].map((count) => flush(pace, count, 8) / count);
     assert.ok(shares[0]! < 0.25, `${shares[0]}`);
@@ -44,7 +44,7 @@ describe('raft: the flush policy', () => {
     assert.ok(shares[2]! < 0.01, `${shares}`);
   });
 
-  it('blocks once on a hanging disk, and uses the pool while it hangs', () => {
+  it('blocks only once on a hanging disk, and then uses the thread pool while the disk hangs', () => {
     const pace = new FlushPolicy();
     flush(pace, 16, 0.2);
     assert.equal(flush(pace, 17, 3_000), 1);
@@ -53,7 +53,7 @@ describe('raft: the flush policy', () => {
     assert.equal(flush(pace, 100, 0.2) > 0, true, 'it comes back when the disk does');
   });
 
-  it('never does more than 32 slow flushes in a row inline (property)', () => {
+  it('never does more than 32 slow inline flushes in a row (property)', () => {
     const step = fc.double({ min: 0, max: 500, noNaN: true });
     fc.assert(
       fc.property(fc.array(step, { maxLength: 400 }), (durations) => {

@@ -1,4 +1,4 @@
-/** Large snapshots written by a worker thread to a real disk, and what remains after a failure. */
+/** Tests large snapshots that a worker thread writes to a real disk, and what remains after a failure. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -34,7 +34,7 @@ function largeSnapshot(index: number): Snapshot {
   };
 }
 
-/** Counts files that are sealed in a worker thread. */
+/** Wraps `disk` so that it records the files that a worker thread encrypts. */
 function watched(disk: Disk, sealedBeside: string[]): Disk {
   return {
     ...disk,
@@ -58,7 +58,7 @@ describe('large snapshots in a worker thread', () => {
 
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  it('are sealed on the disk, and read back unchanged', async () => {
+  it('are encrypted on the disk, and read back unchanged', async () => {
     const snapshot = largeSnapshot(10);
     const name = snapshotName(snapshot.metadata);
     let turns = 0;
@@ -89,7 +89,7 @@ describe('large snapshots in a worker thread', () => {
     assert.ok(beside.equals(await disk.read(name)));
   });
 
-  it('are opened in a worker thread while they are restored, and a damaged one is never read completely', async () => {
+  it('are decrypted in a worker thread during a restore, and a damaged snapshot is never read completely', async () => {
     const snapshots = [10, 20].map(largeSnapshot);
     for (const snapshot of snapshots) await saveSnapshot(disk, testSealer(), snapshot, realClock);
     const marks = snapshots.map(({ metadata }) => metadata);
@@ -116,7 +116,7 @@ describe('large snapshots in a worker thread', () => {
       return { seen, loaded };
     };
     assert.deepEqual((await load()).seen, [[20, true]]);
-    // In the checksum, the nonce, the text and the tag; and the end is missing.
+    // Damages the checksum, the nonce, the ciphertext and the tag in turn, and also truncates the file.
     const flipped = [9, 15, 2 ** 22, intact.length - 1].map((at) => {
       const bytes = Buffer.from(intact);
       bytes[at]! ^= 1;
@@ -130,7 +130,7 @@ describe('large snapshots in a worker thread', () => {
     }
   });
 
-  it('use no nonce twice, and the present data key', async () => {
+  it('use the current data key, and never reuse a nonce', async () => {
     const keys = { ...testKeys, keys: new Map(testKeys.keys) };
     const sealer = createSealer(keys, realRandom);
     const nonces = new Set<string>();
@@ -147,7 +147,7 @@ describe('large snapshots in a worker thread', () => {
     assert.deepEqual([nonces.size, numbers], [6, [0, 0, 1]]);
   });
 
-  it('leave only the previous one when the disk is full', async function () {
+  it('leave only the previous snapshot when the disk is full', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const before = largeSnapshot(10);
     const name = snapshotName(before.metadata);
@@ -175,7 +175,7 @@ describe('large snapshots in a worker thread', () => {
     });
   });
 
-  it('are created by a member while it runs, and it restarts from them', async () => {
+  it('are created by a running member, and the member can restart from them', async () => {
     const options = {
       disk,
       dataKeys: testKeys,
@@ -219,14 +219,14 @@ describe('shared memory for snapshots', () => {
     assert.equal(isShared(await new BufferAssembler(realClock, pieces.slice(0, 2)).whole()), false);
   });
 
-  it('is freed, even if nothing else triggers a collection', async () => {
+  it('is freed even when nothing else triggers a garbage collection', async () => {
     const roomBytes = 2 ** 28;
     const before = process.memoryUsage().arrayBuffers;
     const kept = [1, 2, 3].map(() => allocateShared(roomBytes));
-    // What is young is collected by itself; snapshots grow old.
+    // Young objects are collected anyway, so these buffers must reach the old generation, as snapshots do.
     for (let count = 0; count < 100; count += 1) await othersWork();
     kept.length = 0;
-    // The collector hears of this one: it works beside the loop, and ends when it ends.
+    // This allocation triggers the garbage collector, which runs concurrently and takes an unknown time.
     allocateShared(2 ** 22);
     await waitFor('the others to be given back', 60_000, async () => {
       await othersWork();
@@ -235,7 +235,7 @@ describe('shared memory for snapshots', () => {
   });
 });
 
-/** A turn in which memory is taken. */
+/** Allocates memory for one turn of the event loop. */
 async function othersWork(): Promise<void> {
   Array.from({ length: 50_000 }, String);
   await new Promise((resolve) => setImmediate(resolve));
@@ -252,7 +252,7 @@ async function leads(node: RaftNode): Promise<void> {
   await waitFor('the member to lead', 60_000, () => node.status().role === 'leader');
 }
 
-/** A state of some words, and much air. */
+/** A state machine with a short text, whose snapshots are padded to be large. */
 class Words implements StateMachine {
   words = '';
   restored = 0;

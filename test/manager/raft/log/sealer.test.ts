@@ -16,15 +16,15 @@ import { testKeys, testSealer } from '../log-fixture.ts';
 const random = seededRandom(5);
 const text = Buffer.from('a secret of the cluster');
 
-describe('sealing', () => {
-  it('opens sealed text only at the place it was sealed for', () => {
+describe('log encryption', () => {
+  it('decrypts a record only at the log position for which it was encrypted', () => {
     const sealed = testSealer().seal(text, 'log@12');
     assert.ok(!Buffer.from(sealed).includes('secret'));
     assert.deepEqual(Buffer.from(testSealer(3).open(sealed, 'log@12')), text);
     assert.throws(() => testSealer().open(sealed, 'log@13'));
   });
 
-  it('refuses every flipped bit', () => {
+  it('refuses a record with any flipped bit', () => {
     const sealed = testSealer().seal(text, 'here');
     for (let bit = 0; bit < sealed.length * 8; bit += 1) {
       const flipped = Uint8Array.from(sealed);
@@ -42,7 +42,7 @@ describe('sealing', () => {
     assert.equal(nonces.size, 1000);
   });
 
-  it('opens records of an older data key after a new one was made', () => {
+  it('still decrypts records of an older data key after a new key is created', () => {
     const sealed = createSealer(testKeys, random).seal(text, 'here');
     const newer = withNewDataKey(testKeys, random);
     assert.deepEqual(Buffer.from(createSealer(newer, random).open(sealed, 'here')), text);
@@ -52,7 +52,7 @@ describe('sealing', () => {
 });
 
 describe('data keys on disk', () => {
-  it('open without a key as long as autolock is off', async () => {
+  it('can be read without an unlock key while autolock is off', async () => {
     const disk = new SimulatedDisk();
     assert.equal(await keyFileState(disk), 'absent');
     const dataKeys = await createKeyFile(disk, random);
@@ -61,7 +61,7 @@ describe('data keys on disk', () => {
     assert.deepEqual(Buffer.from(opened.keys.get(0)!), Buffer.from(dataKeys.keys.get(0)!));
   });
 
-  it('are locked by autolock, in Docker words, until the right key comes', async () => {
+  it('with autolock, are refused with Docker’s message until the right unlock key is given', async () => {
     const disk = new SimulatedDisk();
     const unlockKey = newUnlockKey(random);
     assert.match(unlockKey, /^SWMKEY-1-[A-Za-z0-9+/]{43}$/);
@@ -81,7 +81,7 @@ describe('data keys on disk', () => {
     );
   });
 
-  it('change to another unlock key, and back to none, without a change of the log', async () => {
+  it('can be switched to another unlock key, and back to no key, without changing the log', async () => {
     const disk = new SimulatedDisk();
     const dataKeys = await createKeyFile(disk, random);
     const sealed = createSealer(dataKeys, random).seal(text, 'here');

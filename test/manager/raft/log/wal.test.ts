@@ -39,7 +39,7 @@ describe('log on disk', () => {
     );
   });
 
-  it('is absent where nothing was written', async () => {
+  it('is reported as absent on an empty disk', async () => {
     assert.equal(await openWal({ disk: new SimulatedDisk(), sealer: testSealer() }), undefined);
   });
 
@@ -58,10 +58,10 @@ describe('log on disk', () => {
     }
   });
 
-  it('removes an incomplete last record, wherever it ends, and continues', async () => {
+  it('removes an incomplete last record, wherever it was cut off, and continues', async () => {
     const before = (await diskWith(2)).contents('log-0000000001').length;
     const whole = (await diskWith(3)).contents('log-0000000001');
-    // The real disk keeps zeros ahead of the end.
+    // The real disk preallocates zeros after the end of the data.
     const padded = [0, 5_000].flatMap((zeros) =>
       Array.from({ length: whole.length - before }, (_, torn) => ({ length: before + torn, zeros })),
     );
@@ -78,7 +78,7 @@ describe('log on disk', () => {
     }
   });
 
-  it('refuses a bit flipped anywhere before the last record, naming file and byte', async () => {
+  it('refuses to open when a bit is flipped anywhere before the last record, and names the file and the byte', async () => {
     const before = (await diskWith(3)).contents('log-0000000001').length;
     const whole = (await diskWith(4)).contents('log-0000000001');
     for (let bit = 0; bit < before * 8; bit += 1) {
@@ -86,7 +86,7 @@ describe('log on disk', () => {
       disk.place('log-0000000001', whole);
       disk.flipBit('log-0000000001', bit >> 3, bit & 7);
       await assert.rejects(openWal({ disk, sealer: testSealer(2) }), (error) => {
-        // The digit of the format may become that of a newer one.
+        // A flipped bit may change the format number to the number of a newer format.
         if (bit >> 3 === 7 && isShoalError(error, 'not-supported')) return true;
         assert.ok(error instanceof ShoalError && error.code === 'corrupted', `bit ${bit}`);
         assert.match(error.message, /log-0000000001, byte \d+: .*backup.*join.*--force-new-cluster/s);
@@ -96,11 +96,11 @@ describe('log on disk', () => {
     }
   });
 
-  it('refuses a segment of a newer format with both numbers, and leaves it as it is', async () => {
+  it('refuses a segment of a newer format, names both format numbers, and leaves the file unchanged', async () => {
     const disk = await diskWith(3);
     const newer = Buffer.from(disk.contents('log-0000000001'));
     newer[7] = '2'.charCodeAt(0);
-    // Also where nothing of it is to be read as a record.
+    // The segment is refused even when it contains no readable record.
     for (const bytes of [
       newer,
       newer.subarray(0, 8),
@@ -117,7 +117,7 @@ describe('log on disk', () => {
     }
   });
 
-  it('refuses damage, loss and truncation of a segment that is not the last', async () => {
+  it('refuses to open when a segment other than the last is damaged, missing or truncated', async () => {
     const flipped = await diskWith(20, 500);
     const names = await flipped.list();
     assert.ok(names.length >= 3, 'several segments');
@@ -156,7 +156,7 @@ describe('log on disk', () => {
     assert.equal(contents.hardState.commit, 99);
   });
 
-  it('removes segments before a snapshot and keeps hard state and marks', async () => {
+  it('removes the segments before a snapshot, and keeps the hard state and the snapshot marks', async () => {
     const disk = new SimulatedDisk();
     const wal = await createWal({ disk, sealer: testSealer(), segmentBytes: 500 }, self, batchOf(entry(1)));
     for (let index = 2; index <= 30; index += 1) await wal.append(batchOf(entry(index)));
@@ -173,7 +173,7 @@ describe('log on disk', () => {
     assert.deepEqual(contents.hardState, { term: 1, vote: 7, commit: 59 });
   });
 
-  it('carries hard state, marks and self over into new segments', async () => {
+  it('copies the hard state, snapshot marks and its own member record into new segments', async () => {
     const disk = new SimulatedDisk();
     const first = { ...batchOf(entry(1)), mark: { index: 1, term: 1 } };
     const wal = await createWal({ disk, sealer: testSealer(), segmentBytes: 300 }, self, first);
@@ -224,7 +224,7 @@ describe('log on disk', () => {
     assert.equal((await contentsOf(disk)).entries.length, 8);
   });
 
-  it('never loses a flushed batch, whatever a crash tears (property)', async () => {
+  it('never loses a flushed batch, however a crash tears a write (property)', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(fc.nat(300), { minLength: 1, maxLength: 20 }),

@@ -1,4 +1,4 @@
-/** A leader at rest sends fewer heartbeats, and failures are noticed as soon as otherwise. */
+/** Tests that an idle leader sends fewer heartbeats, and that failures are still detected just as quickly. */
 import assert from 'node:assert/strict';
 import { defaults } from '../../../../manager/raft/settings.ts';
 import { startTicker } from '../../../../manager/raft/ticker.ts';
@@ -6,7 +6,7 @@ import type { Clock } from '../../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
 import { RaftCluster } from '../raft-cluster.ts';
 
-describe('raft: a leader at rest', () => {
+describe('raft: an idle leader', () => {
   let cluster: RaftCluster;
 
   beforeEach(async () => {
@@ -26,14 +26,14 @@ describe('raft: a leader at rest', () => {
     return count;
   }
 
-  it('sends five heartbeats a second, and ten after a write', async () => {
+  it('sends five heartbeats a second, and ten a second after a write', async () => {
     assert.equal(await heartbeatsIn(10_000), 50);
     await cluster.wait(cluster.propose(1, 'at once'), 10);
     await cluster.clock.run(200);
     assert.equal(await heartbeatsIn(500), 5);
   });
 
-  it('sends ten while a member is silent', async () => {
+  it('sends ten heartbeats a second while a member does not respond', async () => {
     cluster.hung.add(3);
     await cluster.clock.run(400);
     assert.equal(await heartbeatsIn(3_000), 30);
@@ -68,11 +68,11 @@ describe('raft: the ticker', () => {
     return counts;
   }
 
-  it('counts the ticks that it slept through', async () => {
+  it('counts two ticks per wake-up once it is idle', async () => {
     assert.deepEqual(await countsWith(0), [...Array(10).fill(1), ...Array(20).fill(2)]);
   });
 
-  it('does not rest while its timers are late', async () => {
+  it('does not go idle while its timers are late', async () => {
     assert.deepEqual(await countsWith(150), Array(20).fill(1));
   });
 });

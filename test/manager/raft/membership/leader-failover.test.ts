@@ -1,4 +1,4 @@
-/** Leadership transfers, and elections without the election timeout. */
+/** Tests leadership transfers, and elections that don't wait for the election timeout. */
 import assert from 'node:assert/strict';
 import { RaftCluster } from '../raft-cluster.ts';
 
@@ -18,7 +18,7 @@ describe('three managers whose leader stops', () => {
     }
   }
 
-  it('transfer leadership when asked', async () => {
+  it('leadership is transferred on request', async () => {
     await cluster.wait(cluster.node(1).transferLeadership());
     assert.notEqual(cluster.node(1).status().role, 'leader');
     const leader = await cluster.newLeader(1);
@@ -30,7 +30,7 @@ describe('three managers whose leader stops', () => {
   it('elect another leader at once when the leader’s port is closed', async () => {
     const { term } = cluster.node(1).status();
     cluster.kill(1);
-    // Messages that it sent still arrive.
+    // Messages that the stopped leader sent still arrive.
     await cluster.clock.run(20);
     for (const raftId of [2, 3]) cluster.node(raftId).reportGone(1);
     const startMs = cluster.clock.monotonicMs();
@@ -45,8 +45,8 @@ describe('three managers whose leader stops', () => {
     await ledByFirst();
   });
 
-  it('campaign again when the others had not noticed yet, or have less of the log', async () => {
-    // Only the second has what the leader had written last.
+  it('a candidate campaigns again when the other managers have not noticed the failure yet, or have a shorter log', async () => {
+    // Only member 2 has the leader's last entry.
     cluster.loses = ({ type, to }) => type === 'MsgApp' && to === 3;
     await cluster.wait(cluster.propose(1, 'not on the third'));
     cluster.kill(1);
@@ -55,7 +55,7 @@ describe('three managers whose leader stops', () => {
     const startMs = cluster.clock.monotonicMs();
     cluster.node(2).reportGone(1);
     await cluster.clock.run(50);
-    // Reports come with each attempt to connect.
+    // Each connection attempt reports the closed port again.
     for (const pauseMs of [100, 200]) {
       for (const raftId of [2, 3]) cluster.node(raftId).reportGone(1);
       await cluster.clock.run(pauseMs);
@@ -68,7 +68,7 @@ describe('three managers whose leader stops', () => {
     await ledByFirst();
   });
 
-  it('keep an active leader, whatever one of them reports about its address', async () => {
+  it('an active leader stays the leader, even when a follower reports the leader’s address as unreachable', async () => {
     const { term } = cluster.node(1).status();
     for (let round = 0; round < 5; round += 1) {
       cluster.node(2).reportGone(1);

@@ -1,4 +1,4 @@
-/** A promoted member that restarts must still be a voter. */
+/** Tests that a promoted member is still a voter after a restart. */
 import assert from 'node:assert/strict';
 import { RaftCluster } from '../raft-cluster.ts';
 
@@ -15,7 +15,7 @@ describe('a promoted member', () => {
     await cluster.stop();
   });
 
-  it('leads with the only other survivor when that one lacks its last entry', async () => {
+  it('becomes the leader when the only other surviving member lacks the last log entry', async () => {
     const cluster = new RaftCluster();
     await cluster.form(3);
     await cluster.clock.run(5);

@@ -1,4 +1,4 @@
-/** The error of a group without a leader: the missing managers by hostname, and what to do. */
+/** Tests that the error for a group without a leader names the missing managers by hostname and says what to do. */
 import assert from 'node:assert/strict';
 import { overdueError, type QuorumView } from '../../../../manager/raft/membership/quorum-health.ts';
 

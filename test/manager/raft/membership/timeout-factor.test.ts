@@ -17,7 +17,7 @@ describe('raft in a large cluster', () => {
   });
   afterEach(() => cluster.stop());
 
-  it('waits longer from 2,000 nodes on', () => {
+  it('uses longer timeouts with 2,000 nodes or more', () => {
     assert.deepEqual([0, 1_999, 2_000, 3_003, 10_000].map(factorFor), [1, 1, 2, 3, 5]);
   });
 
@@ -36,14 +36,14 @@ describe('raft in a large cluster', () => {
     assert.deepEqual([cluster.node(1).status().role, cluster.node(2).status().term], ['leader', term]);
   });
 
-  it('replaces one whose process has ended at once, by the successor that it named', async () => {
+  it('when the leader’s process exits, immediately elects the successor that the leader had named', async () => {
     const { raftId } = likelySuccessor(cluster.node(1).status())!;
     cluster.hung.add(1);
     for (const other of [3, 2]) cluster.node(other).reportGone(1);
     await cluster.until(() => cluster.node(raftId).status().role === 'leader', 'the successor leads', 100);
   });
 
-  it('replaces one that stays silent within ten seconds', async () => {
+  it('replaces a silent leader within ten seconds', async () => {
     cluster.hung.add(1);
     const isReplaced = () => [2, 3].some((raftId) => cluster.node(raftId).status().role === 'leader');
     await cluster.until(isReplaced, 'another member leads', 10_000);

@@ -1,4 +1,4 @@
-/** How often snapshots are made and how many are kept. */
+/** Tests how often snapshots are created and how many are kept. */
 import assert from 'node:assert/strict';
 import { RaftCluster } from '../raft-cluster.ts';
 
@@ -7,7 +7,7 @@ describe('raft: compaction', () => {
 
   afterEach(() => cluster.stop());
 
-  it('follows the present settings for the interval and number of snapshots', async () => {
+  it('uses the current settings for the snapshot interval and the number of snapshots to keep', async () => {
     let policy = { snapshotEntries: 1_000, keepEntries: 2, keepSnapshots: 0 };
     cluster = new RaftCluster({ compactionPolicy: () => policy, segmentBytes: 2_000 });
     await cluster.form(1);
@@ -27,7 +27,7 @@ describe('raft: compaction', () => {
     assert.equal(await snapshots(), 2);
   });
 
-  it('creates a snapshot after fewer entries when they are large', async () => {
+  it('creates a snapshot after fewer entries when the entries are large', async () => {
     cluster = new RaftCluster({ compactionPolicy: () => ({ snapshotEntries: 1_000, keepEntries: 2 }) });
     await cluster.form(1);
     const { disk } = cluster.seat(1);

@@ -3,11 +3,11 @@ import { realClock } from '../../../../cli/runtime.ts';
 import type { Snapshot } from '../../../../manager/raft/core/types.ts';
 import {
   ChunkAssembly,
-  chunksOf,
   loadSnapshot,
   removeOlderSnapshots,
   saveSnapshot,
   snapshotName,
+  splitIntoChunks,
 } from '../../../../manager/raft/snapshot/snapshot.ts';
 import { isShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
@@ -23,7 +23,7 @@ function snapshotAt(index: number): Snapshot {
 const marks = [10, 20].map((index) => ({ index, term: 2 }));
 
 describe('snapshot files', () => {
-  it('are read back sealed and complete, the newest first', async () => {
+  it('are stored encrypted and read back completely, the newest first', async () => {
     const disk = new SimulatedDisk();
     for (const index of [10, 20]) await saveSnapshot(disk, testSealer(), snapshotAt(index), realClock);
     const loaded = await loadSnapshot(disk, testSealer(2), marks, silentLog, realClock);
@@ -32,7 +32,7 @@ describe('snapshot files', () => {
     assert.ok(!Buffer.from(disk.contents(snapshotName(marks[0]!))).includes('state'));
   });
 
-  it('are skipped for the previous one at any flipped bit, and refused when none is intact', async () => {
+  it('the previous snapshot is used when any bit of the newest is flipped, and loading fails when no snapshot is intact', async () => {
     const disk = new SimulatedDisk();
     for (const index of [10, 20]) await saveSnapshot(disk, testSealer(), snapshotAt(index), realClock);
     const newest = snapshotName(marks[1]!);
@@ -51,13 +51,13 @@ describe('snapshot files', () => {
     });
   });
 
-  it('do not count without a mark in the log', async () => {
+  it('are ignored unless the log has a snapshot mark for them', async () => {
     const disk = new SimulatedDisk();
     await saveSnapshot(disk, testSealer(), snapshotAt(10), realClock);
     assert.equal(await loadSnapshot(disk, testSealer(), [], silentLog, realClock), undefined);
   });
 
-  it('are removed when they are older than those to keep', async () => {
+  it('are removed when they exceed the number to keep, oldest first', async () => {
     const disk = new SimulatedDisk();
     for (const index of [5, 10, 20]) await saveSnapshot(disk, testSealer(), snapshotAt(index), realClock);
     disk.place('log-0000000001', Buffer.from('stays'));
@@ -67,16 +67,16 @@ describe('snapshot files', () => {
 });
 
 describe('snapshots in chunks', () => {
-  it('are joined again, whatever their length', () => {
+  it('are reassembled, whatever their length', () => {
     for (const length of [0, 1, 9, 10, 11, 100]) {
       const data = Buffer.alloc(length, 'abc');
       const assembly = new ChunkAssembly(length);
-      for (const chunk of chunksOf(data, 10)) assembly.add(chunk.offset, chunk.data);
+      for (const chunk of splitIntoChunks(data, 10)) assembly.add(chunk.offset, chunk.data);
       assert.deepEqual(assembly.whole(), data);
     }
   });
 
-  it('are refused with a gap, a repetition or an excess', () => {
+  it('are refused when a chunk is missing, repeated or surplus', () => {
     const assembly = new ChunkAssembly(20);
     assembly.add(0, Buffer.alloc(10));
     assert.equal(assembly.whole(), undefined);

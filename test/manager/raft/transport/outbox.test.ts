@@ -1,4 +1,4 @@
-/** Which messages are sent at once, and which appends are delayed. */
+/** Tests which messages are sent at once, and which appends are delayed. */
 import assert from 'node:assert/strict';
 import type { CoreStatus, MemberId, Message, ProgressStatus } from '../../../../manager/raft/core/types.ts';
 import { Outbox } from '../../../../manager/raft/transport/outbox.ts';
@@ -22,7 +22,7 @@ const append = (to: number, commit: number, index = 6): Message => ({
 });
 const beat = (to: number): Message => ({ ...head, type: 'MsgHeartbeat', to, commit: 3 });
 
-/** Member 1 is the leader; the others have the log up to `matches`. */
+/** Returns the status of a group that member 1 leads. `matches` has the last matching log index of each other member. */
 function groupOf(matches: Readonly<Record<MemberId, number>>, changes: Partial<CoreStatus> = {}): CoreStatus {
   const known = {
     next: 0,
@@ -74,7 +74,7 @@ describe('raft: the outbox', () => {
     });
   });
 
-  it('sends the last of several heartbeats, and all that confirm reads', () => {
+  it('sends only the last of several heartbeats, and every heartbeat that confirms a read', () => {
     const delivered: Message[] = [];
     const send = (_to: MemberId, messages: readonly Message[]) => delivered.push(...messages);
     const needed = [{ ...beat(2), commit: 4 }, { ...beat(2), context: Buffer.from('read') }, beat(2)];
@@ -82,7 +82,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(delivered, needed);
   });
 
-  it('sends messages for one member together, in order, at once', () => {
+  it('sends all messages for one member immediately, together and in order', () => {
     outbox.send([append(2, 4), append(3, 4), beat(2)]);
     assert.deepEqual(sent, ['0: 2: MsgApp 1/4, MsgHeartbeat 0/3', '0: 3: MsgApp 1/4']);
   });
@@ -104,7 +104,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(sent, ['1: 2: MsgApp 1/5', '3: 3: MsgApp 0/6']);
   });
 
-  it('delays each append without entries for its whole time, whatever was sent before', async () => {
+  it('delays each append without entries by the full delay, whatever was sent before', async () => {
     outbox.send([notice(2, 5)]);
     await clock.run(2);
     outbox.send([append(2, 5)]);
@@ -113,7 +113,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(sent, ['2: 2: MsgApp 1/5', '5: 2: MsgApp 0/6']);
   });
 
-  it('delays nothing that another member waits for', () => {
+  it('never delays a message that another member is waiting for', () => {
     outbox.send([notice(2, 5)]);
     isAwaited = true;
     outbox.send([notice(2, 6), notice(3, 6)]);
@@ -128,7 +128,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(sent, ['0: 2: MsgApp 0/5']);
   });
 
-  it('sends new entries to a majority at once, and to the others in groups', async () => {
+  it('sends new entries to a majority at once, and to the other members in batches', async () => {
     for (let index = 6; index < 30; index += 1) {
       outbox.send([append(2, index - 1, index), append(3, index - 1, index)], index);
       await clock.run(1);
@@ -141,7 +141,7 @@ describe('raft: the outbox', () => {
     assert.equal(late[0]!.split(',').length, 21);
   });
 
-  it('sends to everyone when the majority does not respond, and prefers other voters from then on', async () => {
+  it('sends to all members when the preferred majority does not respond, and prefers other voters from then on', async () => {
     outbox.send([append(2, 5), append(3, 5)], 6);
     await clock.run(10);
     assert.deepEqual(sent, ['0: 2: MsgApp 1/5', '6: 3: MsgApp 1/5']);
@@ -150,7 +150,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(sent.slice(2), ['10: 3: MsgApp 1/6']);
   });
 
-  it('prefers quicker voters, if the difference is large enough', async () => {
+  it('prefers voters that respond faster, if the difference is large enough', async () => {
     const answerMs: Record<MemberId, number> = { 2: 2, 3: 1.6 };
     let asked: MemberId[] = [];
     outbox = new Outbox({
@@ -187,19 +187,19 @@ describe('raft: the outbox', () => {
     assert.deepEqual(await firstAfter(200), [3]);
   });
 
-  it('delays nothing to members that lack more than the newest entries', () => {
+  it('never delays messages to a member that lacks more than the newest entries', () => {
     outbox.send([append(2, 5, 6), append(3, 5, 4)], 6);
     assert.deepEqual(sent, ['0: 2: MsgApp 1/5', '0: 3: MsgApp 1/5']);
   });
 
-  it('sends delayed messages before any other to the same member', () => {
+  it('sends delayed messages before any later message to the same member', () => {
     outbox.send([append(2, 5), append(3, 5)], 6);
     outbox.send([notice(3, 6)]);
     outbox.send([beat(3)]);
     assert.deepEqual(sent, ['0: 2: MsgApp 1/5', '0: 3: MsgApp 1/5, MsgApp 0/6, MsgHeartbeat 0/3']);
   });
 
-  it('holds no more than 64 kB', () => {
+  it('delays no more than 64 kB of messages', () => {
     const large = { ...append(3, 5), entries: [{ ...entry(6), data: Buffer.alloc(2 ** 16) }] };
     outbox.send([append(2, 5), large], 6);
     assert.deepEqual(sent, ['0: 3: MsgApp 1/5', '0: 2: MsgApp 1/5']);
@@ -211,14 +211,14 @@ describe('raft: voters whose appends may be delayed', () => {
   const three = { 2: 5, 3: 5 };
   const probing = groupOf(three).progress;
 
-  it('are those that are not needed for a majority', () => {
+  it('are the voters that a majority does not need', () => {
     assert.deepEqual(waiting(groupOf({ 2: 5 })), []);
     assert.deepEqual(waiting(groupOf(three)), [3]);
     assert.deepEqual(waiting(groupOf({ 2: 5, 3: 5, 4: 5 })), [4]);
     assert.deepEqual(waiting(groupOf({ 2: 5, 3: 5, 4: 5, 5: 5 })), [4, 5]);
   });
 
-  it('are none while members or leader change, or one of them lags behind', () => {
+  it('no voter’s appends are delayed while the membership or the leader changes, or while a voter lags behind', () => {
     const { configuration } = groupOf(three);
     assert.deepEqual(waiting(groupOf(three, { leadTransferee: 3 })), []);
     const joint = { ...configuration, votersOutgoing: [1, 2] };
@@ -229,7 +229,7 @@ describe('raft: voters whose appends may be delayed', () => {
     assert.deepEqual(waiting(groupOf(three, { progress })), []);
   });
 
-  it('change back after a voter that did not respond in time', () => {
+  it('the set changes when a voter does not respond in time, and changes back when that voter is fast again', () => {
     const asked = new PreferredQuorum();
     for (const member of [2, 3]) asked.responded(member, member);
     asked.overdue(groupOf(three), 6);
@@ -238,20 +238,20 @@ describe('raft: voters whose appends may be delayed', () => {
     assert.deepEqual(waiting(groupOf(three), asked), [3]);
   });
 
-  it('are those that respond more slowly', () => {
+  it('are the voters that respond more slowly', () => {
     const asked = new PreferredQuorum();
     const four = groupOf({ 2: 5, 3: 5, 4: 5, 5: 5 });
     for (const [member, answerMs] of [5, 0.4, 3, 0.3].entries()) asked.responded(member + 2, answerMs);
     assert.deepEqual(waiting(four, asked), [4, 2]);
   });
 
-  it('are those that did not respond in time, the last of them first', () => {
+  it('are the voters that missed a response deadline, starting with the voter that missed one most recently', () => {
     const asked = new PreferredQuorum();
     asked.overdue(groupOf(three), 6);
     assert.deepEqual(waiting(groupOf(three), asked), [2]);
     asked.overdue(groupOf({ 2: 6, 3: 5 }), 6);
     assert.deepEqual(waiting(groupOf(three), asked), [3]);
-    // It was the leader's own disk that was slow.
+    // This time the leader's own disk was slow, so no voter is blamed.
     asked.overdue(groupOf({ 2: 6, 3: 5 }), 6);
     assert.deepEqual(waiting(groupOf(three), asked), [3]);
   });

@@ -54,7 +54,7 @@ interface Manager {
   readonly release: { linkVersions: number[] };
 }
 
-describe('messages on the wire', () => {
+describe('Raft messages on the wire', () => {
   const entries = [
     { term: 3, index: 7, type: 'normal', data: Buffer.from('data') },
     { term: 3, index: 8, type: 'conf-change-v2', data: Buffer.from('change') },
@@ -74,7 +74,7 @@ describe('messages on the wire', () => {
     }
   });
 
-  it('contain a snapshot without its data, which is added again', () => {
+  it('a snapshot message is encoded without the snapshot’s data, and the receiver adds the data back', () => {
     const confState = {
       voters: [1, 2],
       votersOutgoing: [],
@@ -123,7 +123,7 @@ describe('messages on the wire', () => {
     assert.ok(Math.abs(sizeOfMessage(app!) - encodeMessages([app!]).length) < 100);
   });
 
-  it('are refused when they are anything else', () => {
+  it('are refused when the bytes are not valid messages', () => {
     for (const bytes of [Buffer.alloc(0), Buffer.from('nonsense'), Buffer.from([0x91, 0x91, 0xff])]) {
       assert.throws(
         () => decodeMessages(bytes),
@@ -133,7 +133,7 @@ describe('messages on the wire', () => {
   });
 });
 
-/** Entries before a snapshot that a leader still has for members that are behind. */
+/** How many entries before a snapshot the leader keeps for members that are behind. */
 const keepEntries = 5;
 
 describe('managers over gRPC', function () {
@@ -184,7 +184,7 @@ describe('managers over gRPC', function () {
       log: silentLog,
       transport: peers,
       stateMachine: journal,
-      // As long as a busy machine may hold one up: what is tested here are connections, not elections.
+      // The tick is long enough for delays on a busy machine, because these tests are about connections, not elections.
       tickMs: 100,
       snapshotEntries: 50,
       keepEntries,
@@ -216,7 +216,7 @@ describe('managers over gRPC', function () {
     return [...managers.values()].find(({ node }) => node.status().role === 'leader');
   }
 
-  /** Of which entries this member has snapshots on its disk. */
+  /** Returns the indexes of the snapshots on this member's disk. */
   const snapshotsOf = (raftId: number) =>
     readdirSync(join(folder, String(raftId)))
       .filter((name) => /^snapshot-[\d-]+$/.test(name))
@@ -226,8 +226,8 @@ describe('managers over gRPC', function () {
   const termOf = () => Math.max(...[...managers.values()].map(({ node }) => node.status().term));
 
   /**
-   * Proposes all at once. Whatever was acknowledged is there once, nothing is there twice, and only where a leader or a
-   * connection was lost (`mayLose`) may an outcome be left open. Answers how many were acknowledged.
+   * Proposes all texts at once, and returns how many were acknowledged. Checks that each acknowledged text is applied and that no
+   * text is applied twice. Pass `mayLose` to allow unknown outcomes when a leader or a connection is lost.
    */
   async function proposeAll(texts: readonly string[], via: readonly Manager[], mayLose = false) {
     const term = termOf();
@@ -275,7 +275,7 @@ describe('managers over gRPC', function () {
     );
   });
 
-  it('commit many proposals from all of them at once', async () => {
+  it('commit many concurrent proposals from all managers', async () => {
     const texts = Array.from({ length: 300 }, (_, number) => `many ${number}`);
     const all = [...managers.values()];
     assert.ok((await proposeAll(texts, all)) > 0);
@@ -283,22 +283,23 @@ describe('managers over gRPC', function () {
     for (const { journal } of all) assert.deepEqual(journal.lines, all[0]!.journal.lines);
   });
 
-  it('complete requests under way while they reconnect', async () => {
+  it('complete requests in progress while they reconnect', async () => {
     const all = [...managers.values()];
     const texts = Array.from({ length: 60 }, (_, number) => `renewed ${number}`);
     const proposals = proposeAll(texts, all, true);
     for (const { peers } of all) peers.reconnect();
-    // The leader's own ask nobody; of the others an old connection waits a while for the answers it owes.
+    // The leader's own proposals need no forwarding. Forwarded proposals succeed because an old connection stays open a while.
     assert.ok((await proposals) >= 20);
   });
 
-  it('restore one over its port with a snapshot of several chunks', async () => {
+  it('a restarted manager catches up from a snapshot that is sent to its port in several chunks', async () => {
     const { member, node } = managers.get(3)!;
     const had = node.status().lastIndex;
     await stop(3);
     const large = 'x'.repeat(100_000);
     await waitFor(() => leader() !== undefined, 'one of the two leads');
-    // The second snapshot is begun once the log begins at the first: only then must the leader send one.
+    // The leader must send a snapshot only if it has compacted its log. A second snapshot proves that it compacted up to the
+    // first.
     const newer = (raftId: number) => snapshotsOf(raftId).filter((index) => index > had + keepEntries);
     for (let from = 0; [...managers.keys()].some((raftId) => newer(raftId).length < 2); from += 5) {
       assert.ok(from < 10_000, 'no two snapshots in 10,000 entries');
@@ -314,7 +315,7 @@ describe('managers over gRPC', function () {
   it('commit changes of many megabytes at once', async () => {
     const follower = [...managers.values()].find(({ node }) => node.status().role !== 'leader')!;
     const large = 'z'.repeat(3 * 2 ** 20);
-    // A busy machine may take the connection for lost over so much.
+    // With this much data, a busy machine may treat the connection as lost.
     for (let round = 1, acknowledged = 0; acknowledged === 0; round += 1) {
       assert.ok(round <= 6, 'none was carried in six rounds');
       const texts = Array.from({ length: 6 }, (_, number) => `${round}.${number} ${large}`);
@@ -332,7 +333,7 @@ describe('managers over gRPC', function () {
     assert.deepEqual(back.journal.lines, leader()!.journal.lines);
   });
 
-  it('notify a member that was removed while it was away', async () => {
+  it('notify a member that was removed while it was offline', async () => {
     const away = [...managers.values()].find(({ node }) => node.status().role !== 'leader')!;
     const { raftId, nodeId, address } = away.member;
     await stop(raftId);
@@ -341,7 +342,7 @@ describe('managers over gRPC', function () {
     await waitFor(() => back.node.status().role === 'removed', 'it knows');
   });
 
-  it('answer requests as unary calls, too', async () => {
+  it('also answer requests that arrive as unary gRPC calls', async () => {
     const { member, node } = leader()!;
     const identity = await root.issue({ nodeId: member.nodeId, role: 'manager', clusterId });
     const channel = createChannel(member.address, { identity, roots: root.pem, serverName: 'swarm-manager' });
@@ -376,7 +377,7 @@ describe('managers over gRPC', function () {
     }
   });
 
-  it('close an open link when its version is no longer accepted, and send no later entry over it', async () => {
+  it('close an open link when its protocol version is no longer accepted, and send no more entries over that link', async () => {
     const first = leader()!;
     const { member } = await admit(9, first);
     await stop(member.raftId);

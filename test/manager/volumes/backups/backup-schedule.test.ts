@@ -5,13 +5,13 @@ import {
   afterSuccess,
   checkBetweenBackups,
   isOverdue,
+  planUpkeep,
   scheduleStep,
-  upkeepOf,
 } from '../../../../manager/model/volumes/backup-schedule.ts';
 import type { BackupState } from '../../../../proto/objects/objects.ts';
 
 const daily = { text: '0 3 * * *', timezone: 'UTC' };
-/** `2 03:00` is three o'clock on the second of January. */
+/** Parses a day and time in January 2026. For example, `2 03:00` is three o'clock on 2 January. */
 const at = (time: string) => Date.parse(`2026-01-0${time.replace(' ', 'T')}Z`);
 const iso = (time: string) => new Date(at(time)).toISOString();
 const dueAt = (time: string, Text = daily.text): BackupState => ({
@@ -22,7 +22,7 @@ const stepAt = (state: BackupState, time: string, schedule = daily) =>
   scheduleStep(schedule, state, { now: at(time) });
 
 describe('the schedule of backups', () => {
-  it('stores the first run, waits for it, and then runs', () => {
+  it('stores the time of the first backup, waits until that time, and then starts the backup', () => {
     assert.deepEqual(stepAt({}, '1 12:00'), { kind: 'store', state: dueAt('2 03:00') });
     assert.deepEqual(stepAt(dueAt('2 03:00'), '1 12:00'), { kind: 'wait', untilMs: at('2 03:00') });
     assert.deepEqual(stepAt(dueAt('2 03:00'), '2 03:00'), { kind: 'run' });
@@ -39,7 +39,7 @@ describe('the schedule of backups', () => {
     assert.deepEqual(scheduleStep(undefined, undefined, { now: 0 }), { kind: 'wait' });
   });
 
-  it('makes up three missed runs with one', () => {
+  it('starts a single backup after three missed backups', () => {
     assert.deepEqual(stepAt(dueAt('2 03:00'), '4 12:00'), { kind: 'run' });
     const after = afterSuccess(dueAt('2 03:00'), success('4 12:00'), at('4 12:05'));
     assert.deepEqual(stepAt(after, '4 12:05'), { kind: 'wait', untilMs: at('5 03:00') });
@@ -54,13 +54,13 @@ describe('the schedule of backups', () => {
     assert.deepEqual(stepAt(dueAt('9 03:00'), '1 12:00'), { kind: 'store', state: dueAt('2 03:00') });
   });
 
-  it('keeps the scheduled run when a manual backup began before its time', () => {
+  it('still runs a scheduled backup when a manual backup began shortly before the scheduled time', () => {
     assert.deepEqual(stepAt(afterSuccess(dueAt('2 03:00'), success('2 02:59'), at('2 03:01')), '2 03:01'), {
       kind: 'run',
     });
   });
 
-  it('tries a run four times, and then waits for the next one', () => {
+  it('tries a failing backup four times, and then waits for the next scheduled time', () => {
     let state = dueAt('2 03:00');
     for (const [time, next] of [
       ['2 03:00', '2 03:01'],
@@ -77,7 +77,7 @@ describe('the schedule of backups', () => {
     assert.equal(afterSuccess(state, success('3 03:00'), at('3 03:01')).LastError, undefined);
   });
 
-  it('does not delay the next run for a retry, and does not retry a manual backup', () => {
+  it('does not let a retry delay the next scheduled backup, and does not retry a manual backup', () => {
     const often = { ...daily, text: '*/10 * * * * *' };
     const failed = afterFailure(dueAt('2 03:00', often.text), 'down', true, at('2 03:00:01'));
     assert.deepEqual(stepAt(failed, '2 03:00:01', often), { kind: 'wait', untilMs: at('2 03:00:10') });
@@ -122,24 +122,24 @@ describe('the schedule of backups', () => {
   }
 });
 
-describe('the schedule of checks', () => {
-  const checkAt = (state: BackupState, time: string) => upkeepOf(state, daily, undefined, at(time)).check;
+describe('the schedule of repository checks', () => {
+  const checkAt = (state: BackupState, time: string) => planUpkeep(state, daily, undefined, at(time)).check;
 
-  it('checks with the first backup, and then with the first one after each scheduled time', () => {
+  it('runs a check with the first backup, and then with the first backup after each scheduled time', () => {
     assert.equal(checkAt({}, '1 12:00'), 0);
     const state = afterCheck({}, {}, iso('1 12:00'));
     assert.deepEqual(
       [checkAt(state, '2 02:59'), checkAt(state, '2 03:00'), checkAt(state, '1 11:00')],
       [undefined, 1, 1],
     );
-    assert.equal(upkeepOf(state, daily, 'repair', at('1 13:00')).check, 'repair');
+    assert.equal(planUpkeep(state, daily, 'repair', at('1 13:00')).check, 'repair');
   });
 
-  it('repeats a check that could not be completed with the next backup, and reads the same part', () => {
+  it('repeats an incomplete check with the next backup, reading the same part of the data', () => {
     assert.equal(checkAt(afterCheck({}, { error: 'locked' }, iso('1 12:00')), '1 12:01'), 0);
   });
 
-  it('checks between backups, unless a working schedule has a backup before the next check', () => {
+  it('runs a check between backups, unless a working backup schedule has a backup due before the next check', () => {
     const LastSuccess = { At: iso('1 12:00'), Snapshot: 'aa11', Bytes: 1 };
     const dueAt = (time: string) => ({
       LastSuccess,
@@ -160,13 +160,13 @@ describe('the schedule of checks', () => {
     assert.equal(checkBetweenBackups({ LastSuccess }, daily, at('2 02:59')), undefined);
   });
 
-  it('keeps damage until a check of all data has passed', () => {
+  it('keeps reporting damage until a check of all data has passed', () => {
     let state = afterCheck({}, { damage: 'first' }, iso('1 12:00'));
     assert.equal(checkAt(state, '2 03:00'), 'all');
     for (const result of [{ damage: 'second' }, undefined, { error: 'locked' }])
       state = afterCheck(state, result, iso('2 03:00'));
     assert.deepEqual(state.Check?.Damage, { Since: iso('1 12:00'), Message: 'second' });
-    assert.equal(upkeepOf(state, daily, undefined, at('2 04:00')).isDamaged, true);
+    assert.equal(planUpkeep(state, daily, undefined, at('2 04:00')).isDamaged, true);
     assert.equal(afterCheck(state, {}, iso('3 03:00')).Check?.Damage, undefined);
   });
 });

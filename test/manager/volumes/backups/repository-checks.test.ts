@@ -1,4 +1,4 @@
-/** Damage in a repository, from the check or the restore that finds it to the webhook. The test answers for the nodes. */
+/** Tests that repository damage that a check or a restore finds is reported to a webhook. The nodes' responses are simulated. */
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import type { Change } from '../../../../manager/model/change.ts';
@@ -94,7 +94,7 @@ describe('damage in the repository of a volume', () => {
     return api.close();
   });
 
-  it('is found without a backup, and reaches a webhook until a check of all data passes', async () => {
+  it('is found even when no backup runs, and stays reported to a webhook until a check of all data passes', async () => {
     cluster.host.apply([{ op: 'create', kind: 'webhook', object: testWebhook('ops') }]);
     const news = async () => {
       for (let step = 0; step < 12; step += 1) await pass(10_000);
@@ -114,7 +114,7 @@ describe('damage in the repository of a volume', () => {
     assert.deepEqual(asked, ['orders 0', 'orders 1', 'orders all']);
   });
 
-  it('is not reported by a check during which a backup started or ran', async () => {
+  it('is not reported when a backup started or ran during the check', async () => {
     const later = { Backup: { LastSuccess: { ...LastSuccess, Snapshot: 'bb22' } } };
     answer = () => {
       cluster.changeVolume('orders', later);
@@ -130,7 +130,7 @@ describe('damage in the repository of a volume', () => {
     assert.deepEqual([asked.length, check()], [2, undefined]);
   });
 
-  it('is looked for when the node can check again, and a failed check is a problem', async () => {
+  it('a check runs once the node can run checks again, and a failed check is listed as a problem', async () => {
     const { Description, Status } = cluster.node('h1');
     const Engine = { ...Description.Engine, Labels: { [capabilitiesLabel]: 'volumes' } };
     cluster.changeNode('h1', { Description: { ...Description, Engine } });
@@ -150,7 +150,7 @@ describe('damage in the repository of a volume', () => {
   });
 
   for (const As of ['', 'copy']) {
-    it(`becomes a problem when a restore ${As && 'to another volume '}finds it, and that restore is no longer advised`, async () => {
+    it(`is listed as a problem when a restore ${As && 'to another volume '}finds the damage, and that restore is no longer advised`, async () => {
       await cluster.create('db', ['orders']);
       cluster.markDown('h1');
       const restore = async (error: ShoalError) => {
@@ -163,7 +163,7 @@ describe('damage in the repository of a volume', () => {
       assert.match(JSON.stringify(await problems()), /shoal volume restore orders aa11/);
       assert.match(
         await restore(new ShoalError('corrupted', 'snapshot aa11 is damaged')),
-        /is damaged. Nothing was replaced. Restore another snapshot of "shoal volume snapshots orders"/,
+        /is damaged. Nothing was replaced. Restore another snapshot listed by "shoal volume snapshots orders"/,
       );
       const found = JSON.stringify(await problems());
       assert.match(found, /backups is damaged, so restores can fail.*snapshot aa11 is damaged/);

@@ -41,7 +41,7 @@ describe('importing and exporting a volume', () => {
       { force: 'true' },
     );
 
-  it('replaces data only with --force, and keeps the former data', async () => {
+  it('an import replaces existing data only with --force, and keeps the former data', async () => {
     assert.match(
       (await cluster.shoal('volume', 'import', 'data', local)).stderr,
       /volume data exists. Add --force/,
@@ -68,7 +68,7 @@ describe('importing and exporting a volume', () => {
     assert.equal(lastUseOfCopy(cluster.volume, old?.FormerMarker)?.isReplaced, true);
   });
 
-  it('refuses a node on which the running service could not start again', async () => {
+  it('an import is refused on a node where the running service could not start again', async () => {
     cluster.world.force('db', { Placement: { Constraints: ['node.hostname!=n2'] } });
     await cluster.runsOn(cluster.source);
     const { stderr } = await cluster.shoal('volume', 'import', '--force', '--node', 'n2', 'data', local);
@@ -76,7 +76,7 @@ describe('importing and exporting a volume', () => {
     await cluster.isCompleteOn(cluster.source);
   });
 
-  it('records a new name only when its import succeeds', async () => {
+  it('a new volume is recorded only when its import succeeds', async () => {
     await assert.rejects(
       upload(Buffer.from('no archive'.repeat(100)), 'fresh'),
       /does not look like a tar archive/,
@@ -92,7 +92,7 @@ describe('importing and exporting a volume', () => {
     ['between two files', 1024],
     ['within a file', 100_000],
   ] as const) {
-    it(`changes nothing when the archive ends ${where}`, async () => {
+    it(`an import changes nothing when the archive ends ${where}`, async () => {
       const [task] = cluster.world.running('db');
       await assert.rejects(
         upload(tar('first', 'second').subarray(0, length)),
@@ -103,7 +103,7 @@ describe('importing and exporting a volume', () => {
     });
   }
 
-  it('changes nothing when the client breaks off after a well-formed archive', async () => {
+  it('an import changes nothing when the client aborts after sending a well-formed archive', async () => {
     const body = new PassThrough();
     const { engine } = cluster.source;
     const hasSecond = () => engine.names().some((name) => existsSync(engine.path(name, 'second')));
@@ -114,7 +114,7 @@ describe('importing and exporting a volume', () => {
     await cluster.isCompleteOn(cluster.source);
   });
 
-  it('changes nothing when the leader changes during the upload', async () => {
+  it('an import changes nothing when the leader changes during the upload', async () => {
     const body = new PassThrough();
     cluster.onConnection = (socket) => socket.once('pipe', () => cluster.newLeader());
     body.write(tar('.').subarray(0, 2048));
@@ -122,7 +122,7 @@ describe('importing and exporting a volume', () => {
     await cluster.isCompleteOn(cluster.source);
   });
 
-  it('keeps the paths of an archive inside of the volume', async () => {
+  it('an import writes nothing outside the volume, whatever paths the archive has', async () => {
     const outside = join(cluster.folder, 'outside');
     mkdirSync(outside);
     symlinkSync(outside, join(local, 'link'));
@@ -137,12 +137,12 @@ describe('importing and exporting a volume', () => {
     );
   });
 
-  it('refuses owners that the containers of an engine with userns-remap don’t have', async () => {
+  it('an import is refused when a file’s owner does not exist in the containers of an engine with userns-remap', async () => {
     cluster.source.engine.remappedRoot = { uid: 231072, gid: 231072 };
     await assert.rejects(upload(tar('.')), /userns-remap.*Add 231072 to the owners/);
   });
 
-  it('reports a truncated gzip file, and refuses to export to other kinds of archives', async () => {
+  it('an import reports a truncated gzip file, and an export refuses unsupported archive types', async () => {
     const file = join(cluster.folder, 'cut.tgz');
     await cluster.shoal('volume', 'export', '--live', 'data', file);
     truncateSync(file, statSync(file).size >> 1);
@@ -154,7 +154,7 @@ describe('importing and exporting a volume', () => {
     assert.match(zip.stderr, /data\.zip: only \.tar, \.tar\.gz and \.tgz can be written/);
   });
 
-  it('exports a volume with a writer only with --stop or --live', async () => {
+  it('an export needs --stop or --live while a task writes to the volume', async () => {
     const [file, directory] = [join(cluster.folder, 'data.tgz'), join(cluster.folder, 'copy')];
     assert.match(
       (await cluster.shoal('volume', 'export', 'data', file)).stderr,
@@ -172,7 +172,7 @@ describe('importing and exporting a volume', () => {
     assert.ok(readFileSync(join(directory, 'payload')).equals(payload));
   });
 
-  it('streams in both directions over ssh, and shows a refusal that comes before the end of the upload', async () => {
+  it('both commands stream over ssh, and a refusal is shown even when it arrives before the upload ends', async () => {
     const file = join(cluster.folder, 'data.tar');
     writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(8 * 2 ** 20, 1));
     await cluster.shoalOverSsh('volume', 'export', '--stop', 'data', file);
@@ -182,9 +182,9 @@ describe('importing and exporting a volume', () => {
     assert.equal(statSync(cluster.nodes[2]!.engine.path('copy', 'large')).size, 8 * 2 ** 20);
   });
 
-  it('leaves no file when the export is interrupted', async () => {
+  it('an interrupted export leaves no file', async () => {
     const file = join(cluster.folder, 'data.tar');
-    // The new leader may have the node connect again, and that connection gets no data.
+    // The new leader may make the node connect again, and that connection gets no data.
     const sockets: Socket[] = [];
     cluster.onConnection = (socket) => void sockets.push(socket);
     writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(100 * 2 ** 20, 1));
@@ -202,7 +202,7 @@ describe('importing and exporting a volume', () => {
     await cluster.isCompleteOn(cluster.source);
   });
 
-  it('starts the tasks again when the client of an export leaves', async () => {
+  it('stopped tasks start again when the client disconnects during an export', async () => {
     writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(30 * 2 ** 20, 1));
     const response = await cluster.client.open('POST', '/swarm/volumes/data/export', { stop: 'true' });
     response.destroy();

@@ -1,4 +1,4 @@
-/** A move is interrupted at each step by each fault. Afterwards one node has the complete volume, and the task runs there. */
+/** Tests every fault at every step of a move. Afterwards one node must have the complete volume, and the task must run there. */
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,10 +8,10 @@ import { TransferCluster, type TransferNode } from './transfer-cluster.ts';
 
 interface Fault {
   readonly name: string;
-  /** Whether the move succeeds although the fault comes before the owner changes. */
+  /** Whether the move succeeds even when the fault occurs before the owner changes. */
   readonly isSurvived: boolean;
   readonly smallDisk?: true;
-  /** Starts the fault at once, and resolves when it is over. */
+  /** Injects the fault at once, and resolves when the fault is over. */
   strike(cluster: TransferCluster): Promise<void>;
 }
 
@@ -85,7 +85,7 @@ function atStep(cluster: TransferCluster, step: ReplaceStep, strike: () => Promi
     cluster.world.store.onCommit(() => queueMicrotask(() => strikeAt('stop')));
     cluster.target.engine.beforeChange = () => strikeAt('activate');
     cluster.onConnection = (socket) => {
-      // The relay lets the data flow when both ends are there.
+      // The relay starts forwarding when both ends have connected.
       socket.once('resume', () =>
         socket.on('data', () => strikeAt(socket.bytesRead > 100_000 ? 'copy' : 'verify')),
       );
@@ -104,7 +104,7 @@ describe('an interrupted move', () => {
   for (const { name, isSurvived, smallDisk = false, strike } of faults) {
     for (const step of replaceSteps) {
       const isMoved = isSurvived || step === 'activate';
-      it(`ends on the ${isMoved ? 'target' : 'source'} when ${name} at the step ${step}`, async function () {
+      it(`leaves the volume on the ${isMoved ? 'target' : 'source'} when ${name} at the step ${step}`, async function () {
         if (smallDisk && process.getuid?.() !== 0) return this.skip();
         const started = await TransferCluster.start({ smallDisk });
         cluster = started;

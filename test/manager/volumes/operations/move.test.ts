@@ -11,9 +11,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { openTransfer } from '../../../../agent/volumes/transfer/transfer.ts';
 import { planCleanup } from '../../../../manager/volumes/operations/cleanup-plan.ts';
 import { oldCopyKeptMs, oldCopyLabel, oldCopyName } from '../../../../proto/volumes/copy-names.ts';
-import { openTransfer } from '../../../../proto/volumes/transfer-connection.ts';
 import { runningContainer } from '../../../agent/volumes/transfer/directory-engine.ts';
 import { realClock, waitFor } from '../../../agent/wait.ts';
 import { mount } from '../volume-world.ts';
@@ -45,7 +45,7 @@ describe('moving a volume', () => {
     await cluster.isCompleteOn(cluster.target);
   }
 
-  it('pulls the image, keeps the labels, and prints the steps', async () => {
+  it('pulls the service’s image, keeps the volume’s labels, and prints each step', async () => {
     const { stdout, stderr } = await cluster.shoal('volume', 'move', 'data', 'n2');
     assert.equal(stdout, 'Volume data is now on node n2.\n', stderr);
     assert.match(stderr, /old copy for a week/);
@@ -56,7 +56,7 @@ describe('moving a volume', () => {
     assert.deepEqual((await cluster.target.engine.inspect('data'))?.labels, { team: 'shop' });
   });
 
-  it('finds a change that altered neither size nor time, as writes through mmap do', async () => {
+  it('copies a change that altered neither a file’s size nor its modification time, as writes through mmap do', async () => {
     const write = (text: string): void => {
       writeFileSync(onSource('page'), text);
       utimesSync(onSource('page'), 1000, 1000);
@@ -67,7 +67,7 @@ describe('moving a volume', () => {
     assert.equal(readFileSync(onTarget('page'), 'utf8'), 'new');
   });
 
-  it('separates files that were hard links during the first pass', async () => {
+  it('copies a file separately when it stops being a hard link after the first pass', async () => {
     writeFileSync(onSource('a'), 'same');
     for (const name of ['b', 'c']) linkSync(onSource('a'), onSource(name));
     beforeFinalPass(() => {
@@ -81,7 +81,7 @@ describe('moving a volume', () => {
     );
   });
 
-  it('writes nothing through a link that has become a directory', async () => {
+  it('does not write through a symlink that was replaced by a directory after the first pass', async () => {
     const outside = join(cluster.folder, 'outside');
     mkdirSync(outside);
     symlinkSync(outside, onSource('uploads'));
@@ -97,7 +97,7 @@ describe('moving a volume', () => {
     );
   });
 
-  it('replaces unknown data only with force, and keeps it as an old copy', async () => {
+  it('replaces unknown data on the target only with force, and keeps that data as an old copy', async () => {
     await cluster.target.engine.create('data');
     writeFileSync(onTarget('theirs'), '');
     await cluster.report(cluster.target);
@@ -153,7 +153,7 @@ describe('moving a volume', () => {
     });
   }
 
-  it('needs force to replace the copy from before an assignment', async () => {
+  it('needs force when the target has the copy from before a `volume assign`', async () => {
     const { world } = cluster;
     const object = { ...world.volume('data')!, Generation: 2, AssignedGeneration: 2 };
     world.has('n2', world.marked('data')).apply([{ op: 'update', kind: 'volume', object }]);
@@ -241,7 +241,7 @@ describe('moving a volume', () => {
     assert.deepEqual(cluster.source.engine.names(), ['data']);
   });
 
-  it('relays only for the two nodes of a running move', async () => {
+  it('the manager relays data only between the two nodes of a running move', async () => {
     const open = (node: number, operation: string) =>
       openTransfer(
         { address: cluster.address, operation, id: 'x' },
@@ -256,7 +256,7 @@ describe('moving a volume', () => {
     await assert.rejects(open(0, cluster.volume.Outcome!.ID), { code: 'permission-denied' });
   });
 
-  it('moves the volumes to a suitable node before it drains, and does not drain when there is none', async () => {
+  it('a drain first moves the node’s volumes to a suitable node, and is refused when there is no such node', async () => {
     cluster.world
       .setNode('n2', { Spec: { Availability: 'pause' } })
       .force('db', { Placement: { Constraints: ['node.hostname!=n3'] } });
@@ -273,7 +273,7 @@ describe('moving a volume', () => {
     assert.equal(availability(), 'drain');
   });
 
-  it('changes only the owner of a pinned slot', async () => {
+  it('moving a pinned slot changes only its node, and copies no data', async () => {
     cluster.world
       .assign('slot:cache.1', 'n1')
       .add('cache', [], { Labels: { 'shoal.volume.sticky': 'true' } })
@@ -283,7 +283,7 @@ describe('moving a volume', () => {
     assert.deepEqual(cluster.nodes[2]!.engine.names(), []);
   });
 
-  it('removes old copies after a week, but no volume that only has such a name', async () => {
+  it('old copies are removed after a week, but a volume that is merely named like an old copy is kept', async () => {
     const { engine } = cluster.target;
     const [kept, expired, foreign] = [-60_000, 1_000, 2_000].map((ms) =>
       oldCopyName('data', Date.now() - oldCopyKeptMs - ms),
@@ -295,7 +295,7 @@ describe('moving a volume', () => {
     assert.deepEqual(engine.names(), [foreign, kept]);
   });
 
-  it('keeps the data of a former owner under its name once the volume was assigned elsewhere', async () => {
+  it('the source’s data keeps the volume’s name when the volume is assigned to another node before the cleanup', async () => {
     const { world, source } = cluster;
     beforeFinalPass(() => {
       cluster.onRequest = (_node, kind) => kind === 'activate' && source.kill();

@@ -1,11 +1,11 @@
-/** What `volume move` and `volume import` do between the end of their operation and the start of its services. */
+/** Tests what `volume move` and `volume import` do between the end of their operation and the start of the volume's services. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { Task } from '../../../../proto/objects/objects.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { TransferCluster } from './transfer-cluster.ts';
 
-describe('the services of a volume that has new data', function () {
+describe('the services of a moved or imported volume', function () {
   this.timeout(60_000);
   let cluster: TransferCluster;
   let archive: string;
@@ -17,7 +17,7 @@ describe('the services of a volume that has new data', function () {
 
   afterEach(() => cluster.close());
 
-  /** New tasks stay in the state `starting`. Resolves with the first one. */
+  /** Keeps new tasks in the state `starting`, and resolves with the first such task. */
   async function heldTask(): Promise<Task> {
     const { world } = cluster;
     const workable = world.workable.bind(world);
@@ -36,15 +36,15 @@ describe('the services of a volume that has new data', function () {
     return task;
   }
 
-  it('are waited for until they run', async () => {
+  it('the command waits until the services run', async () => {
     const moved = cluster.shoal('volume', 'move', 'data', 'n2');
     cluster.world.report((await heldUntilRead()).ID, 'running');
     const { status, stderr } = await moved;
-    assert.match(stderr, /waiting for service db to start\nThe former node/);
+    assert.match(stderr, /waiting for service db to start\nThe previous node/);
     assert.equal(status, 0);
   });
 
-  it('are named with the reason when they fail, and the import still succeeds', async () => {
+  it('the command names a failing service with the reason, and the import still succeeds', async () => {
     await cluster.shoal('volume', 'export', '--live', 'data', archive);
     const imported = cluster.shoal('volume', 'import', '--force', 'data', archive);
     cluster.world.end(await heldUntilRead(), 'failed', 'exit 3');
@@ -53,7 +53,7 @@ describe('the services of a volume that has new data', function () {
     assert.equal(status, 0);
   });
 
-  it('are not waited for with --detach, on a drained node, or without replicas', async () => {
+  it('the command does not wait with --detach, for a drained node, or for a service without replicas', async () => {
     await cluster.shoal('volume', 'export', '--live', 'data', archive);
     const notes = async (...flags: string[]) => {
       const { status, stderr } = await cluster.shoal('volume', 'import', '-qf', ...flags, 'data', archive);

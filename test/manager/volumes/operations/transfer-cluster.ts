@@ -1,6 +1,6 @@
 /**
- * Three nodes in one process, with the real API, operations, relay over TLS, rsync and tar. Volumes are temporary
- * directories, and the service `db` on node n1 appends lines to the volume `data` while its task runs.
+ * Runs three nodes in one process, with the real API, operations, TLS relay, rsync and tar. Volumes are temporary directories.
+ * The service `db` on node n1 appends lines to the volume `data` while its task runs.
  */
 
 import assert from 'node:assert/strict';
@@ -37,7 +37,7 @@ import { inventoryOfWire, wireInventory } from '../../../../proto/volumes/messag
 import { DirectoryEngine, runningContainer } from '../../../agent/volumes/transfer/directory-engine.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { StandInSsh, standInHost } from '../../../cli/client/stand-in-ssh.ts';
-import { runProgram } from '../../../cli/clusters/daemon.ts';
+import { runShoal } from '../../../cli/clusters/daemon.ts';
 import { makeRoot } from '../../../proto/certificates.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
 import { TestApi, TestHost } from '../../api/host.ts';
@@ -65,7 +65,7 @@ export class TransferNode {
   readonly engine: DirectoryEngine;
   readonly id: NodeId;
   readonly identity: NodeIdentity;
-  /** Aborted while the node's daemon is down. */
+  /** This controller is aborted while the node's daemon is down. */
   daemon = new AbortController();
   handlers: Record<string, Handler> = {};
   readonly #runDir: string;
@@ -108,11 +108,11 @@ export class TransferCluster {
   address = '';
   /** How long a node may be unreachable. */
   unreachableMs = 20_000;
-  /** Called when a node has got a request, before its handler runs. */
+  /** Called when a node receives a request, before the request's handler runs. */
   onRequest: (node: TransferNode, kind: string, request: Record<string, unknown>) => unknown = () => {};
   /** Called with each connection to the relay. */
   onConnection: (socket: Socket) => void = () => {};
-  /** All that tasks have written. */
+  /** Everything that the tasks have written. */
   #log = '';
   #api!: TestApi;
   #server!: RpcServer;
@@ -121,7 +121,7 @@ export class TransferCluster {
   readonly #mounts: string[] = [];
   readonly #requests = new Set<Promise<unknown>>();
 
-  /** With `smallDisk`, which needs root, n2 has 32 MiB. */
+  /** When `smallDisk` is true, node n2 gets a 32 MiB disk. That option needs root. */
   static async start({ smallDisk = false } = {}): Promise<TransferCluster> {
     const cluster = new TransferCluster();
     await cluster.#start(smallDisk);
@@ -222,15 +222,15 @@ export class TransferCluster {
   }
 
   shoal(...args: string[]) {
-    return runProgram('shoal', ['-H', `unix://${this.#api.socketPath}`, ...args]);
+    return runShoal(['-H', `unix://${this.#api.socketPath}`, ...args]);
   }
 
   shoalOverSsh(...args: string[]) {
     const { path } = new StandInSsh(this.folder, this.#api.socketPath);
-    return runProgram('shoal', ['-H', standInHost, ...args], { env: { PATH: path } });
+    return runShoal(['-H', standInHost, ...args], { env: { PATH: path } });
   }
 
-  /** Ends the leader with all its requests, and starts another one. */
+  /** Stops the leader, aborts all its requests, and starts a new leader. */
   newLeader(): void {
     this.#stopLeader();
     const { store } = this.world;
@@ -265,7 +265,7 @@ export class TransferCluster {
     for (const component of components) component.start();
   }
 
-  /** Stores the node's inventory. */
+  /** Stores the node's list of volumes. */
   async report({ id, engine }: TransferNode): Promise<void> {
     for (;;) {
       const before = engine.names().join();
@@ -321,7 +321,7 @@ export class TransferCluster {
     await this.client.post('/swarm/volumes/data/move', { Node: 'n2', Force });
   }
 
-  /** Resolves with the operation's error. */
+  /** Resolves when the operation ends, with its error if it failed. */
   async ended(): Promise<string | undefined> {
     await waitFor(() => !this.volume.Operation, patienceMs, 'the end of the operation');
     return this.volume.Outcome?.Error;
@@ -343,7 +343,7 @@ export class TransferCluster {
     assert.deepEqual((await owner.engine.inspect('data'))?.marker, this.world.marked('data').Marker);
   }
 
-  /** As runsOn; the volume must also have everything that was ever written to it. */
+  /** Like `runsOn`, but the volume must also contain everything that was ever written to it. */
   async isCompleteOn(owner: TransferNode): Promise<void> {
     await this.runsOn(owner);
     await waitFor(() => this.#log !== '', patienceMs, 'a write');

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { digestOf } from '../../../../agent/volumes/transfer/digest.ts';
+import { computeDigest } from '../../../../agent/volumes/transfer/transfer.ts';
 import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { isOldestRsyncMissing, oldestRsyncFolder } from '../../../lab/volumes/rsync-versions.ts';
 import { TransferCluster } from './transfer-cluster.ts';
@@ -29,7 +29,7 @@ describe('verifying a moved volume', () => {
     ['rsync 3.2.7', oldestRsyncFolder],
     ['the installed rsync', undefined],
   ]) {
-    it(`needs no correction with ${version} for bytes that became zeros, and keeps holes`, async function () {
+    it(`the copy needs no repair with ${version} when bytes became zeros, and sparse files stay sparse`, async function () {
       if (folder && isOldestRsyncMissing()) return this.skip();
       process.env.PATH = [folder, PATH].filter(Boolean).join(':');
       if (folder) assert.match(String(execFileSync('rsync', ['--version'])), /version 3\.2\.7/);
@@ -62,14 +62,14 @@ describe('verifying a moved volume', () => {
     };
   }
 
-  it('corrects a copy that differs once', async () => {
+  it('repairs a copy that differs in the first comparison', async () => {
     damageCopy(1);
     await cluster.move();
     assert.equal(await cluster.ended(), undefined);
     await cluster.isCompleteOn(cluster.target);
   });
 
-  it('fails and keeps the owner when the copy differs again', async () => {
+  it('fails and leaves the volume on the source when the copy still differs after the repair', async () => {
     damageCopy(2);
     await cluster.move();
     assert.match(
@@ -80,7 +80,7 @@ describe('verifying a moved volume', () => {
   });
 
   for (const node of ['n1', 'n2']) {
-    it(`refuses the move and names the upgrade when ${node} runs 0.3.0`, async () => {
+    it(`refuses the move and asks for an upgrade when ${node} runs 0.3.0`, async () => {
       cluster.world.setNode(node, {
         Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } },
       });
@@ -92,7 +92,7 @@ describe('verifying a moved volume', () => {
   }
 
   for (const refusing of ['send-copy', 'receive-copy']) {
-    it(`refuses ${refusing} from a leader of 0.3.0`, async () => {
+    it(`an agent refuses ${refusing} from a leader that runs 0.3.0`, async () => {
       cluster.onRequest = (_node, kind, request) => kind === refusing && delete request.isCompared;
       await cluster.move();
       assert.match((await cluster.ended()) ?? '', /the leader runs Shoal 0.3.0.*upgrade the managers/);
@@ -100,13 +100,13 @@ describe('verifying a moved volume', () => {
     });
   }
 
-  it('gives equal directories one digest, and each kind of difference another', async () => {
+  it('gives equal directories the same digest, and a different digest for each kind of difference', async () => {
     const files = `mkdir d; echo a > d/a; echo a > d/b; ln -s a link; truncate -s 1M holes; echo x > "$(printf '\\377')"`;
     const digestAfter = async (change: string) => {
       const directory = join(cluster.folder, randomBytes(8).toString('hex'));
       mkdirSync(directory);
       shell(directory, `${files}; ${change}`);
-      return JSON.stringify(await digestOf(directory, new AbortController().signal));
+      return JSON.stringify(await computeDigest(directory, new AbortController().signal));
     };
     const changes = [
       'true',

@@ -1,4 +1,4 @@
-/** The routes for backups and the leader's schedule, on a store in memory. Nodes answer with the snapshots of a table. */
+/** Tests the backup API and the leader's schedule with an in-memory store. Fake nodes return snapshots from a table. */
 
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
@@ -67,7 +67,7 @@ describe('API: backups of volumes', () => {
   });
   afterEach(() => stacks.close());
 
-  it('refuses without a target, and stores no credentials in the operation', async () => {
+  it('refuses a backup without a target, and stores no credentials in the operation', async () => {
     await succeeds(admin.post('/swarm/volumes/shop_data/backup'));
     await refused(admin.post('/swarm/volumes/shop_data/backup'), 409, /is being backed up/);
     await succeeds(restore('bank_data', { Force: true }));
@@ -88,7 +88,7 @@ describe('API: backups of volumes', () => {
     await succeeds(backUp(''));
   });
 
-  it('chooses the latest snapshot, or the only one whose id begins as given', async () => {
+  it('a restore uses the latest snapshot, or the only snapshot with the given id prefix', async () => {
     await refused(restore('shop_data', { Snapshot: 'aa', Force: true }), 400, /several snapshots/);
     await refused(restore('shop_data', { Snapshot: 'ff', Force: true }), 404, /has no snapshot ff/);
     await refused(restore('other', { Node: 'h2' }), 404, /no snapshots in \/mnt\/backups on node h2/);
@@ -97,7 +97,7 @@ describe('API: backups of volumes', () => {
     assert.deepEqual([restored('first'), restored('shop_data')], [['first aa11'], ['shop_data aa22']]);
   });
 
-  it('needs --force while the owner is down, but not after its removal', async () => {
+  it('a restore needs --force while the volume’s node is down, but not after that node was removed', async () => {
     cluster.markDown('h1');
     await refused(restore('shop_data', { Node: 'h2' }), 400, /has data. Add --force/);
     cluster.removeNode('h1');
@@ -105,7 +105,7 @@ describe('API: backups of volumes', () => {
     await succeeds(restore('shop_data', { Node: 'h2' }));
   });
 
-  it('records a volume that the cluster never had, in the stack of its snapshot', async () => {
+  it('restoring a volume that the cluster does not know records it in the stack that the snapshot names', async () => {
     cluster.report('h2', 'pg');
     await refused(restore('pg', { Node: 'h2' }), 400, /has data. Add --force/);
     const { json } = await succeeds(restore('pg', { Node: 'h2', Force: true }));
@@ -120,7 +120,7 @@ describe('API: backups of volumes', () => {
     [{ With: ['wal'] }, ['pg dd11', 'wal ee11']],
     [{ Node: 'h2' }, /Add --with wal/],
   ] as const) {
-    it(`replaces a directory beside a volume only when it is named: ${JSON.stringify(body)}`, async () => {
+    it(`a restore overwrites a host directory that is mounted with the volume only if the request names the directory: ${JSON.stringify(body)}`, async () => {
       for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
       await cluster.create('db', ['pg', 'wal']);
       cluster.changeVolume('wal', { Path: '/srv/wal' });
@@ -131,15 +131,15 @@ describe('API: backups of volumes', () => {
     });
   }
 
-  it('restores volumes that are mounted together only from snapshots of one moment', async () => {
+  it('restores volumes that are mounted together only from snapshots taken at the same time', async () => {
     for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
     await cluster.create('db', ['pg', 'wal']);
-    await refused(restore('pg', { Force: true }), 400, /its own snapshot of that time is missing.*--alone/);
+    await refused(restore('pg', { Force: true }), 400, /its own snapshot from that time is missing.*--alone/);
     await succeeds(restore('pg', { Snapshot: 'dd11', Force: true }));
     assert.deepEqual(restored('wal'), ['pg dd11', 'wal ee11']);
   });
 
-  it('keeps a user who is limited to a stack from the backups of other stacks', async () => {
+  it('a user who is limited to one stack can’t access the backups of other stacks', async () => {
     const shop = await stacks.user({ Stacks: ['shop'], Grants: ['volume:bank_data'] });
     const ids = async (name: string) =>
       (await succeeds(shop.get(`/swarm/volumes/${name}/snapshots?node=h2`))).json.map(
@@ -160,8 +160,8 @@ describe('API: backups of volumes', () => {
     assert.deepEqual(cluster.volume('shop_copy').Spec.Labels, labelsOf('shop'));
   });
 
-  describe('the schedule', () => {
-    /** As the leader's loop does, it proposes the changes of all keys in one entry. */
+  describe('the backup schedule', () => {
+    /** Proposes the changes for all reconciler keys in one log entry, as the leader's loop does. */
     function reconcile(): void {
       const { store, clock, random } = cluster.host;
       for (let round = 0; round < 5; round += 1) {
@@ -181,7 +181,7 @@ describe('API: backups of volumes', () => {
         .filter(({ Kind }) => Kind === 'backup')
         .map((problem) => `${problem.Object.Name}: ${problem.Cause}`);
 
-    it('starts one operation for volumes that are mounted together, when its time has come', async () => {
+    it('starts a single operation when the backup is due for several volumes that are mounted together', async () => {
       for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
       await cluster.create('db', ['pg', 'wal'], { Labels: { 'shoal.backup': '@hourly' } });
       reconcile();
@@ -194,7 +194,7 @@ describe('API: backups of volumes', () => {
         await report(),
         ['pg', 'wal'].map(
           (name) =>
-            `${name}: its backup was due at 2026-01-01T01:00:00.000Z and has not been made; none has succeeded yet`,
+            `${name}: its backup was due at 2026-01-01T01:00:00.000Z and has not run; none has succeeded yet`,
         ),
       );
       assert.deepEqual(await report(await stacks.user({ Stacks: ['shop'] })), []);
@@ -204,7 +204,7 @@ describe('API: backups of volumes', () => {
       assert.equal(cluster.volume('shop_data').Backup, undefined);
     });
 
-    it('ignores the labels of another stack, and reports schedules that save nothing', async () => {
+    it('does not back up another stack’s volume, and reports each schedule that backs up nothing', async () => {
       const Labels = { ...labelsOf('shop'), 'shoal.backup': '@hourly' };
       await cluster.create('shop_guest', ['bank_data'], { Labels });
       await cluster.create('shop_many', ['shop_cache'], { Labels, Mode: { Replicated: { Replicas: 2 } } });

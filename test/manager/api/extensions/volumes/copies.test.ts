@@ -1,14 +1,14 @@
-/** Data that is left over on nodes: how it is listed and removed, and what updates say about it. */
+/** Tests how leftover volume data on nodes is listed and removed, and how updates warn about such data. */
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
 import type { OtherCopy } from '../../../../../proto/api/volumes.ts';
-import { runProgram } from '../../../../cli/clusters/daemon.ts';
+import { runShoal } from '../../../../cli/clusters/daemon.ts';
 import { runRemedy } from '../../../../cli/diagnosis/run-remedy.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { TestApi, testTask } from '../../host.ts';
 import { mountingSpec, TestVolumes, volumeMount } from './test-volumes.ts';
 
-describe('left-over copies of volumes', function () {
+describe('API: leftover copies of volumes', function () {
   this.timeout(60_000);
   let cluster: TestVolumes;
   const old = 'data.old-20260131-093000';
@@ -28,7 +28,7 @@ describe('left-over copies of volumes', function () {
   });
   afterEach(() => cluster.api.close());
 
-  it('lists what the cluster or a stack has left, but not the volumes of a host’s own containers', async () => {
+  it('lists copies that the cluster or a stack left behind, but not the volumes of standalone containers', async () => {
     cluster.report('h3', 'private');
     for (const name of ['shop_left', 'shop_state']) cluster.report('h3', name, { Stack: 'shop' });
     const NodeID = cluster.node('h3').ID;
@@ -49,9 +49,8 @@ describe('left-over copies of volumes', function () {
     assert.match((await remove('shop_state', 'h3', true)).json.message, /is in use/);
   });
 
-  it('shows them in `volume ls` with commands that remove them, and not with -q or --format', async () => {
-    const shoal = (line: string) =>
-      runProgram('shoal', ['-H', `unix://${cluster.api.socketPath}`, ...line.split(' ')]);
+  it('`volume ls` shows leftover copies and the commands that remove them, except with -q or --format', async () => {
+    const shoal = (line: string) => runShoal(['-H', `unix://${cluster.api.socketPath}`, ...line.split(' ')]);
     const { stdout, stderr } = await shoal('volume ls');
     assert.equal(stdout.trim().split('\n').length, 2);
     assert.match(stderr, /data +h2 .*outdated copy.*\n.* h3 .*old copy, kept until 2026-02-07/);
@@ -72,15 +71,15 @@ describe('left-over copies of volumes', function () {
     ]);
   });
 
-  it('refuses to remove the current data, and without force the copies that may replace lost data', async () => {
+  it('refuses to remove the current data, and needs force to remove a copy that could replace lost data', async () => {
     assert.match((await remove('data', 'h1', true)).json.message, /current data.*shoal volume rm data/);
     assert.match((await remove('data', 'h3')).json.message, /node h3 has no copy/);
     cluster.markDown('h1');
-    assert.match((await remove('data', 'h2')).json.message, /may be all that is left.*--force/);
-    assert.match((await remove(old, 'h3')).json.message, /may be all that is left/);
+    assert.match((await remove('data', 'h2')).json.message, /may be the only data left.*--force/);
+    assert.match((await remove(old, 'h3')).json.message, /may be the only data left/);
   });
 
-  it('names a command that removes the copy which prevents `assign --empty`, also while the data is lost', async () => {
+  it('when a copy blocks `assign --empty`, suggests the command that removes the copy, even while the volume’s data is lost', async () => {
     cluster.markDown('h1');
     const { volumeHosts } = (cluster.host.membership() as { cluster: ManagedCluster }).cluster;
     Object.assign(volumeHosts, { request: async () => cluster.report('h2', 'data', 'none') });
@@ -90,15 +89,15 @@ describe('left-over copies of volumes', function () {
     await succeeds(assign());
   });
 
-  it('warns when a deploy adopts a copy that may be that of a removed volume', async () => {
+  it('warns when a deploy adopts a copy that may belong to a removed volume', async () => {
     const warnings = async (name: string) =>
       ((await cluster.create(name, [name])).json.Warnings ?? []).join();
-    // A manager of 0.3.0 removes the record and remembers nothing.
+    // A 0.3.0 manager removes the volume's record without noting which nodes still have copies.
     cluster.record('wiki', 'h2');
     cluster.host.apply([{ op: 'remove', kind: 'volume', id: cluster.volume('wiki').ID }]);
     assert.match(await warnings('wiki'), /^service wiki: .* volume wiki on node h2.*"shoal volume rm wiki"/);
 
-    // The machine of the volume has left, so nobody knows that it is the same machine when it joins again.
+    // The machine with the volume has left the cluster, so the machine is not recognized when it joins again.
     cluster.record('files', 'h3');
     cluster.removeNode('h3');
     await succeeds(cluster.api.delete('/swarm/volumes/files?force=true'));
@@ -109,14 +108,14 @@ describe('left-over copies of volumes', function () {
     assert.deepEqual([await warnings('of-compose'), await warnings('data')], ['', '']);
   });
 
-  it('remembers the copies that a forced removal leaves', async () => {
+  it('lists the copies that remain after a forced removal of the volume as removed', async () => {
     cluster.markDown('h1');
     const { Warnings } = (await succeeds(cluster.api.delete('/swarm/volumes/data?force=true'))).json;
     assert.match(Warnings[1], /stays on node h2, and is not used again.*shoal volume rm --node h2 data/);
     assert.deepEqual(await listed(), ['data h1 removed', 'data h2 removed', `${old} h3 old`]);
   });
 
-  it('remembers an unrecorded volume on a node that is down only with force', async () => {
+  it('needs force to remove an unrecorded volume on a node that is down, and then lists that copy as removed', async () => {
     cluster.report('h3', 'shop_left', { Stack: 'shop' });
     cluster.markDown('h3');
     assert.match((await remove('shop_left', 'h3')).json.message, /while that node is down/);
@@ -124,14 +123,14 @@ describe('left-over copies of volumes', function () {
     assert.equal((await listed()).at(-1), 'shop_left h3 removed');
   });
 
-  it('says where the data stays when an update or a rollback changes the volume at a path', async () => {
+  it('says where the old data stays when an update or a rollback mounts a different volume at the same path', async () => {
     const version = async () => (await cluster.api.get('/services/db')).json.Version.Index;
     await cluster.create('db', ['data']);
     const spec = mountingSpec('db', [volumeMount('next', { Target: '/data' })]);
     const updated = await succeeds(cluster.api.post(`/services/db/update?version=${await version()}`, spec));
     assert.match(
       updated.json.Warnings.join(),
-      /\/data was volume data, which keeps its data on node h1; it is now the empty volume next.*export --stop data - \| shoal volume import --force next -/,
+      /\/data was mounted from volume data, which keeps its data on node h1; it is now the empty volume next.*export --stop data - \| shoal volume import --force next -/,
     );
     cluster.record('next', 'h2');
     const back = await succeeds(
@@ -139,7 +138,7 @@ describe('left-over copies of volumes', function () {
     );
     assert.match(
       back.json.Warnings.join(),
-      /was volume next, which keeps its data on node h2; it is now volume data/,
+      /was mounted from volume next, which keeps its data on node h2; it is now volume data/,
     );
   });
 });

@@ -1,4 +1,4 @@
-/** The plans for the removal and the move of a volume, and requests that name a plan's version. */
+/** Tests plans for removing and moving a volume, and requests that require a plan's version. */
 import assert from 'node:assert/strict';
 import { succeeds } from '../../access/two-stacks.ts';
 import { TestApi } from '../../host.ts';
@@ -35,7 +35,7 @@ describe('api: plans for volumes', () => {
     });
   }
 
-  it('says whether a removal deletes data, and which copies stay', async () => {
+  it('the plan for a removal says whether data will be deleted, and which copies will stay', async () => {
     volumes.report('h2', 'db');
     const { DeletesData, Effects } = await plan('/swarm/volumes/db/remove/plan');
     assert.equal(DeletesData, true);
@@ -48,7 +48,7 @@ describe('api: plans for volumes', () => {
     assert.equal(volumes.volume('db'), undefined);
   });
 
-  it('lists the targets of a move, and refuses the move when another volume would go along', async () => {
+  it('the plan for a move lists the targets, and the move is refused when another volume would have to move too', async () => {
     volumes.markDown('h2');
     const { Targets, NodeID, Version } = await plan('/swarm/volumes/db/move/plan');
     assert.equal(NodeID, volumes.node('h3').ID);
@@ -63,7 +63,7 @@ describe('api: plans for volumes', () => {
     assert.deepEqual((await move(next.Version)).json.Volumes, ['db', 'wal']);
   });
 
-  it("names the volumes in the plan for their node's removal", async () => {
+  it("the plan for removing a node lists the node's volumes", async () => {
     assert.match((await plan('/nodes/h1/remove/plan')).Effects.join(' '), /volumes stays on h1.*: db\.$/);
   });
 });

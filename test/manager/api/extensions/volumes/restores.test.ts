@@ -1,4 +1,4 @@
-/** Which snapshot a restore chooses, and when it loads a dump. Nodes answer with the snapshots of a table. */
+/** Tests which snapshot a restore chooses, and when it loads a dump. Fake nodes return snapshots from a table. */
 
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
@@ -20,7 +20,7 @@ describe('API: restores of volumes', () => {
     stacks.local.post(`/swarm/volumes/${name}/restore`, body);
   const operation = (name: string) => cluster.volume(name).Operation as RestoreOperation;
 
-  /** Adds a snapshot in the volume's present series. */
+  /** Adds a snapshot to the volume's current series of backups. */
   function save(name: string, id: string, hours: number, more: Partial<Snapshot> = {}): void {
     const volume = cluster.volume(name);
     const facts = { cluster: 'c', stack: '', run: id, mode: 'pause', bytes: 1, together: [] };
@@ -63,9 +63,9 @@ describe('API: restores of volumes', () => {
   });
   afterEach(() => stacks.close());
 
-  describe('without the id of a snapshot', () => {
+  describe('a restore without a snapshot id', () => {
     for (const mode of ['pause', 'dump']) {
-      it(`names both snapshots when the latest one was made after assign --empty (mode ${mode})`, async () => {
+      it(`is refused after assign --empty, and suggests the last snapshot before the assignment and the newest one after it (mode ${mode})`, async () => {
         save('orders', 'aa', 30, { mode });
         save('orders', 'bb', 6, { mode });
         await assignEmpty('orders', 'h2');
@@ -73,7 +73,7 @@ describe('API: restores of volumes', () => {
         const message = await refusal('orders', { As: 'copy' });
         assert.match(
           message,
-          /before that is bb, made 6 hours ago on node h1: "shoal volume restore orders bb --as copy"/,
+          /before that new start is bb, made 6 hours ago on node h1: "shoal volume restore orders bb --as copy"/,
         );
         assert.match(
           message,
@@ -84,14 +84,14 @@ describe('API: restores of volumes', () => {
       });
     }
 
-    it('chooses the latest one when no backup was made after the assignment', async () => {
+    it('uses the latest snapshot when no backup was made after assign --empty', async () => {
       save('orders', 'aa', 6);
       await assignEmpty('orders', 'h2');
       await succeeds(restore('orders', { Force: true }));
       assert.equal(operation('orders').Snapshots[0]?.ID, 'aa');
     });
 
-    it('names the last snapshot of a removed volume and of another cluster, with the flags that were given', async () => {
+    it('suggests the last snapshot of a removed volume or another cluster, in a command that keeps the user’s flags', async () => {
       save('orders', 'aa', 9, { cluster: 'lost', series: 'first-0' });
       save('orders', 'bb', 6, { series: 'removed-0' });
       save('orders', 'cc', 3);
@@ -104,7 +104,7 @@ describe('API: restores of volumes', () => {
       );
     });
 
-    it('refuses when only a volume that is restored with it has started again', async () => {
+    it('is refused when another volume of the same restore has been recreated with new data', async () => {
       cluster.record('log', 'h1');
       await cluster.create('db', ['orders', 'log']);
       save('orders', 'aa', 6, { run: 'one', together: ['log'] });
@@ -119,7 +119,7 @@ describe('API: restores of volumes', () => {
       );
     });
 
-    it('chooses a snapshot that was made after a restore, until the volume starts again', async () => {
+    it('uses a snapshot that was made after an earlier restore, but is refused again after assign --empty', async () => {
       save('orders', 'aa', 9, { series: 'removed-0' });
       save('orders', 'bb', 6);
       const volume = cluster.volume('orders');
@@ -131,11 +131,11 @@ describe('API: restores of volumes', () => {
       assert.equal(operation('copy').Snapshots[0]?.ID, 'cc');
       await assignEmpty('orders', 'h2');
       save('orders', 'dd', 3);
-      assert.match(await refusal('orders', { As: 'other' }), /before that is cc.*The latest is dd/);
+      assert.match(await refusal('orders', { As: 'other' }), /before that new start is cc.*The latest is dd/);
     });
   });
 
-  describe('of a dump', () => {
+  describe('a restore of a dump', () => {
     const Labels = { 'shoal.backup.dump': 'pg_dump', 'shoal.backup.load': 'psql' };
 
     beforeEach(() => {
@@ -145,7 +145,7 @@ describe('API: restores of volumes', () => {
       save('orders', 'aa', 1, { mode: 'dump' });
     });
 
-    it('lets the service load it, and writes it to a file only with --as', async () => {
+    it('lets the service load the dump, and writes the dump to a file only with --as', async () => {
       const { json } = await cluster.create('db', ['orders'], { Labels });
       assert.match(await refusal('orders'), /has data. Add --force/);
       await succeeds(restore('orders', { As: 'copy' }));
@@ -156,7 +156,7 @@ describe('API: restores of volumes', () => {
       );
     });
 
-    it('lets only the node that loads it get the built image of the service', async () => {
+    it('lets only the node that loads the dump pull the service’s built image', async () => {
       await cluster.create('db', ['orders'], { Labels });
       const mayGet = (image: string) =>
         ['h1', 'h2', 'h3'].filter((name) => needsImage(cluster.host.store, cluster.node(name).ID, image));
@@ -166,7 +166,7 @@ describe('API: restores of volumes', () => {
       assert.deepEqual([mayGet('db:1'), mayGet('other:1')], [['h3'], []]);
     });
 
-    it('loads the volume of a replica in the slot of that replica', async () => {
+    it('loads a replica’s volume in that replica’s slot', async () => {
       cluster.record('shard-2', 'h1');
       save('shard-2', 'bb', 1, { mode: 'dump' });
       await cluster.create('db', ['shard-{{.Task.Slot}}'], { Labels, Mode: { Replicated: { Replicas: 2 } } });
@@ -174,7 +174,7 @@ describe('API: restores of volumes', () => {
       assert.equal(operation('shard-2').Load?.Slot, 2);
     });
 
-    it('says how to add the label', async () => {
+    it('says how to add the label shoal.backup.load when it is missing', async () => {
       await cluster.create('db', ['orders'], { Labels: { 'shoal.backup.dump': 'pg_dump' } });
       assert.match(
         await refusal('orders', { Force: true }),
@@ -182,7 +182,7 @@ describe('API: restores of volumes', () => {
       );
     });
 
-    it('needs a service in a new cluster, which may have no replicas', async () => {
+    it('in a new cluster, needs a service that mounts the volume, but that service may have no replicas', async () => {
       saved.lost = saved.orders!;
       assert.match(await refusal('lost', { Node: 'h1' }), /no service that could load it mounts volume lost/);
       await cluster.create('db', ['lost'], { Labels, Mode: { Replicated: { Replicas: 0 } } });
@@ -190,7 +190,7 @@ describe('API: restores of volumes', () => {
       assert.ok(operation('lost').Load);
     });
 
-    it('names the upgrade while the node or a manager is older', async () => {
+    it('asks for an upgrade while the node or a manager runs an older release', async () => {
       await cluster.create('db', ['orders'], { Labels });
       assert.match(
         await refusal('orders', { Force: true, Node: 'h2' }),

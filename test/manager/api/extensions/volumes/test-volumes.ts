@@ -1,4 +1,4 @@
-/** Puts nodes with volumes, records and services into the store of a TestApi. No leader runs there. */
+/** Adds nodes with volumes, volume records and services to the store of a TestApi, which runs no leader. */
 import assert from 'node:assert/strict';
 import { volumeNamed } from '../../../../../manager/model/volumes/claims.ts';
 import { newVolume } from '../../../../../manager/model/volumes/records.ts';
@@ -26,13 +26,13 @@ export class TestVolumes {
   readonly api: TestApi;
   readonly host: TestHost;
 
-  /** Adds the workers h1, h2 and h3, which report their volumes. The manager m1 does not. */
+  /** Adds the workers h1, h2 and h3, which report their volumes. The manager m1 reports no volumes. */
   constructor(api: TestApi) {
     this.api = api;
     this.host = api.host;
     for (const name of ['h1', 'h2', 'h3']) {
       const object = testNode(newId(this.host.random), name, 'worker');
-      // No agent would answer the tests of `doctor`, and the clock stands still.
+      // The checks of `doctor` would wait forever, because no agent answers them and the test clock does not advance.
       object.Description.Engine.Labels[capabilitiesLabel] = agentCapabilities
         .filter((one) => one !== 'maintenance' && one !== 'network-probes')
         .join(',');
@@ -65,13 +65,13 @@ export class TestVolumes {
     this.host.apply([{ op: 'remove', kind: 'node', id: this.node(name).ID }]);
   }
 
-  /** The node reports this copy from now on, or none of that name. */
+  /** Makes the node report the given copy of the volume from now on, or no copy when `copy` is 'none'. */
   report(node: string, Name: string, copy: Omit<VolumeCopy, 'Name'> | 'none' = {}): void {
     const others = (this.node(node).Volumes ?? []).filter((one) => one.Name !== Name);
     this.changeNode(node, { Volumes: copy === 'none' ? others : [...others, { Name, ...copy }] });
   }
 
-  /** A record, and unless it pins a slot, its marked copy. */
+  /** Creates a volume record. Unless the record pins a slot, the node also reports a copy with the record's marker. */
   record(name: string, node: string, stack?: string): void {
     const object = newVolume(newId(this.host.random), name, stack, this.node(node));
     this.host.apply([{ op: 'create', kind: 'volume', object }]);
@@ -80,7 +80,7 @@ export class TestVolumes {
     this.changeVolume(name, { Seen: 'marker' });
   }
 
-  /** Nodes answer `measure` with the result of `sizeOn`, or fail without one. Returns the list of their requests. */
+  /** Makes nodes answer `measure` with the result of `sizeOn`, or fail if that is undefined. Returns the list of requests. */
   answerMeasure(sizeOn: (node: string) => { bytes: number; changedAt: string } | undefined): string[] {
     const asked: string[] = [];
     const membership = this.host.membership();
@@ -101,7 +101,7 @@ export class TestVolumes {
     return succeeds(this.api.post('/services/create', mountingSpec(name, mounts, more)));
   }
 
-  /** A service whose task waits, because h1 and h2 both have its volume. */
+  /** Creates a service whose task waits, because h1 and h2 both have its volume. */
   async createAmbiguous(name: string, volume: string, more: object = {}): Promise<void> {
     for (const node of ['h1', 'h2']) this.report(node, volume);
     const { NodeID: _, ...task } = testTask(this.host, (await this.create(name, [volume], more)).json.ID);

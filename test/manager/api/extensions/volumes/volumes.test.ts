@@ -27,14 +27,18 @@ describe('API: volumes', () => {
       ['ready', () => {}, undefined],
       ['reserved', () => cluster.changeVolume('data', { IsReserved: true }), undefined],
       ['busy', () => cluster.changeVolume('data', { Operation: moving }), undefined],
-      ['node-down', () => cluster.markDown('h1'), /h1, which is down.*start h1.*assign data h2 --empty/],
+      [
+        'node-down',
+        () => cluster.markDown('h1'),
+        /h1, which is down.*start the host h1.*assign data h2 --empty/,
+      ],
       [
         'node-removed',
         () => cluster.removeNode('h1'),
         /h1, which is not in the cluster.*join that machine.*assign data h2 --empty/,
       ],
       ['missing', () => cluster.report('h1', 'data', 'none'), /h1 no longer has it/],
-      ['replaced', () => cluster.report('h1', 'data'), /created again.*shoal volume assign data h1"/],
+      ['replaced', () => cluster.report('h1', 'data'), /recreated.*shoal volume assign data h1"/],
     ];
     for (const [state, cause, problem] of states) {
       it(`shows the state ${state}`, async () => {
@@ -45,7 +49,7 @@ describe('API: volumes', () => {
       });
     }
 
-    it('lists a name without a record only while a task waits for a choice', async () => {
+    it('lists a volume without a record only while a task waits for the user to choose one of its copies', async () => {
       await cluster.createAmbiguous('queue', 'jobs');
       for (const node of ['h1', 'h2']) cluster.report(node, 'other');
       assert.deepEqual(
@@ -56,7 +60,7 @@ describe('API: volumes', () => {
       assert.equal((await cluster.api.get('/swarm/volumes/unknown')).status, 404);
     });
 
-    it('says of each copy whether it is current, outdated, unused or unknown', async () => {
+    it('shows whether each copy is current, outdated, unused or unknown', async () => {
       const { ID } = cluster.volume('data');
       cluster.changeVolume('data', { Generation: 2 });
       cluster.report('h1', 'data', { Marker: { ID, Generation: 2 } });
@@ -69,7 +73,7 @@ describe('API: volumes', () => {
       assert.deepEqual(await statuses(), ['h1 outdated', 'h2 outdated', 'h3 unused']);
     });
 
-    it('counts a slot as a user only while the service has that slot', async () => {
+    it('a per-slot volume counts as in use only while the service has that slot', async () => {
       const { ID } = (
         await cluster.create('kv', ['kv-{{.Task.Slot}}'], { Mode: { Replicated: { Replicas: 2 } } })
       ).json;
@@ -82,7 +86,7 @@ describe('API: volumes', () => {
       assert.deepEqual(await unused(), ['kv-2']);
     });
 
-    it('filters, and rejects unknown filters and states', async () => {
+    it('filters the list, and rejects unknown filters and states', async () => {
       cluster.record('logs', 'h2');
       cluster.markDown('h2');
       const filters = [
@@ -101,7 +105,7 @@ describe('API: volumes', () => {
         assert.equal((await cluster.api.get(`/swarm/volumes?filters=${wrong}`)).status, 400, wrong);
     });
 
-    it('keeps the reports of nodes out of their responses', async () => {
+    it('responses about nodes omit the nodes’ volume reports', async () => {
       assert.doesNotMatch((await cluster.api.get('/nodes')).text, /"data"/);
     });
   });
@@ -109,7 +113,7 @@ describe('API: volumes', () => {
   describe('sizes', () => {
     const changedAt = '2025-12-31T00:00:00.000Z';
 
-    it('asks only nodes that are up and report volumes, and only when sizes are wanted', async () => {
+    it('queries only nodes that are up and report volumes, and only when sizes are requested', async () => {
       const asked = cluster.answerMeasure((node) => (node === 'h1' ? { bytes: 7, changedAt } : undefined));
       for (const [name, node] of [
         ['a1', 'h2'],
@@ -131,7 +135,7 @@ describe('API: volumes', () => {
       );
     });
 
-    it('answers without sizes when a node is silent', async () => {
+    it('responds without sizes when a node does not answer', async () => {
       const membership = cluster.host.membership();
       assert(membership.kind === 'manager');
       Object.assign(membership.cluster.volumeHosts, { request: () => new Promise(() => {}) });
@@ -159,7 +163,7 @@ describe('API: volumes', () => {
     const remove = (name: string, force = false) =>
       cluster.api.delete(`/swarm/volumes/${name}?force=${force}`);
 
-    it('refuses a volume that a service mounts or that has an operation, also with force', async () => {
+    it('refuses a volume that a service mounts or that has an operation in progress, even with force', async () => {
       cluster.changeVolume('old', { Operation: moving });
       for (const node of ['h1', 'h2']) cluster.markDown(node);
       assert.match((await remove('data', true)).json.message, /volume data is in use by db\./);
@@ -173,7 +177,7 @@ describe('API: volumes', () => {
       ['is a stock engine', () => cluster.changeVolume('old', { NodeID: cluster.node('m1').ID })],
     ];
     for (const [obstacle, cause] of obstacles) {
-      it(`forgets a volume whose node ${obstacle} only with force, and says where data stays`, async () => {
+      it(`needs force to remove the record of a volume whose node ${obstacle}, and says where the data stays`, async () => {
         cause();
         cluster.report('h3', 'old');
         assert.match((await remove('old')).json.message, new RegExp(`${obstacle}.*--force`));
@@ -186,14 +190,14 @@ describe('API: volumes', () => {
       });
     }
 
-    it('frees a pinned slot that was scaled away, but not one that runs', async () => {
+    it('unpins a slot that no longer exists after scaling down, but not a slot that is still in use', async () => {
       await cluster.create('cache', [], { Labels: { 'shoal.volume.sticky': 'true' } });
       for (const slot of [1, 2]) cluster.record(`slot:cache.${slot}`, 'm1');
       assert.match((await remove('slot:cache.1')).json.message, /in use by cache\.1.*shoal volume assign/);
       assert.deepEqual((await succeeds(remove('slot:cache.2'))).json.Warnings, []);
     });
 
-    it('gives up on a task of a removed service that does not stop', async () => {
+    it('stops waiting when a removed service’s task does not stop', async () => {
       const { ID } = (await cluster.create('last', ['old'])).json;
       const object = testTask(cluster.host, ID, { NodeID: cluster.node('h2').ID });
       cluster.host.apply([{ op: 'create', kind: 'task', object }]);
@@ -204,7 +208,7 @@ describe('API: volumes', () => {
       assert.equal(cluster.volume('old').Operation, undefined);
     });
 
-    it('points to the engine for a name without a record', async () => {
+    it('tells the user to remove a volume without a record through the engine', async () => {
       cluster.report('h3', 'plain');
       assert.match((await remove('plain')).json.message, /not found .* on the engine of h3/);
     });
@@ -274,7 +278,7 @@ describe('API: volumes', () => {
       });
     }
 
-    it('refuses a volume whose services have all declined to stay with it', async () => {
+    it('refuses a volume when all services that mount it have shoal.volume.sticky=false', async () => {
       await cluster.create('cache', ['tmp'], { Labels: { 'shoal.volume.sticky': 'false' } });
       assert.match((await assign('tmp', 'h2', true)).json.message, /shoal\.volume\.sticky=false/);
     });
@@ -284,7 +288,7 @@ describe('API: volumes', () => {
         assert.match((await cluster.api.post('/swarm/volumes/data/assign', body)).text, /the body must be/);
     });
 
-    it('uses the copy of another node, and names the copy that is given up', async () => {
+    it('switches to another node’s copy, and names the abandoned copy', async () => {
       cluster.report('h2', 'data');
       const { json } = await succeeds(assign('data', 'h2'));
       assert.deepEqual(
@@ -294,19 +298,19 @@ describe('API: volumes', () => {
       assert.deepEqual([owner(), cluster.volume('data').Seen], ['h2 2', undefined]);
     });
 
-    it('changes nothing when the owner has the recorded copy', async () => {
+    it('changes nothing when the target node already owns the volume and has the recorded copy', async () => {
       assert.equal((await succeeds(assign('data', 'h1'))).json.IsChanged, false);
       assert.equal(owner(), 'h1 1');
     });
 
-    it('accepts the owner again when only the node knows that the volume was lost', async () => {
+    it('accepts the current owner as the target when only the node’s report shows that the volume was lost', async () => {
       cluster.report('h1', 'data', 'none');
       cluster.changeVolume('data', { Seen: undefined as never });
       await succeeds(assign('data', 'h1', true));
       assert.equal(owner(), 'h1 2');
     });
 
-    it('accepts the owner again after its volume was recreated or lost', async () => {
+    it('accepts the current owner as the target after the volume was recreated or lost on that node', async () => {
       cluster.report('h1', 'data');
       await succeeds(assign('data', 'h1'));
       assert.deepEqual([owner(), (await inspect('data')).State], ['h1 2', 'ready']);
@@ -316,7 +320,7 @@ describe('API: volumes', () => {
       assert.deepEqual([owner(), (await inspect('data')).State], ['h1 3', 'ready']);
     });
 
-    it('records the chosen one of several copies, in the stack of its service', async () => {
+    it('records the chosen copy when there are several, in the stack of the volume’s service', async () => {
       await cluster.createAmbiguous('queue', 'jobs', { Labels: { 'com.docker.stack.namespace': 'mail' } });
       assert.equal((await succeeds(assign('jobs', 'h2'))).json.GivenUp[0].Node, 'h1');
       assert.deepEqual([owner('jobs'), (await inspect('jobs')).Stack], ['h2 1', 'mail']);
@@ -331,14 +335,14 @@ describe('API: volumes', () => {
       assert.match(Outcome!.Error!, /its node was removed/);
     });
 
-    it('moves a pinned slot without --empty', async () => {
+    it('moves a pinned slot to another node without needing --empty', async () => {
       await cluster.create('cache', [], { Labels: { 'shoal.volume.sticky': 'true' } });
       cluster.record('slot:cache.1', 'h1');
       const { json } = await succeeds(assign('slot:cache.1', 'm1'));
       assert.deepEqual([owner('slot:cache.1'), json.GivenUp, json.Warnings], ['m1 2', [], []]);
     });
 
-    it('warns of a node that reports nothing, is down, or is excluded by constraints', async () => {
+    it('warns when the node reports no volumes, is down, or is excluded by constraints', async () => {
       assert.match(
         (await succeeds(assign('data', 'm1'))).json.Warnings.join(),
         /^node m1 does not report its volumes/,
@@ -346,12 +350,12 @@ describe('API: volumes', () => {
       await cluster.create('reader', ['data'], { Constraints: ['node.hostname!=h2'] });
       cluster.markDown('h2');
       assert.deepEqual((await succeeds(assign('data', 'h2', true))).json.Warnings, [
-        'node h2 is down, so tasks that use data wait',
-        'the constraints of reader exclude node h2, so it waits until they are changed',
+        "node h2 is down, so tasks that use data can't start",
+        'the constraints of reader exclude node h2, so its tasks wait until the constraints are changed',
       ]);
     });
 
-    it('names the volumes that have to follow, and leaves them where they are', async () => {
+    it('names the other volumes that must move too, but does not move them', async () => {
       cluster.record('wal', 'h1');
       await cluster.create('archiver', ['data', 'wal']);
       const { Warnings } = (await succeeds(assign('data', 'h2', true))).json;

@@ -1,0 +1,102 @@
+/** The layout of `--help`: long lists of flags and commands are grouped, and examples follow them. */
+import { type Command, Help, type Option } from 'commander';
+import { examples } from './examples.ts';
+
+/**
+ * Maps each heading to its flags or commands, the most used first. `health-*` matches all names with that prefix, and `env` also
+ * matches `env-add` and `env-rm`.
+ */
+type Groups = Readonly<Record<string, string>>;
+
+const serviceFlags: Groups = {
+  'Common options':
+    'name image args replicas mode env env-file publish route network mount secret config label force rollback dry-run detach quiet with-registry-auth no-resolve-image help',
+  'Placement and resources':
+    'constraint placement-pref replicas-max-per-node limit-* reserve-* memory-* generic-resource gpu rebalance',
+  'Updates and rollbacks': 'update-* rollout-share rotate rollback-*',
+  'Health checks and restarts': 'health-* no-healthcheck restart-* drain partition stop-on-isolation',
+  Container:
+    'entrypoint user group workdir hostname container-label init read-only tty stop-* log-* shm-size ulimit sysctl oom-score-adj isolation',
+  Networking: 'route-certificate endpoint-mode host dns dns-*',
+  'Volumes and backups': 'backup backup-* volume-*',
+  Jobs: 'cron cron-* max-concurrent',
+  Autoscaling: 'autoscale-max autoscale-*',
+  Privileges: 'cap-* device security-opt privileged ipc pid docker-socket',
+};
+
+const swarmFlags: Groups = {
+  'Common options': 'advertise-addr listen-addr availability autolock force-new-cluster dry-run help',
+  Networking: 'default-addr-* data-path-*',
+  'Routes and their certificates': 'acme-* route-*',
+  Backups: 'backup-*',
+  'Services and cleanup': 'allow-privileges max-replicas task-history-limit cleanup-*',
+  Nodes: 'return-within restart-grace cert-expiry dispatcher-heartbeat snapshot-interval max-snapshots',
+};
+
+const flagGroups: Readonly<Record<string, Groups>> = {
+  'service create': serviceFlags,
+  'service update': serviceFlags,
+  'swarm init': swarmFlags,
+  'swarm update': swarmFlags,
+  'compose up': {
+    'Common options': 'detach wait wait-timeout dry-run format plan-version help',
+    Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
+    Services: 'scale remove-orphans force-recreate no-recreate no-deps',
+    Logs: 'timestamps no-color no-log-prefix',
+  },
+};
+
+const commandGroups: Readonly<Record<string, Groups>> = {
+  '': {
+    Applications: 'compose stack service task',
+    Resources: 'volume secret config network route image',
+    Cluster: 'swarm node user backup import',
+    Monitoring: 'doctor dashboard notify audit info',
+    'Other commands': 'version completion help',
+  },
+  service: {
+    'Change services': 'create update scale rollback rebalance rm',
+    'Inspect services': 'ls ps logs why inspect history runs',
+    'Other commands': 'help',
+  },
+  volume: {
+    'Manage volumes': 'ls inspect rm',
+    'Back up and restore': 'backup snapshots restore',
+    'Move data': 'move assign import export cancel',
+    'Other commands': 'help',
+  },
+};
+
+/** Arranges the help of `command`. `path` is the command's full name, such as `service create`. */
+export function arrangeHelp(command: Command, path: string): void {
+  const [flags, commands] = [flagGroups[path], commandGroups[path]];
+  const plain = new Help();
+  command.configureHelp({
+    sortOptions: true,
+    // By default, Commander orders the groups by the declaration order of their items.
+    groupItems: (_declared, visible, groupOf) => plain.groupItems(visible, visible, groupOf),
+    ...(flags && { visibleOptions: () => grouped(plain.visibleOptions(command), flags) }),
+    ...(commands && {
+      visibleCommands: () => grouped(plain.visibleCommands(command), commands),
+    }),
+  });
+  const texts = examples[path]?.map((one) => `  # ${one.comment}\n  ${one.command}`);
+  if (texts) command.addHelpText('after', `\nExamples:\n${texts.join('\n\n')}`);
+}
+
+/** Assigns each item its heading, and sorts the items. Items that are in no group come last. */
+function grouped<T extends Command | Option>(items: T[], groups: Groups): T[] {
+  const left = new Set(items);
+  const sorted: T[] = [];
+  for (const [heading, patterns] of Object.entries(groups)) {
+    for (const pattern of patterns.split(' ')) {
+      const form = new RegExp(`^${pattern.replace('*', '.*')}(-add|-rm)?$`);
+      for (const item of [...left].filter((one) => form.test(one.name()))) {
+        item.helpGroup(`${heading}:`);
+        left.delete(item);
+        sorted.push(item);
+      }
+    }
+  }
+  return [...sorted, ...left];
+}

@@ -1,0 +1,182 @@
+/**
+ * Compiles compose files to specs, as `docker stack deploy` does.
+ *
+ * In: the files' texts, the user's environment, a function that reads the files to which they refer. Out: specs of
+ * services, networks, secrets and configs, warnings, and unsupported features, each with its line. It does not access
+ * disks, registries or the cluster: plan.ts compares the specs with the cluster.
+ */
+import nodePath, { type PlatformPath } from 'node:path';
+import { stringify } from 'yaml';
+import { type CompiledStack, checkStackName } from '../../proto/api/stacks.ts';
+import type { SecretSpec } from '../../proto/objects/objects.ts';
+import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { firstItems } from '../../proto/syntax/wording.ts';
+import { readEnvFile, type VariableSources, withEnvironmentOfFiles } from './env-files.ts';
+import { canonicalTree, mergeTrees } from './merge.ts';
+import { buildDataSpecs, buildNetworkSpecs, type KeepsData } from './objects.ts';
+import type { ComposeFile } from './schema.ts';
+import { checkSchema } from './schema-check.ts';
+import { ProblemList, type ReadFile, Scope } from './scope.ts';
+import { buildServiceSpec } from './service.ts';
+import { readTree, type Tree, toPlain } from './yaml/yaml-tree.ts';
+
+export interface ComposeInput {
+  /** The compose files. Later files override earlier files. The paths are used in messages. */
+  readonly files: readonly { readonly path: string; readonly content: string }[];
+  /** The base directory for relative paths. Defaults to the first file's directory. */
+  readonly folder?: string;
+  /** The variables for `${NAME}` and for entries without a value. Its HOME replaces `~`. */
+  readonly environment: Readonly<Record<string, string>>;
+  readonly readFile: ReadFile;
+  /** The path conventions (POSIX or Windows). Defaults to this machine's. */
+  readonly paths?: PlatformPath;
+  /** Whether to keep a secret or config as it is in the cluster. A kept object is treated as external: it is not read and gets no spec. */
+  readonly keeps?: KeepsData;
+}
+
+/** A compose file that matches the schema. */
+export interface ParsedCompose {
+  readonly file: ComposeFile;
+  readonly tree: Tree;
+  readonly problems: ProblemList;
+}
+
+/** Parses, merges and checks compose files. Throws ShoalError 'invalid-argument' with one line for each error. */
+export function parseCompose(
+  input: Pick<ComposeInput, 'files' | 'environment'> & Partial<ComposeInput>,
+): ParsedCompose {
+  if (input.files.length === 0) throw new ShoalError('invalid-argument', 'a stack needs a compose file');
+  const problems = new ProblemList();
+  const trees = input.files.map(({ path, content }) => {
+    const tree = readTree(path, content, input.environment, problems);
+    if (tree && tree.kind !== 'map')
+      problems.error(tree.at, [], 'a compose file must be a map that contains services');
+    return tree && canonicalTree(tree);
+  });
+  throwErrors(problems);
+  const read = trees.filter((one) => one !== undefined);
+  const sources = { readFile: variablesReader(input, problems), environment: input.environment };
+  const layers = read.length > 1 ? withEnvironmentOfFiles(read, sources) : read;
+  throwErrors(problems);
+  const tree = layers.reduce((base, over) => mergeTrees(base, over));
+  const file = checkSchema(tree, problems);
+  throwErrors(problems);
+  return { file: file!, tree, problems };
+}
+
+/** Returns the reader for `env_file` entries. If the input can't read files, the reader finds no variables. */
+function variablesReader(
+  input: Parameters<typeof parseCompose>[0],
+  problems: ProblemList,
+): VariableSources['readFile'] {
+  const { readFile } = input;
+  return (at, path, name) => {
+    const place = resolvePath(input, name);
+    try {
+      const content = readFile?.(place);
+      if (content === undefined) {
+        if (readFile) problems.error(at, path, `file ${name} not found (looked for ${place})`);
+        return undefined;
+      }
+      const bytes = typeof content === 'string' ? Buffer.from(content) : content;
+      return readEnvFile(name, bytes, (message) => problems.warn(at, path, message));
+    } catch (error) {
+      const isInvalid = isShoalError(error, 'invalid-argument');
+      problems.error(
+        at,
+        path,
+        isInvalid ? error.message : `file ${place} can't be read: ${messageOf(error)}`,
+      );
+      return undefined;
+    }
+  };
+}
+
+/** Compiles the specs of stack `stackName`. Throws ShoalError 'invalid-argument' as parseCompose does. */
+export function compileCompose(input: ComposeInput, stackName: string): CompiledStack {
+  checkStackName(stackName);
+  return compileParsed(parseCompose(input), input, stackName);
+}
+
+/** Like compileCompose, for a normalized stack file whose paths are absolute. Adds its errors and warnings to `problems`. */
+export function compileTree(
+  tree: Tree,
+  input: Pick<ComposeInput, 'environment' | 'readFile'>,
+  stackName: string,
+  problems: ProblemList,
+): CompiledStack {
+  checkStackName(stackName);
+  const file = checkSchema(tree, problems);
+  throwErrors(problems);
+  return compileParsed({ file: file!, tree, problems }, { ...input, files: [], folder: '/' }, stackName);
+}
+
+function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: string): CompiledStack {
+  const scope = new Scope({ ...input, stackName, resolve: (name) => resolvePath(input, name) }, parsed);
+  const entries = Object.entries(parsed.file.services ?? {});
+  if (entries.length === 0) scope.error(['services'], 'no services: a stack needs at least one');
+  if (parsed.file.name !== undefined && parsed.file.name !== stackName) {
+    scope.warn(['name'], `ignored: the stack is deployed as ${stackName}`);
+  }
+  const services = entries.map(([key, service]) => buildServiceSpec(scope, key, service));
+  const networks = buildNetworkSpecs(scope);
+  const secrets = buildDataSpecs(scope, 'secrets', input.keeps).map(withoutEmptyData);
+  const configs = buildDataSpecs(scope, 'configs', input.keeps);
+  throwErrors(scope.problems);
+  return {
+    services,
+    networks,
+    secrets,
+    configs,
+    warnings: scope.problems.warnings,
+    refusals: scope.refusals.errors,
+    places: scope.places,
+    source: sourceOf(parsed.tree),
+  };
+}
+
+/** Errors are capped, because the same mistake may occur in every line of a file. */
+const maximumErrors = 50;
+
+function throwErrors({ errors }: ProblemList): void {
+  if (errors.length === 0) return;
+  throw new ShoalError('invalid-argument', firstItems(errors, maximumErrors, ' errors').join('\n'));
+}
+
+/** Resolves a path relative to the compose file's directory. `~` is the user's home directory. */
+function resolvePath(input: Parameters<typeof parseCompose>[0], name: string): string {
+  const { paths = nodePath, folder = paths.dirname(input.files[0]!.path), environment } = input;
+  const home = environment.HOME ?? environment.USERPROFILE;
+  const joined = (rules: PlatformPath, ...parts: string[]) => rules.join(...parts).replace(/(?<=.)\/$/, '');
+  if (home !== undefined && /^~([/\\]|$)/.test(name)) return joined(paths, home, name.slice(1));
+  // A bind mount's source is a path on a node, so it keeps forward slashes even on a Windows client.
+  if (name.startsWith('/')) return joined(nodePath.posix, name);
+  return paths.isAbsolute(name) ? joined(paths, name) : joined(paths, folder, name);
+}
+
+/** A secret from a driver has no data of its own. */
+function withoutEmptyData(spec: SecretSpec): SecretSpec {
+  if (spec.Data !== '' || !spec.Driver) return spec;
+  const { Data: _, ...rest } = spec;
+  return rest;
+}
+
+/** The placeholder for a secret's content in the stack's stored source. */
+export const omittedSecret = '(not kept)';
+
+function sourceOf(tree: Tree): string {
+  const plain = toPlain(tree) as Record<string, unknown>;
+  const secrets = plain.secrets as Record<string, Record<string, unknown> | null> | undefined;
+  for (const secret of Object.values(secrets ?? {})) {
+    if (secret && 'content' in secret) secret.content = omittedSecret;
+  }
+  return stringify(withEscapedDollars(plain), { lineWidth: 0 });
+}
+
+/** Escapes `$`, so that compiling the source again gives the same values. */
+function withEscapedDollars(value: unknown): unknown {
+  if (typeof value === 'string') return value.replaceAll('$', '$$$$');
+  if (Array.isArray(value)) return value.map(withEscapedDollars);
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, withEscapedDollars(field)]));
+}

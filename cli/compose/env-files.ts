@@ -1,0 +1,92 @@
+/**
+ * Reads the files that `env_file` names.
+ *
+ * When a service appears in several compose files, each file's `env_file` variables and variables without a value are resolved
+ * before the files are merged. So a later file's variables override an earlier file's, wherever they come from. Pure.
+ */
+import { parseEnvFile, type Variable } from '../../proto/syntax/env-file.ts';
+import type { Entry, Path, Place, Tree } from './yaml/yaml-tree.ts';
+
+export interface VariableSources {
+  /** Returns the variables of the file `name`. When the file can't be read, reports an error and returns undefined. */
+  readonly readFile: (at: Place, path: Path, name: string) => readonly Variable[] | undefined;
+  /** The user's environment. */
+  readonly environment: Readonly<Record<string, string>>;
+}
+
+/** Parts of a value that a shell and docker compose strip, but `docker stack deploy` keeps. */
+const keptParts: readonly (readonly [pattern: RegExp, what: string])[] = [
+  [/^(["']).*\1$/, 'the quotes'],
+  [/\s#/, 'the # and the text after it'],
+  [/\s$/, 'the spaces at the end'],
+];
+
+/** Like parseEnvFile, but warns about values that are probably mistakes. The warnings omit the values, which may be passwords. */
+export function readEnvFile(name: string, content: Uint8Array, warn: (message: string) => void): Variable[] {
+  const variables = parseEnvFile(name, content);
+  for (const [pattern, what] of keptParts) {
+    const names = variables.filter(([, value = '']) => pattern.test(value)).map(([variable]) => variable);
+    if (names.length === 0) continue;
+    warn(
+      `${name}: ${what} are part of the value of ${names.join(', ')}: remove them if that is not intended`,
+    );
+  }
+  return variables;
+}
+
+/** Resolves each service's environment within each file's normalized tree. Services that appear in only one file stay unchanged. */
+export function withEnvironmentOfFiles(trees: readonly Tree[], sources: VariableSources): Tree[] {
+  const names = trees.flatMap((tree) => [...(servicesOf(tree)?.entries.keys() ?? [])]);
+  const shared = new Set(names.filter((name, index) => names.indexOf(name) !== index));
+  return trees.map((tree) => {
+    const services = servicesOf(tree);
+    if (tree.kind !== 'map' || !services) return tree;
+    const entries = new Map(services.entries);
+    for (const [name, entry] of entries) {
+      if (shared.has(name)) entries.set(name, { ...entry, value: withVariables(entry.value, name, sources) });
+    }
+    const top = new Map(tree.entries);
+    top.set('services', { ...top.get('services')!, value: { ...services, entries } });
+    return { ...tree, entries: top };
+  });
+}
+
+function servicesOf(tree: Tree): Extract<Tree, { kind: 'map' }> | undefined {
+  const services = tree.kind === 'map' ? tree.entries.get('services')?.value : undefined;
+  return services?.kind === 'map' ? services : undefined;
+}
+
+function withVariables(service: Tree, name: string, sources: VariableSources): Tree {
+  if (service.kind !== 'map') return service;
+  const { env_file: files, environment, ...rest } = Object.fromEntries(service.entries);
+  const items = files?.value.kind === 'list' ? files.value.items : [];
+  if ((files && files.value.kind !== 'list') || (environment && environment.value.kind !== 'map'))
+    return service;
+  // The long syntax may name an optional file, so such files are read later, when the service is compiled.
+  if (items.some((item) => item.kind !== 'scalar')) return service;
+  const at = files?.at ?? environment?.at;
+  if (!at) return service;
+  const variables = new Map<string, Entry>();
+  const set = (place: Place, variable: string, value: string) =>
+    variables.set(variable, { at: place, value: { kind: 'scalar', at: place, value } });
+  for (const [index, item] of items.entries()) {
+    const file = item.kind === 'scalar' ? String(item.value) : '';
+    const read = sources.readFile(item.at, ['services', name, 'env_file', index], file) ?? [];
+    for (const [variable, value = userValue(sources, variable)] of read) {
+      if (value !== undefined) set(item.at, variable, value);
+    }
+  }
+  const own = environment?.value.kind === 'map' ? environment.value.entries : [];
+  for (const [variable, entry] of own) {
+    const isEmpty = entry.value.kind === 'scalar' && entry.value.value === null;
+    const value = isEmpty ? userValue(sources, variable) : undefined;
+    if (value === undefined) variables.set(variable, entry);
+    else set(entry.at, variable, value);
+  }
+  const value: Tree = { kind: 'map', at, entries: variables };
+  return { ...service, entries: new Map([...Object.entries(rest), ['environment', { at, value }]]) };
+}
+
+function userValue({ environment }: VariableSources, name: string): string | undefined {
+  return Object.hasOwn(environment, name) ? environment[name] : undefined;
+}

@@ -1,0 +1,189 @@
+/**
+ * Normalizes the alternative syntaxes of compose files, and merges several files. Maps are merged, scalars are replaced, and
+ * lists are joined. A list item replaces an earlier item with the same key, such as a mount's target or a published port.
+ */
+
+import { splitKeyValue } from '../../proto/syntax/key-value.ts';
+import { splitPort } from '../../proto/syntax/port-syntax.ts';
+import { mountTarget } from './mount.ts';
+import type { Entry, MapTree, Path, Tree } from './yaml/yaml-tree.ts';
+
+/** Sections of a service that may be a list of `NAME=value` or a map. */
+const assignments = ['environment', 'labels', 'sysctls'];
+/** Sections that may be a string or a list of strings. */
+const stringLists = ['dns', 'dns_search', 'env_file', 'tmpfs'];
+/** Lists that a later file replaces. */
+const replacedLists = new Set(['command', 'entrypoint', 'healthcheck.test']);
+/** Lists that a later file appends to, even with duplicates. Docker does the same, so both clients deploy the same service. */
+const extendedLists = new Set([
+  'dns',
+  'dns_search',
+  'extra_hosts',
+  'deploy.placement.constraints',
+  'deploy.placement.preferences',
+  'deploy.resources.reservations.generic_resources',
+]);
+/** Maps in which a name without a value has the empty string as its value. */
+const maps = new Set(['labels', 'sysctls', 'deploy.labels', 'logging.options']);
+
+/** Normalizes every section of the tree to the form that the schema expects. */
+export function canonicalTree(tree: Tree): Tree {
+  if (tree.kind !== 'map') return tree;
+  return mapEntries(tree, (name, value) => {
+    if (value.kind !== 'map') return value;
+    if (name === 'services') return mapEntries(value, (_, service) => canonicalService(service));
+    if (!['networks', 'volumes', 'secrets', 'configs'].includes(name)) return value;
+    return mapEntries(value, (_, object) => canonicalParts(object, { labels: assignmentsToMap }));
+  });
+}
+
+type Rewrite = (tree: Tree) => Tree;
+
+function canonicalService(service: Tree): Tree {
+  const rewrites: Record<string, Rewrite> = {
+    networks: namesToMap,
+    deploy: (deploy) => canonicalParts(deploy, { labels: assignmentsToMap }),
+  };
+  for (const name of assignments) rewrites[name] = assignmentsToMap;
+  for (const name of stringLists) rewrites[name] = stringToList;
+  rewrites.extra_hosts = hostsToList;
+  return canonicalParts(service, rewrites);
+}
+
+function canonicalParts(tree: Tree, rewrites: Record<string, Rewrite>): Tree {
+  if (tree.kind !== 'map') return tree;
+  return mapEntries(tree, (name, value) => (Object.hasOwn(rewrites, name) ? rewrites[name]!(value) : value));
+}
+
+function mapEntries(tree: MapTree, change: (name: string, value: Tree) => Tree): MapTree {
+  const entries = new Map<string, Entry>();
+  for (const [name, entry] of tree.entries) {
+    entries.set(name, { at: entry.at, value: change(name, entry.value) });
+  }
+  return { ...tree, entries };
+}
+
+/** Converts `[A=1, B]` to `{A: 1, B: null}`. Other forms are left for the schema to reject. */
+function assignmentsToMap(tree: Tree): Tree {
+  return listToMap(tree, (text) => splitKeyValue(text, null));
+}
+
+/** Converts `[a, b]` to `{a: null, b: null}`. */
+function namesToMap(tree: Tree): Tree {
+  return listToMap(tree, (text) => [text, null]);
+}
+
+function listToMap(tree: Tree, entryOf: (text: string) => [string, string | null]): Tree {
+  if (tree.kind !== 'list') return tree;
+  const entries = new Map<string, Entry>();
+  for (const item of tree.items) {
+    if (item.kind !== 'scalar' || typeof item.value !== 'string') return tree;
+    const [name, value] = entryOf(item.value);
+    entries.set(name, { at: item.at, value: { kind: 'scalar', at: item.at, value } });
+  }
+  return { kind: 'map', at: tree.at, entries };
+}
+
+function stringToList(tree: Tree): Tree {
+  return tree.kind === 'scalar' && tree.value !== null ? { kind: 'list', at: tree.at, items: [tree] } : tree;
+}
+
+/** Converts `{a: ADDRESS}` to `[a:ADDRESS]`. */
+function hostsToList(tree: Tree): Tree {
+  if (tree.kind !== 'map') return tree;
+  const items = [...tree.entries].flatMap(([name, { value }]): Tree[] =>
+    value.kind === 'scalar' && value.value === null
+      ? []
+      : [withText(value, (address) => `${name}:${address}`)],
+  );
+  const textOf = (item: Tree) => (item.kind === 'scalar' ? String(item.value) : '');
+  return { kind: 'list', at: tree.at, items: items.sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1)) };
+}
+
+/** Applies `change` to the text of a scalar. Other values are left for the schema to reject. */
+function withText(tree: Tree, change: (text: string) => string): Tree {
+  return tree.kind === 'scalar' ? { ...tree, value: change(String(tree.value)) } : tree;
+}
+
+/** Returns the section within a service that `path` points to, such as `deploy.labels`, or '' outside services. */
+function sectionOf(path: Path): string {
+  return path[0] === 'services' ? path.slice(2).join('.') : '';
+}
+
+/** Merges `over` into `base`, both normalized. */
+export function mergeTrees(base: Tree, over: Tree, path: Path = []): Tree {
+  if (over.kind === 'scalar' && over.value === null)
+    return maps.has(sectionOf(path.slice(0, -1))) ? over : base;
+  // An empty image in a later file comes from an unset variable. Keep the earlier image, because a service needs one.
+  if (over.kind === 'scalar' && over.value === '' && sectionOf(path) === 'image') return base;
+  if (base.kind === 'map' && over.kind === 'map') {
+    if (sectionOf(path) === 'logging' && hasOtherDriver(base, over)) return over;
+    const entries = new Map(base.entries);
+    for (const [name, entry] of over.entries) {
+      const existing = entries.get(name);
+      entries.set(
+        name,
+        existing ? { at: entry.at, value: mergeTrees(existing.value, entry.value, [...path, name]) } : entry,
+      );
+    }
+    return { ...base, entries };
+  }
+  if (base.kind === 'list' && over.kind === 'list') return mergeLists(base, over, path);
+  return over;
+}
+
+/** The options of one log driver don't apply to a different driver. */
+function hasOtherDriver(base: MapTree, over: MapTree): boolean {
+  const [before, after] = [field(base, 'driver'), field(over, 'driver')];
+  return Boolean(before && after) && before !== after;
+}
+
+function mergeLists(
+  base: Extract<Tree, { kind: 'list' }>,
+  over: Extract<Tree, { kind: 'list' }>,
+  path: Path,
+): Tree {
+  const section = sectionOf(path);
+  if (replacedLists.has(section)) return over;
+  if (extendedLists.has(section)) return { ...base, items: [...base.items, ...over.items] };
+  const keys = new Set(over.items.map((item) => keyOf(item, section)).filter((key) => key !== undefined));
+  const kept = base.items.filter((item) => {
+    const key = keyOf(item, section);
+    return key === undefined || !keys.has(key);
+  });
+  return { ...base, items: [...kept, ...over.items] };
+}
+
+/** Returns the key by which a list's items are merged, or undefined when items are only appended. */
+function keyOf(item: Tree, section: string): string | undefined {
+  switch (section) {
+    case 'ports':
+      return portKey(item);
+    case 'volumes':
+      return mountTarget(item);
+    case 'secrets':
+    case 'configs':
+      return field(item, 'source');
+    default:
+      return item.kind === 'scalar' ? String(item.value) : undefined;
+  }
+}
+
+function field(item: Tree, name: string): string | undefined {
+  const scalar = item.kind === 'map' ? item.entries.get(name)?.value : item;
+  return scalar?.kind === 'scalar' && scalar.value !== null ? String(scalar.value) : undefined;
+}
+
+/** Returns the key that identifies a published port when files are merged. */
+function portKey(tree: Tree): string | undefined {
+  if (tree.kind === 'scalar') {
+    const parts = splitPort(String(tree.value));
+    return parts && `${parts.published ?? `-${parts.target}`}/${parts.protocol ?? 'tcp'}`;
+  }
+  if (tree.kind !== 'map') return undefined;
+  const field = (name: string) => {
+    const value = tree.entries.get(name)?.value;
+    return value?.kind === 'scalar' ? value.value : undefined;
+  };
+  return `${field('published') ?? `-${field('target')}`}/${field('protocol') ?? 'tcp'}`;
+}

@@ -1,0 +1,155 @@
+/**
+ * Decides what the bind mounts and volumes of a Compose project become in a cluster. In: the project, and what the client and the
+ * nodes have at its paths. Out: the project with configs, volumes and constraints, a note for each choice, and refusals. A
+ * service never starts with an empty volume while its data exists or may exist elsewhere. Pure.
+ */
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
+import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
+import { type Project, serviceName } from '../project/project.ts';
+import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
+import { implicitVolumes, ofFormerPaths, ofOtherProjects, requireOwnVolume } from './other-data.ts';
+import {
+  afterMoves,
+  choosePin,
+  groupTies,
+  requireKnownVolume,
+  requireNoAnonymousData,
+  volumeTie,
+} from './placement.ts';
+import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
+import { withMounts, withPins } from './rewrite.ts';
+import { below, localVolumesOf, nameFor, type Source } from './sources.ts';
+import {
+  asFiles,
+  type Decision,
+  hostNames,
+  hostsWithVolume,
+  recordOf,
+  refuse,
+  type Survey,
+  servicesOf,
+  type Tie,
+} from './survey.ts';
+
+export interface ResolvedMounts {
+  readonly project: Project;
+  readonly notes: readonly string[];
+  readonly refusals: readonly string[];
+}
+
+/** Returns the name prefixes of all relevant volumes. */
+export function wantedVolumes({ project, stackName, sources }: Survey): string[] {
+  return [
+    ...localVolumesOf(project, stackName).keys(),
+    ...sources.map(({ relative }) => nameFor(stackName, relative)),
+  ];
+}
+
+/** Like wantedVolumes, plus anonymous volumes and volumes that may have the data under another name. */
+export function askedVolumes(survey: Survey): string[] {
+  const { project, stackName, sources } = survey;
+  const others = [...ofFormerPaths(survey), ...sources.flatMap((source) => ofOtherProjects(survey, source))];
+  const names = [
+    ...wantedVolumes(survey),
+    ...Object.keys(project.services).map((key) => `${serviceName(stackName, key)}.`),
+    ...others.map(({ name }) => name),
+  ];
+  return [...new Set(names)].slice(0, maxHostPaths);
+}
+
+/** Returns the paths that the nodes should examine. Their answers may lead to more paths, such as the directory where Compose ran. */
+export function wantedPaths(survey: Survey): string[] {
+  const paths = survey.sources.flatMap((source) =>
+    source.form === 'relative'
+      ? survey.hosts.flatMap((host) => possiblePaths(survey, source, host))
+      : pathOnNodes(survey, source),
+  );
+  return [...new Set(paths)].filter((path) => path.startsWith('/'));
+}
+
+/** A deploy is one request of at most 4 MiB, in which the files are base64-encoded. */
+const maxSentBytes = 2_560 * 1024;
+
+type Attempt = <T>(subject: string, decide: () => T) => T | undefined;
+
+export function decideMounts(reported: Survey): ResolvedMounts {
+  const survey = afterMoves(reported);
+  const refusals: string[] = [];
+  const attempt: Attempt = (subject, decide) => {
+    try {
+      return decide();
+    } catch (error) {
+      if (!isShoalError(error)) throw error;
+      refusals.push(`${subject} ${error.message}`);
+      return undefined;
+    }
+  };
+  const { stackName } = survey;
+  const decided = decideSources(survey, attempt);
+  const notes = decided.map(({ source, decision }) => `${subjectOf(source)} ${decision.note}`);
+  for (const [name, uses] of localVolumesOf(survey.project, stackName)) {
+    attempt(`volume ${name}`, () => requireKnownVolume(survey, name, uses));
+    const found = recordOf(survey, name) ? [] : hostsWithVolume(survey, name);
+    if (found.length === 1)
+      notes.push(`volume ${name} exists on ${hostNames(found)}, and is reused with its existing data`);
+  }
+  for (const name of implicitVolumes(survey))
+    notes.push(...[attempt(`volume ${name}`, () => requireOwnVolume(survey, name)) ?? []].flat());
+  for (const key of Object.keys(survey.project.services))
+    attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
+  attempt('the mounted files', () => requireFewFiles(decided));
+  const chosen = decided.map(({ source, decision }) => ({ source, choice: decision.choice }));
+  const project = withMounts(survey.project, stackName, chosen);
+  const ties: Tie[] = [
+    ...decided.flatMap(({ decision }) => decision.tie ?? []),
+    ...[...localVolumesOf(project, stackName)].flatMap(
+      ([name, uses]) => attempt(`volume ${name}`, () => volumeTie(survey, name, uses)) ?? [],
+    ),
+  ];
+  const pins = groupTies(ties).flatMap((group) => {
+    const subject = `${shortList(group.services, 3)}:`;
+    const pin = attempt(subject, () => choosePin(survey, group));
+    const reasons = new Set(group.ties.map(({ what }) => what));
+    if (pin?.host)
+      notes.push(`${subject} stays on node ${pin.host.name}, with ${shortList([...reasons], 3)}`);
+    return pin ?? [];
+  });
+  return { project: withPins(project, pins), notes, refusals };
+}
+
+function requireFewFiles(decided: readonly Parent[]): void {
+  const files = decided.flatMap(({ decision: { choice } }) => (choice.kind === 'files' ? choice.files : []));
+  const bytes = files.reduce((sum, file) => sum + (file.isDirectory ? 0 : file.bytes), 0);
+  if (bytes > maxSentBytes)
+    refuse(
+      `total ${Math.ceil(bytes / 1024)} KiB, but a deploy can send only ${maxSentBytes / 1024} KiB. Put the largest files into an image, or into a volume with \`shoal volume import\``,
+    );
+}
+
+function subjectOf({ form, path, relative, uses }: Source): string {
+  return `${shortList(servicesOf(uses), 3)}: ${form === 'relative' ? relative : path}`;
+}
+
+function decideSources(survey: Survey, attempt: Attempt): Parent[] {
+  const decided: Parent[] = [];
+  const refused: Source[] = [];
+  for (const source of survey.sources) {
+    const contains = ({ form, path }: Source) =>
+      form === 'relative' && below(path, source.path) !== undefined;
+    const decide = (): Decision | undefined => {
+      if (source.form !== 'relative') return decideAbsolute(survey, source);
+      // Importing the enclosing directory will also import this source's data.
+      if (refused.some(contains)) return asFiles(survey, source);
+      const parents = decided.filter((one) => contains(one.source));
+      const withData = parents.findLast(({ decision: { choice } }) =>
+        choice.kind === 'volume' ? !choice.isNew && !choice.subpath : choice.kind === 'in-place',
+      );
+      return decideRelative(survey, source, withData);
+    };
+    const decision = attempt(subjectOf(source), decide);
+    if (decision) decided.push({ source, decision });
+    else refused.push(source);
+  }
+  return decided;
+}

@@ -1,0 +1,22 @@
+/** Reads the settings of a project's services that affect mounts. In a project's strings, `$` is escaped as `$$`. */
+import type { ProjectService } from '../project/project.ts';
+
+export const stickyLabel = 'shoal.volume.sticky';
+
+export function escaped(text: string): string {
+  return text.replaceAll('$', '$$$$');
+}
+
+export function unescaped(text: string): string {
+  return text.replaceAll('$$', '$');
+}
+
+/** Whether the user lets the service run on any node, with whatever data that node has. */
+export function runsAnywhere({ deploy }: ProjectService): boolean {
+  return deploy?.mode?.startsWith('global') === true || deploy?.labels?.[stickyLabel] === 'false';
+}
+
+export function replicasOf({ deploy, scale }: ProjectService): number {
+  const most = deploy?.labels?.['shoal.autoscale.max'];
+  return most === undefined ? (deploy?.replicas ?? scale ?? 1) : Number(most);
+}

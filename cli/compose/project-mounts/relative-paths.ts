@@ -1,0 +1,412 @@
+/** Decides what replaces a relative bind mount: files sent with the deploy, a volume, or a path on a node. */
+
+import { hostPathLabel, originLabel, type PathState } from '../../../proto/volumes/host-paths.ts';
+import { hashOf } from '../project/project.ts';
+import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
+import { runsAnywhere } from './project.ts';
+import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
+import {
+  asFiles,
+  type Choice,
+  type Decision,
+  deployedMounts,
+  deployedMountsOf,
+  deployedNode,
+  deployedSpec,
+  describeUnaskedHosts,
+  directoriesOf,
+  directoriesOfService,
+  type Host,
+  hasData,
+  hostsWithVolume,
+  isDeployedAsFiles,
+  isEngineBefore,
+  isSameFile,
+  isTextFile,
+  mayCreate,
+  quoted,
+  recordOf,
+  refuse,
+  type Survey,
+  serviceOf,
+  servicesOf,
+  slotPinsOf,
+  writersOf,
+} from './survey.ts';
+
+/** A path on a node. `state` is undefined when the node could not examine the path. */
+interface Place {
+  readonly host: Host;
+  readonly path: string;
+  readonly state: PathState | undefined;
+}
+
+/** The nearest mounted directory that contains a source and has data. */
+export interface Parent {
+  readonly source: Source;
+  readonly decision: Decision;
+}
+
+/** The first Docker Engine version that supports a mount's `subpath`. Older engines would mount the whole volume. */
+const firstEngineWithSubpaths = 26;
+
+/** Returns a source's volume names: for a directory, for a single file, and the prefix for paths that are used in place. */
+function volumeNames({ stackName }: Survey, { relative }: Source) {
+  const name = nameFor(stackName, relative);
+  return { name, fileName: `${name}.file`, inPlace: `${name}.at-` };
+}
+
+export function decideRelative(survey: Survey, source: Source, parent: Parent | undefined): Decision {
+  const { name } = volumeNames(survey, source);
+  const local = survey.local.get(source.path);
+  const decision =
+    existingVolume(survey, source) ??
+    keptInPlace(survey, source) ??
+    (silentHolder(survey, source) ? undefined : asFiles(survey, source)) ??
+    (parent && partOfParent(survey, source, parent));
+  if (decision) return decision;
+  if (local?.Kind === 'missing' && isDeployedAsFiles(survey, source))
+    refuse('was sent with the last deploy, but is missing on this machine. Restore it, or remove the mount');
+  const places = placesOf(survey, source);
+  const found = places.filter(({ state }) => hasData(state));
+  requireRecordedData(survey, source, found);
+  if (found.length > 0 || hasData(local)) return useData(survey, source, found);
+  requireNotRenamed(survey, source);
+  requireNoHiddenData(survey, source, places);
+  if (local?.Kind === 'missing' && !mayCreate(source))
+    refuse('does not exist. Create it, or set bind.create_host_path: true');
+  return {
+    choice: volumeChoice(survey, source, true),
+    note: `is missing or empty here and on all nodes, and becomes volume ${name}`,
+  };
+}
+
+/** Reuses the volume from an import or an earlier deploy. A volume that nothing could write to has no data, and is ignored. */
+function existingVolume(survey: Survey, source: Source): Decision | undefined {
+  const { name, fileName } = volumeNames(survey, source);
+  const file = recordOf(survey, fileName);
+  if (file) {
+    requireSubpaths(survey, file.NodeID);
+    const choice = { kind: 'volume', name: fileName, subpath: splitPath(source.path).name } as const;
+    return { choice, note: `is in volume ${fileName}${unusedData(survey, source, fileName)}` };
+  }
+  const copies = hostsWithVolume(survey, name);
+  const isMounted = deployedMounts(survey, source.uses).some(({ Source }) => Source === name);
+  // If the earlier deploy's tasks never started, its volume is empty and must not hide the client's data.
+  const isUsed = copies.length > 0 || (isMounted && !hasData(survey.local.get(source.path)));
+  const record = recordOf(survey, name);
+  // Include the deployed services, because this deploy may be limited to services that only read the volume.
+  const isWritten =
+    writersOf(survey, source).length > 0 || deployedMountsOf(survey, name).some((one) => !one.ReadOnly);
+  if (!record && !(isUsed && isWritten)) return undefined;
+  const isNew = copies.length === 0 && (!record || record.State === 'ready');
+  return {
+    choice: volumeChoice(survey, source, isNew),
+    note: `is volume ${name}${unusedData(survey, source, name)}`,
+  };
+}
+
+function volumeChoice(survey: Survey, source: Source, isNew: boolean): Choice {
+  const { name } = volumeNames(survey, source);
+  const [deployed] = deployedMountsOf(survey, name);
+  // Keep the deployed label. Changing it would restart the tasks, and an engine never changes the labels of an existing volume.
+  const origin = deployed ? deployed.VolumeOptions?.Labels?.[originLabel] : survey.origin;
+  return { kind: 'volume', name, isNew, copiesImage: copiesImage(survey, source), origin };
+}
+
+/**
+ * Describes the data that the volume hides, and how to use that data instead. Services may have written to the volume, so the
+ * user decides.
+ */
+function unusedData(survey: Survey, source: Source, name: string): string {
+  const local = survey.local.get(source.path);
+  const replace = (place: Parameters<typeof importCommand>[2]) =>
+    `To replace the volume’s data with it, run \`${importCommand(survey, source, place)}\``;
+  if (!hasData(local)) {
+    const [place] = earlierPlaces(survey, source).flatMap(({ host, path = '' }) =>
+      hasData(host.report.Paths[path]) ? [{ host, path, state: host.report.Paths[path] }] : [],
+    );
+    return place
+      ? `, and the data in ${place.path} on node ${place.host.name} is not used. ${replace(place)}`
+      : '';
+  }
+  const unused = `, and the data on this machine is not used. ${replace({ path: source.path, state: local })}`;
+  const record = recordOf(survey, name);
+  if (!record || !asFiles(survey, source)) return unused;
+  const deployed = servicesOf(source.uses).flatMap((key) => deployedSpec(survey, key)?.Name ?? []);
+  const users = [...new Set([...deployed, ...record.Users.map(({ Service }) => Service)])];
+  const removal = `${users.length > 0 ? `shoal service rm ${users.join(' ')} && ` : ''}shoal volume rm ${name}`;
+  return `${unused}. To send the files along with each deploy instead, remove the volume and its data with \`${removal}\`, and deploy again`;
+}
+
+/**
+ * A new volume belongs to root, like a directory that Compose creates. When the user has prepared the directory for
+ * another owner, the volume takes its owner from the image.
+ */
+function copiesImage(survey: Survey, source: Source): boolean {
+  const { name } = volumeNames(survey, source);
+  const deployed = deployedMounts(survey, source.uses).find(({ Source }) => Source === name);
+  if (deployed) return !deployed.VolumeOptions?.NoCopy;
+  const { Kind, files: [top] = [] } = survey.local.get(source.path) ?? {};
+  const isPrepared = Kind === 'empty' && top !== undefined && (top.uid !== 0 || (top.mode & 0o022) !== 0);
+  return isPrepared && !recordOf(survey, name) && source.uses.some(({ isWritable }) => isWritable);
+}
+
+/** Returns the places that earlier deploys have used for the source. The path is undefined when the node could not report it. */
+function earlierPlaces(survey: Survey, source: Source) {
+  const { inPlace } = volumeNames(survey, source);
+  return survey.hosts.flatMap((host) =>
+    host.report.Volumes.filter(({ Name }) => Name.startsWith(inPlace)).map(({ Name }) => ({
+      host,
+      path: host.report.VolumePaths[Name],
+    })),
+  );
+}
+
+/** Returns a node that can't be queried at the moment, if an earlier deploy used the source on that node. */
+function silentHolder(survey: Survey, source: Source): Host | undefined {
+  return earlierPlaces(survey, source).find(({ path }) => path === undefined)?.host;
+}
+
+function keptInPlace(survey: Survey, source: Source): Decision | undefined {
+  const { inPlace } = volumeNames(survey, source);
+  for (const use of source.uses) {
+    const { Source = '', VolumeOptions } = deployedMounts(survey, [use])[0] ?? {};
+    const path = VolumeOptions?.Labels?.[hostPathLabel];
+    const host = survey.hosts.find(({ id }) => id === deployedNode(survey, use.service));
+    if (Source.startsWith(inPlace) && path && host && host.report.Paths[path]?.Kind !== 'missing')
+      return inPlaceDecision(survey, source, { host, path }, Boolean(VolumeOptions?.Subpath));
+  }
+  const earlier = earlierPlaces(survey, source);
+  const existing = earlier
+    .flatMap(({ host, path }) => (path ? [{ host, path, state: host.report.Paths[path] }] : []))
+    .filter(({ state }) => state && state.Kind !== 'missing');
+  const [place, ...others] = existing;
+  if (!place || others.length > 0) return undefined;
+  // The project may have moved, and left an empty directory behind.
+  const isLeft = !hasData(place.state) && placesOf(survey, source).some(({ state }) => hasData(state));
+  return isLeft ? undefined : inPlaceDecision(survey, source, place, place.state?.Kind === 'file');
+}
+
+function inPlaceDecision(
+  survey: Survey,
+  source: Source,
+  { host, path }: Pick<Place, 'host' | 'path'>,
+  isFile: boolean,
+): Decision {
+  if (isFile) requireSubpaths(survey, host.id);
+  // An engine never changes the options of an existing volume, so a different path needs a different volume name.
+  const name = volumeNames(survey, source).inPlace + hashOf(path);
+  return {
+    choice: { kind: 'in-place', name, path, isFile },
+    note: `holds data, and is mounted in place: ${path} on node ${host.name}`,
+    tie: { what: source.relative, services: servicesOf(source.uses), nodeIds: [host.id], kind: 'path' },
+  };
+}
+
+/** Returns undefined when the parent directory has no data yet. The source then gets its own volume, which needs no `subpath`. */
+function partOfParent(survey: Survey, source: Source, parent: Parent): Decision | undefined {
+  const { choice, tie } = parent.decision;
+  const rest = below(parent.source.path, source.path);
+  const note = `is part of ${parent.source.relative}`;
+  if (choice.kind === 'in-place') {
+    return {
+      choice: { kind: 'bind', path: `${choice.path}/${rest}`, creates: mayCreate(source) },
+      note,
+      tie: tie && { ...tie, services: [...tie.services, ...servicesOf(source.uses)] },
+    };
+  }
+  if (choice.kind !== 'volume' || choice.isNew) return undefined;
+  requireSubpaths(survey, recordOf(survey, choice.name)?.NodeID);
+  return {
+    choice: { kind: 'volume', name: choice.name, subpath: rest, origin: choice.origin },
+    note: `${note}, and has to exist in volume ${choice.name}`,
+  };
+}
+
+function requireSubpaths({ hosts }: Survey, nodeId: string | undefined): void {
+  const host = hosts.find(({ id }) => id === nodeId);
+  if (host && isEngineBefore(host, firstEngineWithSubpaths))
+    refuse(
+      `is a single file or a part of a volume, which the Docker Engine of node ${host.name} can’t mount. Upgrade it to ${firstEngineWithSubpaths} or newer, or mount the whole directory`,
+    );
+}
+
+/** All paths at which a node may have the source's data. */
+export function possiblePaths(survey: Survey, source: Source, host: Host): string[] {
+  const earlierPaths = (one: Source) =>
+    [
+      ...earlierPlaces(survey, one).map((place) => (place.host === host ? place.path : undefined)),
+      // Skip volumes of other relative paths. They point to data that the user has replaced with this path.
+      ...deployedMounts(survey, one.uses)
+        .filter(({ Type, Source }) => Type === 'bind' || Source?.startsWith(volumeNames(survey, one).inPlace))
+        .map(({ Type, Source, VolumeOptions }) =>
+          Type === 'bind' ? Source : VolumeOptions?.Labels?.[hostPathLabel],
+        ),
+    ].filter((path) => path !== undefined);
+  // The project's other paths may be in the same directory on the node as a path that was used before.
+  const directories = survey.sources
+    .filter(({ form }) => form === 'relative')
+    .flatMap((one) => {
+      const end = one.relative.slice(1);
+      const paths = earlierPaths(one).filter((path) => path.endsWith(end));
+      return paths.map((path) => path.slice(0, path.length - end.length));
+    });
+  const paths = [
+    ...directories,
+    ...formerDirectories(survey, host.report.VolumePaths),
+    ...host.report.Containers.map(({ Directory }) => Directory),
+  ].map((directory) => normalized(`${directory}/${source.relative}`));
+  return [...new Set([source.path, ...earlierPaths(source), ...paths])].filter((one) => one.startsWith('/'));
+}
+
+function placesOf(survey: Survey, source: Source): Place[] {
+  return survey.hosts.flatMap((host) => {
+    const paths = possiblePaths(survey, source, host);
+    // A Windows client has no path to check on the node, but an unreachable node may have the data at other paths.
+    if (paths.length === 0 && host.report.Problem) return [{ host, path: source.path, state: undefined }];
+    return paths.map((path) => ({ host, path, state: host.report.Paths[path] }));
+  });
+}
+
+/** Uses the data in place, if it is on a node and no other data for the source exists. */
+function useData(survey: Survey, source: Source, found: readonly Place[]): Decision {
+  const local = survey.local.get(source.path);
+  const roaming = servicesOf(source.uses).filter((key) => runsAnywhere(serviceOf(survey, key)));
+  if (roaming.length > 0)
+    refuse(
+      `holds data, which can be on one node only, but ${roaming.join(', ')} is global or has shoal.volume.sticky=false. Change that setting, or add :ro if there are few files and services only read them, or mount an absolute path that all nodes have`,
+    );
+  const silent = silentHolder(survey, source);
+  const copies = found.filter(
+    ({ state }, at) => !found.slice(0, at).some((other) => isSameFile(other.state, state)),
+  );
+  const isOnlyHere = hasData(local) && !copies.some(({ state }) => isSameFile(state, local));
+  const [first] = copies;
+  const former = first && formerNode(survey, source, found);
+  if (first && copies.length === 1 && !isOnlyHere && !silent && !former)
+    return inPlaceDecision(survey, source, first, first.state?.Kind === 'file');
+  const commands = [
+    ...(isOnlyHere ? [importCommand(survey, source, { path: source.path, state: local })] : []),
+    ...copies.map((place) => importCommand(survey, source, place)),
+  ];
+  const where = [
+    ...(isOnlyHere ? ['on this machine'] : []),
+    ...copies.map(({ host, path }) => `in ${path} on node ${host.name}`),
+    ...(silent ? [`on node ${silent.name}, which ${silent.report.Problem}`] : []),
+  ];
+  const isSmall = local?.files !== undefined && isOnlyHere;
+  const outdated = former
+    ? `, but that data may be outdated, because the services had their data on ${former}`
+    : '';
+  const readOnly = isSmall
+    ? 'If services only read it, add :ro to its mounts, so that the files are sent with each deploy. Otherwise copy'
+    : 'Copy';
+  return refuse(
+    `holds data ${where.join(' and ')}${outdated}. ${readOnly} ${where.length > 1 ? 'the right data' : 'it'} into a volume with ${commands.map((one) => `\`${one}\``).join(' or ')}${newerDataHint(survey, source)}`,
+  );
+}
+
+/** Returns the node on which the services have used the source, unless a place in `found` is on that node. */
+function formerNode(survey: Survey, source: Source, found: readonly Place[]): string | undefined {
+  const { inPlace } = volumeNames(survey, source);
+  const ids = [
+    ...earlierPlaces(survey, source)
+      .filter(({ path }) => path !== undefined)
+      .map(({ host }) => host.id),
+    ...source.uses
+      .filter((use) => deployedMounts(survey, [use]).some(({ Source }) => Source?.startsWith(inPlace)))
+      .flatMap(({ service }) => deployedNode(survey, service) ?? []),
+  ];
+  if (ids.length === 0 || found.some(({ host }) => ids.includes(host.id))) return undefined;
+  const host = survey.hosts.find(({ id }) => ids.includes(id));
+  return host ? `node ${host.name}` : 'a node that has left the cluster';
+}
+
+function importCommand(
+  survey: Survey,
+  source: Source,
+  { host, path, state }: Omit<Place, 'host'> & { host?: Host },
+): string {
+  const names = volumeNames(survey, source);
+  const isFile = state?.Kind === 'file';
+  const name = isFile ? names.fileName : names.name;
+  // Read-only tasks may have left empty volumes with this name.
+  const record = recordOf(survey, name);
+  const [holder] = record ? [] : hostsWithVolume(survey, name);
+  const missing = survey.sources.filter(
+    (one) => !host && below(path, one.path) && survey.local.get(one.path)?.Kind === 'missing',
+  );
+  const first = [
+    ...(holder ? [`shoal volume assign ${name} ${holder.name}`] : []),
+    ...(missing.length > 0 ? [`mkdir -p ${missing.map((one) => quoted(one.path)).join(' ')}`] : []),
+  ];
+  const command = `shoal volume import ${holder || record ? '--force ' : ''}${name}`;
+  if (!isFile && !host) return [...first, `${command} ${quoted(path)}`].join(' && ');
+  const file = splitPath(path);
+  const tar = `tar -C ${quoted(isFile ? file.directory : path)} -cf - ${quoted(isFile ? `./${file.name}` : '.')}`;
+  return [...first, `${host ? `ssh ${host.name} ${quoted(tar)}` : tar} | ${command} -`].join(' && ');
+}
+
+/** Once the cluster has recorded a directory's node, data at that path on other machines is outdated, for example after a move. */
+function requireRecordedData(survey: Survey, source: Source, found: readonly Place[]): void {
+  const [record] = directoriesOf(survey, source.relative);
+  if (!record || found.some(({ host }) => host.id === record.NodeID)) return;
+  const { Name, Path, Node } = record;
+  const host = survey.hosts.find(({ id }) => id === record.NodeID);
+  const others = `\`shoal volume inspect --pretty ${Name}\` shows the ways to continue, with the age of each backup and copy`;
+  if (host?.report.Problem)
+    refuse(
+      `is stored in ${Path} on node ${Node}, which ${host.report.Problem}. Try again when the node can be queried. If the node is lost, ${others}`,
+    );
+  const [state, node] = host ? ['and is missing there', Node] : ['which has left the cluster', 'NODE'];
+  refuse(
+    `was stored in ${Path} on node ${Node}, ${state}. Bring the data back, restore a backup with \`shoal volume restore ${Name} --node ${node} --force\`, or start without data with \`shoal volume assign ${Name} ${node} --empty\`. ${others}`,
+  );
+}
+
+/** Refuses to start with an empty volume when data may exist in a place that couldn't be checked. */
+function requireNoHiddenData(survey: Survey, source: Source, places: readonly Place[]): void {
+  const { name, inPlace } = volumeNames(survey, source);
+  const deployed = deployedMounts(survey, source.uses);
+  if (deployed.some(({ Type, Source }) => Source === name || Type === 'tmpfs')) return;
+  const ways = `import its data with \`shoal volume import ${name} PATH\`, or start without data with \`shoal volume assign ${name} NODE --empty\``;
+  const silent = [...new Set(places.filter(({ state }) => !state).map(({ host }) => host))];
+  if (silent.length > 0)
+    refuse(
+      `may hold data on a node: ${describeUnaskedHosts(silent)}. Try again when all nodes can be queried, ${ways}`,
+    );
+  const [earlier] = earlierPlaces(survey, source);
+  if (earlier)
+    refuse(
+      `was stored in ${earlier.path} on node ${earlier.host.name}, and is missing there. Put the data back, or start without data with \`shoal volume assign ${name} ${earlier.host.name} --empty\``,
+    );
+  const isLost =
+    deployed.some(({ Source }) => Source?.startsWith(inPlace)) ||
+    servicesOf(source.uses).some((key) =>
+      [...slotPinsOf(survey, key), ...directoriesOfService(survey, key)].some(
+        ({ State }) => State === 'node-removed',
+      ),
+    );
+  if (isLost) refuse(`may hold data on a node that has left the cluster. Rejoin that machine, ${ways}`);
+  if (source.uses.every(({ service }) => deployedSpec(survey, service))) return;
+  const host = survey.hosts.find((one) => ranInUnknownDirectory(survey, one));
+  if (host)
+    refuse(
+      `may hold data on node ${host.name}, where docker compose has left ${host.report.Leftovers?.[0]} but no container that names the project’s directory. Run \`docker compose create\` in that directory and try again, ${ways}`,
+    );
+}
+
+/**
+ * Whether Compose ran on the host in an unknown directory. A container or another mount's data would reveal the directory. Text
+ * files don't count, because every checkout of the project has them.
+ */
+function ranInUnknownDirectory(survey: Survey, host: Host): boolean {
+  const { Leftovers = [], Containers, Paths } = host.report;
+  const hasWrittenData = (source: Source) =>
+    source.form === 'relative' &&
+    source.uses.some(({ isWritable }) => isWritable) &&
+    !isTextFile(survey.local.get(source.path)) &&
+    possiblePaths(survey, source, host).some((path) => hasData(Paths[path]));
+  return Leftovers.length > 0 && Containers.length === 0 && !survey.sources.some(hasWrittenData);
+}

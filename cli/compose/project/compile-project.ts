@@ -1,0 +1,116 @@
+/**
+ * Compiles a Compose project to the specs of a stack, with the meaning that it has for `docker compose up`.
+ *
+ * In: what `docker compose config` prints. Out: a compiled stack. The project is first translated to a stack file, which
+ * is also the stack's stored source, and that file goes through the compiler of `stack deploy`. Pure.
+ */
+
+import type { CompiledStack } from '../../../proto/api/stacks.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { compileTree } from '../compose.ts';
+import { ProblemList, type ReadFile } from '../scope.ts';
+import { nowhere, type Tree } from '../yaml/yaml-tree.ts';
+import { secretsToDeploy } from './builds.ts';
+import { translateNetworks } from './networks.ts';
+import {
+  clusterName,
+  mapValues,
+  type ProjectData,
+  type Section,
+  serviceKey,
+  serviceName,
+  withoutEscapes,
+} from './project.ts';
+import { anonymousVolumesOf, translateService, withProjectOnlySettings } from './service.ts';
+import type { Translation } from './translation.ts';
+
+export interface ProjectInput extends Pick<Translation, 'project' | 'allServices' | 'deployed'> {
+  /** The values of the environment variables from which secrets and configs get their content. */
+  readonly environment: Readonly<Record<string, string>>;
+  readonly readFile: ReadFile;
+}
+
+/** Throws a ShoalError with one line for each part of the project that can't be deployed. */
+export function compileProject(input: ProjectInput): CompiledStack {
+  const problems = new ProblemList();
+  const project = withoutEscapes(input.project);
+  const file = stackFileOf({
+    project,
+    allServices: withoutEscapes(input.allServices),
+    deployed: input.deployed,
+    warn: (path, message) => problems.warn(nowhere, path, message),
+    refuse: (path, message) => problems.error(nowhere, path, message),
+  });
+  const compiled = compileTree(treeOf(file), input, project.name, problems);
+  if (compiled.refusals.length > 0) throw new ShoalError('not-supported', compiled.refusals.join('\n'));
+  const byName = new Map(
+    Object.entries(project.services).map(([name, service]) => [serviceName(project.name, name), service]),
+  );
+  return {
+    ...compiled,
+    services: compiled.services.map((spec) => withProjectOnlySettings(spec, byName.get(spec.Name)!)),
+  };
+}
+
+function stackFileOf(translation: Translation): Section {
+  const { project } = translation;
+  const services = Object.entries(project.services);
+  checkDistinct(
+    translation,
+    'services',
+    Object.keys(translation.allServices).map((name) => [name, serviceKey(project.name, name)]),
+  );
+  checkDistinct(
+    translation,
+    'networks',
+    Object.values(project.networks ?? {}).map(({ name = '' }) => [name, clusterName(name)]),
+  );
+  return {
+    services: Object.fromEntries(
+      services.map(([name, service]) => [
+        serviceKey(project.name, name),
+        translateService(translation, name, service),
+      ]),
+    ),
+    networks: translateNetworks(translation),
+    volumes: { ...project.volumes, ...anonymousVolumesOf(project) },
+    secrets: mapValues(secretsToDeploy(project, translation.allServices), dataOf),
+    configs: mapValues(project.configs, dataOf),
+  };
+}
+
+/** Each pair in `names` is a name in the project and its translated name. */
+function checkDistinct(
+  translation: Translation,
+  section: string,
+  names: readonly (readonly [string, string])[],
+): void {
+  const owners = new Map<string, string>();
+  for (const [name, inCluster] of names) {
+    const other = owners.get(inCluster) ?? name;
+    if (other !== name)
+      translation.refuse(
+        [section],
+        `${other} and ${name} both become ${inCluster} in the cluster: rename one of them`,
+      );
+    owners.set(inCluster, name);
+  }
+}
+
+/** Translates a secret or config. Some Compose versions print its variable's value in addition to the variable's name. */
+function dataOf(data: ProjectData): Section {
+  return data.environment ? { ...data, content: undefined } : data;
+}
+
+function treeOf(value: unknown): Tree {
+  if (Array.isArray(value)) return { kind: 'list', at: nowhere, items: value.map(treeOf) };
+  if (typeof value !== 'object' || value === null) {
+    return { kind: 'scalar', at: nowhere, value: value as string | number | boolean | null };
+  }
+  const entries = Object.entries(value).filter(([, field]) => field !== undefined);
+  return {
+    kind: 'map',
+    at: nowhere,
+    entries: new Map(entries.map(([name, field]) => [name, { at: nowhere, value: treeOf(field) }])),
+  };
+}

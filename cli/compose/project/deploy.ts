@@ -1,0 +1,170 @@
+/** Translates a service's replicas, placement, dependencies and restart policy. */
+import {
+  type DependencyCondition,
+  formatDependencies,
+  optionLabel,
+} from '../../../proto/options/service-options.ts';
+import {
+  type DeviceRequest,
+  type ProjectService,
+  projectServiceLabel,
+  type Section,
+  serviceKey,
+  serviceName,
+} from './project.ts';
+import type { Translation } from './translation.ts';
+
+/** The `deploy` section of a service in the stack file. */
+export function translateDeploy(translation: Translation, name: string, service: ProjectService): Section {
+  const { deploy = {} } = service;
+  const isAwaited = Object.values(translation.allServices).some(
+    (other) => other.depends_on?.[name]?.condition === 'service_completed_successfully',
+  );
+  const restart = restartOf(service);
+  const mode = modeOf(translation, name, service, isAwaited, restart.condition);
+  const isJob = mode.endsWith('-job');
+  const condition = (isAwaited || isJob) && restart.condition === 'any' ? 'on-failure' : restart.condition;
+  return {
+    ...deploy,
+    mode,
+    replicas: mode.startsWith('global') ? undefined : replicasOf(service),
+    labels: { ...deploy.labels, ...dependencyLabel(translation, name, service), [projectServiceLabel]: name },
+    placement: placementOf(translation, name, service),
+    resources: resourcesOf(service),
+    restart_policy: { ...restart, condition },
+    update_config: isJob ? undefined : (deploy.update_config ?? updateOf(condition)),
+  };
+}
+
+/** By default an update pauses when a new task exits, but exiting is normal for a service that isn't meant to run forever. */
+function updateOf(restartCondition: string): Section | undefined {
+  return restartCondition === 'any' ? undefined : { failure_action: 'continue' };
+}
+
+function replicasOf(service: ProjectService): number {
+  return service.scale ?? service.deploy?.replicas ?? 1;
+}
+
+const modeFields = {
+  replicated: 'Replicated',
+  global: 'Global',
+  'replicated-job': 'ReplicatedJob',
+  'global-job': 'GlobalJob',
+} as const;
+
+/** A service's mode can't change. A service that doesn't restart runs once in either mode, so it keeps its deployed mode. */
+function modeOf(
+  translation: Translation,
+  name: string,
+  { deploy }: ProjectService,
+  isAwaited: boolean,
+  condition: string,
+): string {
+  const stored = translation.deployed.get(serviceName(translation.project.name, name))?.spec.Mode;
+  const before = Object.entries(modeFields).find(([, field]) => stored?.[field])?.[0];
+  const isJob = before === 'replicated-job' ? isAwaited || condition !== 'any' : isAwaited && !before;
+  const asked = deploy?.mode || 'replicated';
+  const mode = asked === 'replicated' && isJob ? 'replicated-job' : asked;
+  if (before && before !== mode) {
+    translation.refuse(
+      ['services', name],
+      `its mode can't change from ${before} to ${mode}: run \`shoal compose down ${name}\` first`,
+    );
+  }
+  return mode;
+}
+
+const conditions: Readonly<Record<string, string>> = { no: 'none', always: 'any', 'unless-stopped': 'any' };
+
+/** Translates the restart policy. Without a policy, Compose never restarts a container. */
+function restartOf({ deploy, restart = 'no' }: ProjectService): Section & { condition: string } {
+  const [name = '', attempts] = restart.split(':');
+  const { condition = 'any', ...rest } = deploy?.restart_policy ?? {
+    condition: name,
+    max_attempts: attempts,
+  };
+  return { ...rest, condition: conditions[condition] ?? condition };
+}
+
+/** Builds the dependency label here, because the compiler knows only this deploy's services, not those deployed earlier. */
+function dependencyLabel(translation: Translation, name: string, service: ProjectService): Section {
+  const { project, allServices, deployed } = translation;
+  const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition, restart }]) => {
+    const isThere = Object.hasOwn(project.services, other) || deployed.has(serviceName(project.name, other));
+    if (!isThere || replicasOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
+    // Compose sets `restart` implicitly for links. Links need no restart here, because their names keep working.
+    if (restart && !service.links?.some((link) => link.split(':')[0] === other)) {
+      translation.warn(
+        ['services', name, 'depends_on', other, 'restart'],
+        `ignored: ${name} is not restarted when ${other} is updated; it has to reconnect itself`,
+      );
+    }
+    return [
+      {
+        service: serviceKey(project.name, other),
+        condition: (condition ?? 'service_started') as DependencyCondition,
+      },
+    ];
+  });
+  if (dependencies.length === 0) return {};
+  const label = optionLabel('dependsOn');
+  return {
+    [label]: [formatDependencies(dependencies), service.deploy?.labels?.[label] ?? []].flat().join(','),
+  };
+}
+
+/** Nodes report their architecture by the kernel's name for it. */
+const architectures: Readonly<Record<string, string>> = { amd64: 'x86_64', arm64: 'aarch64', arm: 'armv7l' };
+
+function placementOf(
+  translation: Translation,
+  name: string,
+  { deploy, platform }: ProjectService,
+): Section | undefined {
+  const [system = 'linux', architecture] = platform?.includes('/')
+    ? platform.split('/')
+    : ['linux', platform];
+  if (system !== 'linux') {
+    translation.refuse(
+      ['services', name, 'platform'],
+      'nodes run only Linux containers: use an image for Linux',
+    );
+  }
+  const { placement = {} } = deploy ?? {};
+  if (!architecture || architecture === 'linux')
+    return Object.keys(placement).length > 0 ? placement : undefined;
+  const constraint = `node.platform.arch == ${architectures[architecture] ?? architecture}`;
+  // Put this constraint first, because the code in project-mounts/ expects its own constraint to be last.
+  return { ...placement, constraints: [constraint, ...(placement.constraints ?? [])] };
+}
+
+/** The kernel's default, in microseconds. */
+const defaultCpuPeriod = 100_000;
+
+function resourcesOf(service: ProjectService): Section {
+  const { cpu_quota: quota = 0, cpu_period: period = defaultCpuPeriod, pids_limit: pids = 0 } = service;
+  const { limits, reservations } = service.deploy?.resources ?? {};
+  const devices = [...(reservations?.devices ?? []), ...(service.gpus ?? [])].map(deviceOf);
+  return {
+    limits: unlessEmpty({
+      cpus: service.cpus ?? (quota > 0 ? (quota / period).toFixed(3) : undefined),
+      memory: service.mem_limit,
+      pids: pids > 0 ? pids : undefined,
+      ...limits,
+    }),
+    reservations: unlessEmpty({
+      memory: service.mem_reservation,
+      ...reservations,
+      devices: devices.length > 0 ? devices : undefined,
+    }),
+  };
+}
+
+/** Translates a device request. Compose prints `count: all` as -1. */
+function deviceOf({ count, ...device }: DeviceRequest): Section {
+  return { capabilities: ['gpu'], ...device, count: count === -1 ? 'all' : count };
+}
+
+function unlessEmpty(section: Section): Section | undefined {
+  return Object.values(section).some((value) => value !== undefined) ? section : undefined;
+}

@@ -1,0 +1,63 @@
+/**
+ * Reads the files of `stack deploy --env-file`, which have the format of Compose's `.env`: quotes, comments, `export` and
+ * variables in values. `stack deploy` doesn't require the Compose plugin, so it can't use the plugin's parser. Pure.
+ */
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { interpolate } from '../interpolate.ts';
+
+type Variables = Readonly<Record<string, string>>;
+
+const skipped = /(?:\s+|#.*)*/y;
+const assignment =
+  /(?:export[ \t]+)?([\w.[\]-]+)[ \t]*(?:[=:][ \t]*(?:'((?:\\.|[^'\\])*)'|"((?:\\.|[^"\\])*)"|(?!["' \t])([^\n]*))|(?=\n|$))/sy;
+const escapes: Variables = { n: '\n', r: '\r', t: '\t', $: '$$', '"': '"', '\\': '\\' };
+
+/** Adds the files' variables to `shell`. The shell's variables win, and later files override earlier files. */
+export function withDotEnv(shell: Variables, files: readonly { path: string; content: string }[]): Variables {
+  const variables = { ...shell };
+  for (const { path, content } of files) {
+    const text = content.replaceAll('\r\n', '\n');
+    for (let at = endOfSkipped(text, 0); at < text.length; at = endOfSkipped(text, assignment.lastIndex)) {
+      // Errors give only the line's number, because the line may contain a password.
+      const fault = (what: string) =>
+        new ShoalError('invalid-argument', `${path}:${text.slice(0, at).split('\n').length}: ${what}`);
+      assignment.lastIndex = at;
+      const [, name, single, double, plain] = assignment.exec(text) ?? [];
+      if (name === undefined) throw fault('write NAME=value, and close every quote');
+      const template = templateOf(single, double, plain);
+      if (template === undefined || Object.hasOwn(shell, name)) continue;
+      const value = interpolate(template, variables);
+      if (!value.ok)
+        throw fault(
+          `a variable in the value of ${name} can't be resolved: put the value in single quotes to keep its $`,
+        );
+      variables[name] = value.text;
+    }
+  }
+  return variables;
+}
+
+function endOfSkipped(text: string, from: number): number {
+  skipped.lastIndex = from;
+  return from + skipped.exec(text)![0].length;
+}
+
+/** Converts a value to the syntax of `interpolate`, where a `$` that starts no variable has to be doubled. */
+function templateOf(single?: string, double?: string, plain?: string): string | undefined {
+  if (single !== undefined) return single.replaceAll("\\'", "'").replaceAll('$', '$$$$');
+  const text =
+    double?.replace(/\\(.)/g, (whole, char: string) => escapes[char] ?? whole) ??
+    plain?.replace(/ #.*/, '').trimEnd();
+  return text?.replace(/\$\$|\$(?![{A-Za-z_])/g, '$$$$');
+}
+
+/** Returns the variables in a `.env` file that the compose files use and that `shell` doesn't set. */
+export function unreadVariables(dotEnv: string, composeTexts: readonly string[], shell: Variables): string[] {
+  const text = composeTexts.join('\n').replace(/^\s*#.*|\$\$/gm, '');
+  // A name without a value, as in `environment: [NAME]`, takes its value from the environment too.
+  const uses =
+    /\$\{?(\w+)|(?:[-[,]|environment:)[ \t]*["']?(\w+)["']?[ \t]*(?=$|[\],}])|^[ \t]*(\w+):[ \t]*$/gm;
+  const used = new Set([...text.matchAll(uses)].flatMap((match) => match.slice(1)));
+  const defined = [...dotEnv.matchAll(/^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*[=:]/gm)].map((match) => match[1]!);
+  return [...new Set(defined)].filter((name) => used.has(name) && !Object.hasOwn(shell, name));
+}

@@ -1,0 +1,138 @@
+/**
+ * Gives names to the volumes that only an image declares, as if the project listed their paths. In: a service's spec with its
+ * resolved image, the deployed service, and the image's volumes. Out: the spec with the added mounts. Pure.
+ */
+import { fullImageName } from '../../../proto/images/references.ts';
+import { imageOf, isPinnedFrom, withoutDigest } from '../../../proto/images/resolution.ts';
+import { type Mount, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import type { ImageAnswer } from '../../../proto/volumes/image-volumes.ts';
+import { anonymousVolumePrefix, hashOf, isAnonymousVolumeOf, projectServiceLabel } from './project.ts';
+
+export interface ServiceChange {
+  readonly spec: ServiceSpec;
+  /** The deployed service. `declared` lists the volumes of its image, if they are known. */
+  readonly deployed?:
+    | {
+        readonly spec: ServiceSpec;
+        readonly isRunning: boolean;
+        readonly declared?: readonly string[] | undefined;
+      }
+    | undefined;
+  /** The targets of the project's mounts. A directory that is sent as configs doesn't appear among the spec's mounts. */
+  readonly targets?: readonly string[];
+  /** The names of the cluster's volumes. */
+  readonly volumes?: readonly string[];
+}
+
+/** A manager keeps a service's deployed digest when the new spec has the same tag and no digest. */
+export function imageToRun({ spec, deployed }: ServiceChange): string {
+  const stored = deployed && imageOf(deployed.spec);
+  return stored && isPinnedFrom(stored, imageOf(spec)) ? stored : imageOf(spec);
+}
+
+function runsUnforced({ spec, deployed }: ServiceChange): boolean {
+  const countOf = (one: ServiceSpec) => one.TaskTemplate.ForceUpdate ?? 0;
+  return deployed?.isRunning === true && countOf(spec) <= countOf(deployed.spec);
+}
+
+/** Whether the service has running containers that neither a new image nor a forced update will replace. */
+export function keepsContainers(change: ServiceChange): boolean {
+  const { deployed } = change;
+  if (!deployed || !runsUnforced(change)) return false;
+  const [next, stored] = [imageToRun(change), imageOf(deployed.spec)];
+  return fullImageName(next) === fullImageName(stored) || isPinnedFrom(next, stored);
+}
+
+export function withImageVolumes(
+  change: ServiceChange,
+  answer: ImageAnswer,
+): { spec: ServiceSpec; notes: string[]; refusals: string[] } {
+  const { spec, deployed } = change;
+  const name = spec.Labels[projectServiceLabel] ?? spec.Name;
+  const prefixOf = (target: string) =>
+    anonymousVolumePrefix(spec.Labels[stackLabel] ?? '', name, { type: 'volume', target });
+  const before = deployed ? mountsOf(deployed.spec) : [];
+  const earlier = before.filter(({ Source, Target }) =>
+    [prefixOf(Target), prefixOf(withHash(Target))].some((prefix) => Source === prefix + slot),
+  );
+  const mounts = [...mountsOf(spec)];
+  const isGlobal = spec.Mode.Global !== undefined;
+  const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(name, change, answer)];
+  const refusals: string[] = [];
+  const covered = [...fileTargetsOf(spec), ...(change.targets ?? []).map(cleanPath)];
+  const hadVolume = (path: string) => deployed?.declared?.map(cleanPath).includes(path) ?? true;
+  for (const path of (answer.Volumes ?? earlier.map(({ Target }) => Target)).map(cleanPath).sort()) {
+    const isThere = ({ Target }: Mount) => cleanPath(Target) === path;
+    if (mounts.some(isThere) || covered.includes(path)) continue;
+    const kept = earlier.find(isThere);
+    // The name may be taken, because paths such as /a/b and /a-b map to the same name.
+    const isTaken = [...mounts, ...earlier].some(({ Source }) => Source === prefixOf(path) + slot);
+    const prefix = prefixOf(isTaken ? withHash(path) : path);
+    if (kept) mounts.push(kept);
+    else if (runsUnforced(change) && !before.some(isThere) && hadVolume(path))
+      refusals.push(unnamedData(name, path, `${prefix}${isGlobal ? 'NODE_ID' : 1}`));
+    else {
+      const VolumeOptions = { Labels: { [stackLabel]: spec.Labels[stackLabel] ?? '' } };
+      mounts.push({ Type: 'volume', Source: prefix + slot, Target: path, VolumeOptions });
+      notes.push(
+        `${name}: its image declares ${path} as a volume, which becomes volume ${prefix}${isGlobal ? 'NODE_ID on each node' : 'N for replica N, which stays on its node'}`,
+      );
+    }
+  }
+  if (answer.Problem !== undefined && !keepsContainers(change))
+    refusals.push(...unmountedData(name, change, mounts, answer.Problem));
+  if (mounts.length === mountsOf(spec).length) return { spec, notes, refusals };
+  const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, Mounts: mounts };
+  return { spec: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } }, notes, refusals };
+}
+
+const slot = '{{.Task.Slot}}';
+
+function withHash(path: string): string {
+  return `${path}-${hashOf(path)}`;
+}
+
+function mountsOf(spec: ServiceSpec): readonly Mount[] {
+  return spec.TaskTemplate.ContainerSpec.Mounts ?? [];
+}
+
+function fileTargetsOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec): string[] {
+  const { Configs = [], Secrets = [] } = ContainerSpec;
+  return [...Configs, ...Secrets].map(({ File }) => File?.Name ?? '');
+}
+
+/** Images may declare paths in forms such as `data` and `/data/`. */
+function cleanPath(path: string): string {
+  const parts = path.split('/').filter((part) => part !== '' && part !== '.');
+  return `/${parts.join('/')}`;
+}
+
+function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnswer): string {
+  const image = withoutDigest(imageToRun(change));
+  if (Problem === undefined)
+    return `${name}: no node has ${image} yet, so the plan lacks the volumes that this image may declare. The deploy adds them, and --plan-version then asks for a new plan`;
+  return `${name}: the volumes that ${image} declares are not known (${Problem}). Such a volume starts empty in each new container: list its path under the service's volumes`;
+}
+
+/** After `down`, only a volume's name shows that the image declared it, and the name doesn't reveal the exact path. */
+function unmountedData(
+  name: string,
+  change: ServiceChange,
+  mounts: readonly Mount[],
+  problem: string,
+): string[] {
+  const left = (change.volumes ?? []).filter(
+    (volume) =>
+      isAnonymousVolumeOf(change.spec.Labels[stackLabel] ?? '', name, volume) &&
+      !mounts.some(({ Source }) => Source === volume.replace(/[^.]+$/, slot)),
+  );
+  if (left.length === 0) return [];
+  return [
+    `${name}: it would start without its data in ${left.join(', ')}, because the volumes that ${withoutDigest(imageToRun(change))} declares are not known (${problem}). Try again, list the path under the service's volumes, or remove the data with \`shoal volume rm\``,
+  ];
+}
+
+/** A new mount would replace the running container, and the data in its unnamed volume would be lost at once. */
+function unnamedData(name: string, path: string, volume: string): string {
+  return `${name}: its image declares ${path} as a volume, but the running containers have no named volume there, so their replacements would start without that data. To keep the data, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${volume} -\`. Afterwards, or if you don't need the data, run \`shoal compose up -d --force-recreate ${name}\``;
+}

@@ -1,0 +1,169 @@
+/** Translates the networks of a project, and the names and ports of its services. */
+import type { Path } from '../yaml/yaml-tree.ts';
+import {
+  clusterName,
+  mapValues,
+  type ProjectAttachment,
+  type ProjectNetwork,
+  type ProjectService,
+  type Section,
+} from './project.ts';
+import type { Translation } from './translation.ts';
+
+const engineNetworks = ['host', 'none', 'bridge'];
+const bridgeOption = 'com.docker.network.bridge.';
+
+/** Returns the stack file's key for one of the engine's own networks. Compose allows no such key, so it can't collide. */
+function engineKey(name: string): string {
+  return `engine:${name}`;
+}
+
+function engineNetworkOf({ network_mode: mode }: ProjectService): string | undefined {
+  return engineNetworks.find((name) => name === (mode === 'default' ? 'bridge' : mode));
+}
+
+/** The top-level networks of the stack file. */
+export function translateNetworks(translation: Translation): Section {
+  const { networks, services } = translation.project;
+  const used = new Set(Object.values(services).flatMap((service) => Object.keys(service.networks ?? {})));
+  const own = Object.entries(networks ?? {})
+    .filter(([key]) => used.has(key))
+    .map(([key, network]) => [key, networkOf(translation, ['networks', key], network)]);
+  const ofEngine = Object.values(services)
+    .flatMap((service) => engineNetworkOf(service) ?? [])
+    .map((name) => [engineKey(name), { name, external: true }]);
+  return Object.fromEntries([...own, ...ofEngine]);
+}
+
+function networkOf(translation: Translation, path: Path, network: ProjectNetwork): Section {
+  const { driver = 'bridge', driver_opts: options = {}, ipam = {}, enable_ipv4, ...rest } = network;
+  const name = network.name && clusterName(network.name);
+  if (network.external) return { name, external: true };
+  if (enable_ipv4 === false)
+    translation.refuse([...path, 'enable_ipv4'], 'networks of the cluster always have IPv4: remove this key');
+  if (driver !== 'bridge' && driver !== 'overlay') {
+    translation.refuse(
+      [...path, 'driver'],
+      `networks of the cluster use the overlay driver, not ${driver}: remove the driver and publish ports, or use network_mode: host`,
+    );
+  }
+  const kept = Object.entries(options).filter(([option, value]) => {
+    if (!option.startsWith(bridgeOption)) return true;
+    checkBridgeOption(
+      translation,
+      [...path, 'driver_opts', option],
+      option.slice(bridgeOption.length),
+      value,
+    );
+    return false;
+  });
+  return {
+    // Bridge networks become attachable, because `docker run --network` can join a bridge.
+    attachable: driver === 'bridge' || undefined,
+    ...rest,
+    name,
+    driver_opts: kept.length > 0 ? Object.fromEntries(kept) : undefined,
+    ipam: Object.keys(ipam).length > 0 ? ipam : undefined,
+  };
+}
+
+function checkBridgeOption(translation: Translation, path: Path, option: string, value: string): void {
+  if (['enable_icc', 'enable_ip_masquerade'].includes(option) && value === 'true') return;
+  if (option === 'name') {
+    translation.warn(
+      path,
+      `ignored: nodes name their bridges themselves, so firewall rules for ${value} don't apply`,
+    );
+  } else {
+    translation.refuse(
+      path,
+      'overlay networks have no such option: remove it, and isolate services with separate networks, internal: true or host addresses in ports',
+    );
+  }
+}
+
+/** Translates a service's `networks` and `ports`. */
+export function translateConnections(
+  translation: Translation,
+  name: string,
+  service: ProjectService,
+): Section {
+  const path = ['services', name];
+  const engineNetwork = engineNetworkOf(service);
+  if (engineNetwork) {
+    // The routing mesh reaches only overlay networks, so `bridge` publishes in host mode. As in Compose, `host` and `none`
+    // publish nothing.
+    const ports =
+      engineNetwork === 'bridge'
+        ? service.ports?.map((port) => ({ ...portOf(port), mode: 'host' }))
+        : undefined;
+    return { networks: { [engineKey(engineNetwork)]: {} }, ports };
+  }
+  if (service.network_mode) {
+    translation.refuse(
+      [...path, 'network_mode'],
+      /^(service|container):/.test(service.network_mode)
+        ? "a task can't share the network stack of another container: run both programs in one container, or put both services on one network and connect by name"
+        : 'must be host, none or bridge: list other networks under networks',
+    );
+  }
+  const keys = Object.keys(service.networks ?? {});
+  const isInternal = keys.length > 0 && keys.every((key) => translation.project.networks?.[key]?.internal);
+  if (isInternal && service.ports?.length) {
+    translation.warn(
+      [...path, 'ports'],
+      'not published, as with Compose, because all networks of the service are internal',
+    );
+  }
+  return {
+    networks: mapValues(service.networks, (attachment, key) => ({
+      ...attachmentOf(translation, [...path, 'networks', key], attachment ?? {}),
+      aliases: [...new Set([...(attachment?.aliases ?? []), ...namesOf(translation, name, service, key)])],
+    })),
+    ports: isInternal ? undefined : service.ports?.map(portOf),
+  };
+}
+
+/** When a port range is published for several replicas, the first port is enough, because it reaches all replicas. */
+function portOf({
+  app_protocol: _,
+  published,
+  ...port
+}: NonNullable<ProjectService['ports']>[number]): Section {
+  return { ...port, published: String(published ?? '').split('-')[0] || undefined };
+}
+
+/** The names by which Compose's containers find a service on a network. */
+function namesOf(
+  { project, allServices }: Translation,
+  name: string,
+  service: ProjectService,
+  network: string,
+): string[] {
+  const linked = Object.values(allServices)
+    .filter((other) => Object.hasOwn(other.networks ?? {}, network))
+    .flatMap((other) => other.links ?? [])
+    .map((link) => link.split(':'))
+    .flatMap(([target, alias]) => (target === name && alias ? [alias] : []));
+  return [name, service.container_name ?? `${project.name}-${name}-1`, ...linked.sort()];
+}
+
+function attachmentOf(translation: Translation, path: Path, attachment: ProjectAttachment): Section {
+  const { aliases: _, driver_opts, ipv4_address, ipv6_address, ...ignored } = attachment;
+  const words = JSON.stringify(translation.allServices);
+  for (const [key, address] of Object.entries({ ipv4_address, ipv6_address })) {
+    if (typeof address !== 'string') continue;
+    const mentions =
+      words.match(new RegExp(`(?<![\\da-f.])${address.replace(/[^\w:]/g, '\\$&')}(?![\\da-f])`, 'g')) ?? [];
+    const message = `tasks have no fixed address, because they may move: use the name of the service in place of ${address}`;
+    if (mentions.length > 1) translation.refuse([...path, key], `${message}, and remove this key`);
+    else translation.warn([...path, key], `ignored: ${message}`);
+  }
+  for (const key of Object.keys(ignored)) {
+    translation.warn(
+      [...path, key],
+      'ignored: nodes choose the interfaces, link addresses and default route of a task',
+    );
+  }
+  return { driver_opts };
+}

@@ -1,0 +1,67 @@
+/**
+ * Decides what `compose up` does with a stack's existing services. In: the project's specs, the deployed services, the flags.
+ * Out: the specs to deploy. Pure.
+ */
+
+import { isPinnedFrom } from '../../../proto/images/resolution.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
+
+export interface DeployedService {
+  /** The deployed spec. Like compiled specs, it refers to networks by name. */
+  readonly spec: ServiceSpec;
+  /** Whether all replicas have exited without being replaced. For a job, one such replica is enough. */
+  readonly hasExited: boolean;
+}
+
+/** The rules for a redeploy. Each function receives a service's name in the cluster. */
+export interface RedeployRules {
+  /** `always` replaces the service's tasks. `never` keeps the service's spec unchanged. */
+  recreate(name: string): 'always' | 'changed' | 'never';
+  /** Whether the service keeps its digest although the deploy resolves tags again. */
+  keepsImage(name: string): boolean;
+  /** Whether the service is removed when the new specs lack it. */
+  removes(name: string): boolean;
+}
+
+/**
+ * Services outside this deploy are included unchanged. The deployment in the stack's history is then complete, and a rollback to
+ * it does not remove them.
+ */
+export function specsToDeploy(
+  specs: readonly ServiceSpec[],
+  deployed: ReadonlyMap<string, DeployedService>,
+  rules: RedeployRules,
+): ServiceSpec[] {
+  const selected = specs.map((spec) => {
+    const before = deployed.get(spec.Name);
+    if (!before) return spec;
+    const recreate = rules.recreate(spec.Name);
+    const withImage = rules.keepsImage(spec.Name) ? withDeployedImage(spec, before.spec) : spec;
+    const next = recreate === 'never' ? { ...before.spec, Mode: spec.Mode } : withImage;
+    // Compose restarts exited containers. A scheduled job waits for its next run instead.
+    const isDue = before.hasExited && !(optionLabel('cron') in next.Labels);
+    if (recreate !== 'always' && !isDue) return next;
+    const ForceUpdate = (before.spec.TaskTemplate.ForceUpdate ?? 0) + 1;
+    return { ...next, TaskTemplate: { ...next.TaskTemplate, ForceUpdate } };
+  });
+  const others = [...deployed.values()]
+    .map(({ spec }) => spec)
+    .filter(({ Name }) => !specs.some((spec) => spec.Name === Name) && !rules.removes(Name))
+    // Omit the replica count, so that the service keeps its current count, even if autoscaling set it.
+    .map((spec) => (spec.Mode.Replicated ? { ...spec, Mode: { Replicated: {} } } : spec));
+  return [...selected, ...others];
+}
+
+/** Reuses the deployed digest and its platforms when the image tag is unchanged. */
+function withDeployedImage(spec: ServiceSpec, before: ServiceSpec): ServiceSpec {
+  const task = spec.TaskTemplate;
+  const { Image } = before.TaskTemplate.ContainerSpec;
+  if (!isPinnedFrom(Image, task.ContainerSpec.Image)) return spec;
+  const { Platforms } = before.TaskTemplate.Placement ?? {};
+  const placement = Platforms ? { Placement: { ...task.Placement, Platforms } } : {};
+  return {
+    ...spec,
+    TaskTemplate: { ...task, ...placement, ContainerSpec: { ...task.ContainerSpec, Image } },
+  };
+}

@@ -1,0 +1,197 @@
+/** Translates a project's service to a stack file's service, and adds the settings that stack files can't express to its spec. */
+import type { ContainerSpec, Mount, ServiceSpec, TaskSpec } from '../../../proto/objects/objects.ts';
+import { present } from '../scope.ts';
+import { builderOf, imageNameOf } from './builds.ts';
+import { translateDeploy } from './deploy.ts';
+import { translateConnections } from './networks.ts';
+import {
+  anonymousVolumePrefix,
+  isAnonymous,
+  mapValues,
+  type Project,
+  type ProjectMount,
+  type ProjectService,
+  type Section,
+} from './project.ts';
+import type { Translation } from './translation.ts';
+
+/** Keys that Compose has resolved, that need nothing in a cluster, or that are translated to other keys. */
+const consumedKeys = new Set([
+  ...[
+    'attach',
+    'build',
+    'develop',
+    'env_file',
+    'expose',
+    'label_file',
+    'profiles',
+    'pull_policy',
+    'pull_refresh_after',
+  ],
+  ...['container_name', 'depends_on', 'links', 'network_mode', 'platform', 'restart', 'scale'],
+  ...['cpu_period', 'cpu_quota', 'cpus', 'gpus', 'mem_limit', 'mem_reservation', 'pids_limit'],
+  ...['dns_opt', 'group_add', 'mem_swappiness', 'memswap_limit'],
+]);
+
+/** Keys that are ignored because they affect neither data nor isolation, each with the consequence. */
+const ignoredKeys: Readonly<Record<string, string>> = {
+  annotations: 'containers of tasks have no annotations; set labels',
+  cpu_count: 'it is for Windows containers; set cpus',
+  cpu_percent: 'it is for Windows containers; set cpus',
+  cpu_shares: 'all tasks have the same weight; set cpus to limit a service',
+  domainname: 'the container has no domain name; write the full name in hostname',
+  mac_address: 'each task gets its own MAC address',
+  oom_kill_disable: 'the kernel may kill the container when memory runs out; set oom_score_adj',
+};
+
+/** Alternatives for keys that the stack compiler would ignore or doesn't know. The compiler refuses further keys itself. */
+const refusedKeys: Readonly<Record<string, string>> = {
+  cgroup: "remove it, and set default-cgroupns-mode in the engines' daemon.json",
+  cgroup_parent: "remove it, and set cgroup-parent in the engines' daemon.json",
+  cpu_rt_period: 'remove it, and set cpus',
+  cpu_rt_runtime: 'remove it, and set cpus',
+  external_links: 'put both services on an external network, and set aliases there',
+  models: 'run the model as a service',
+  provider: 'run the program as a service with an image',
+  use_api_socket: 'mount /var/run/docker.sock, and pass the credentials as a secret',
+  userns_mode:
+    'remove it, and place the service on nodes whose engines have the userns-remap setting that it needs',
+};
+
+export function translateService(translation: Translation, name: string, service: ProjectService): Section {
+  checkImage(translation, name, service);
+  const passed = Object.entries(service).filter(([key, value]) => isPassedOn(translation, name, key, value));
+  return {
+    ...Object.fromEntries(passed),
+    ...commandOf(translation, name, service),
+    ...translateConnections(translation, name, service),
+    deploy: translateDeploy(translation, name, service),
+    devices: service.devices?.map((one) =>
+      typeof one === 'string' ? one : `${one.source}:${one.target}:${one.permissions}`,
+    ),
+    // Escape template syntax, because agents would expand it, and Compose has no templates.
+    environment:
+      service.environment &&
+      mapValues(service.environment, (value) => value?.replaceAll('{{', '{{"{{"}}') ?? null),
+    healthcheck: service.healthcheck?.disable ? { disable: true } : service.healthcheck,
+    image: imageNameOf(translation.project.name, name, service),
+    security_opt: service.security_opt?.filter((option) => !/^no-new-privileges[:=]false$/.test(option)),
+    tmpfs: service.tmpfs?.map((entry) => entry.replace(execOption, '')),
+    // Compose leaves out limits of 0.
+    ulimits:
+      service.ulimits &&
+      mapValues(service.ulimits, (limit) =>
+        typeof limit === 'object' ? { soft: 0, hard: 0, ...limit } : limit,
+      ),
+    volumes: service.volumes?.map((mount) => mountOf(translation.project, name, mount)),
+  };
+}
+
+function isPassedOn(translation: Translation, name: string, key: string, value: unknown): boolean {
+  const path = ['services', name, key];
+  if (Object.hasOwn(ignoredKeys, key)) translation.warn(path, `ignored: ${ignoredKeys[key]}`);
+  else if (Object.hasOwn(refusedKeys, key))
+    translation.refuse(path, `is not supported in a cluster: ${refusedKeys[key]}`);
+  else if ((key === 'pid' || key === 'ipc') && /^(service|container):/.test(String(value))) {
+    translation.refuse(
+      path,
+      "a task can't share a namespace with another container: run both programs in one container",
+    );
+  } else return !consumedKeys.has(key) && !(key === 'runtime' && value === 'runc');
+  return false;
+}
+
+function checkImage(
+  translation: Translation,
+  name: string,
+  { image, pull_policy: policy }: ProjectService,
+): void {
+  const path = ['services', name];
+  const isBuilt = () => builderOf(translation.project, translation.allServices, name) !== undefined;
+  if (image && /[^\w.:@/[\]-]|[:/]$/.test(image)) {
+    translation.refuse(
+      [...path, 'image'],
+      `"${image}" is not the name of an image: write [REGISTRY/]NAME[:TAG], and set the variables that it uses`,
+    );
+  } else if ((policy === 'never' || policy === 'build') && !isBuilt()) {
+    translation.refuse(
+      [...path, 'pull_policy'],
+      `nodes always try to pull an image that the project doesn't build: run \`shoal image push ${image}\`, and remove this key`,
+    );
+  }
+}
+
+/** In a spec, an empty entrypoint selects the image's entrypoint. */
+function commandOf(translation: Translation, name: string, { entrypoint, command }: ProjectService): Section {
+  if (entrypoint?.length !== 0) return { entrypoint: entrypoint ?? undefined, command: command ?? undefined };
+  if (!command?.length) {
+    translation.refuse(
+      ['services', name, 'entrypoint'],
+      "an empty entrypoint needs a command: set command to the image's command",
+    );
+  }
+  return { entrypoint: command ?? undefined, command: undefined };
+}
+
+function mountOf(project: Project, name: string, mount: ProjectMount): Section {
+  return {
+    ...mount,
+    source: isAnonymous(mount) ? anonymousVolume(project, name, mount) : mount.source,
+    // Compose prints a volume's `:z` option under `bind`. Drop it, because engines add SELinux labels to volumes anyway.
+    bind: mount.type === 'bind' ? mount.bind : undefined,
+  };
+}
+
+/** Names an anonymous volume. Compose reuses such a volume for a replacement container, but tasks can reuse only named volumes. */
+function anonymousVolume(project: Project, name: string, mount: ProjectMount): string {
+  return `${anonymousVolumePrefix(project.name, name, mount)}{{.Task.Slot}}`;
+}
+
+/** The top-level volumes for the mounts without a source. */
+export function anonymousVolumesOf(project: Project): Section {
+  const names = Object.entries(project.services).flatMap(([name, { volumes = [] }]) =>
+    volumes.filter(isAnonymous).map((mount) => anonymousVolume(project, name, mount)),
+  );
+  return Object.fromEntries(names.map((name) => [name, { name }]));
+}
+
+const execOption = /(?<=[:,])exec(,|$)/;
+
+/** Adds to `spec` the settings of `service` for which stack files have no key. */
+export function withProjectOnlySettings(spec: ServiceSpec, service: ProjectService): ServiceSpec {
+  const { ContainerSpec: container, Resources: resources } = spec.TaskTemplate;
+  const executable = (service.tmpfs ?? [])
+    .filter((entry) => execOption.test(entry))
+    .map((entry) => entry.split(':')[0]);
+  const withExec = (mount: Mount): Mount =>
+    mount.Type === 'tmpfs' && executable.includes(mount.Target)
+      ? { ...mount, TmpfsOptions: { ...mount.TmpfsOptions, Options: [['exec']] } }
+      : mount;
+  const swap = swapOf(service, resources?.Limits?.MemoryBytes);
+  const TaskTemplate = present<TaskSpec>({
+    ...spec.TaskTemplate,
+    Resources: Object.keys(swap).length > 0 ? { ...resources, ...swap } : resources,
+    ContainerSpec: present<ContainerSpec>({
+      ...container,
+      Groups: service.group_add,
+      DNSConfig: service.dns_opt ? { ...container.DNSConfig, Options: service.dns_opt } : container.DNSConfig,
+      Mounts: container.Mounts?.map(withExec),
+    }),
+  });
+  return { ...spec, TaskTemplate };
+}
+
+type Resources = NonNullable<TaskSpec['Resources']>;
+
+/** Converts Compose's swap limit, which covers memory plus swap and has no effect without a memory limit. */
+function swapOf(
+  { memswap_limit: limit, mem_swappiness: swappiness }: ProjectService,
+  memoryBytes = 0,
+): Resources {
+  const total = Number(limit ?? 0);
+  const swapBytes = total < 0 ? -1 : Math.max(0, total - memoryBytes);
+  return present<Resources>({
+    SwapBytes: total !== 0 && memoryBytes > 0 ? swapBytes : undefined,
+    MemorySwappiness: swappiness === undefined ? undefined : Number(swappiness),
+  });
+}

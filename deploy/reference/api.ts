@@ -1,0 +1,150 @@
+/** Generates the API reference. Paths and rights come from the managers' table, and descriptions from this file. */
+import { requestRights } from '../../manager/api/access/request-rights.ts';
+import { code, page, table } from './markdown.ts';
+
+/** The requests that Docker's API lacks, by section. */
+export const extensions: Record<string, Record<string, string>> = {
+  Stacks: {
+    'GET /stacks': 'Lists the stacks.',
+    'GET /stacks/:name': 'Returns a stack with its objects.',
+    'PUT /stacks/:name': 'Deploys a compiled stack, completely or not at all.',
+    'POST /stacks/:name/plan': 'Plans that deploy.',
+    'GET /stacks/:name/history': 'Lists the deployments.',
+    'POST /stacks/:name/rollback': 'Rolls back to the deployment `?to=N`.',
+    'POST /stacks/:name/rollback/plan': 'Plans that rollback.',
+    'DELETE /stacks/:name': 'Removes a stack.',
+    'POST /stacks/:name/remove/plan': 'Plans that removal, and lists the `KeptVolumes`.',
+  },
+  'Services and tasks': {
+    'POST /services/:id/plan': 'Plans an update of the service at `?version=V`.',
+    'GET /services/:id/history': 'Lists the changes of a service.',
+    'POST /services/:id/rollback': 'Rolls the service at `?version=V` back to the revision `?to=N`.',
+    'POST /services/:id/rollback/plan': 'Plans that rollback.',
+    'POST /services/:id/remove/plan': 'Plans the removal of a service, and lists the `KeptVolumes`.',
+    'POST /services/:id/rebalance': 'Moves tasks to less loaded nodes. `?dry-run=true` only lists the moves.',
+    'GET /services/:id/runs': "Returns a job's schedule and runs.",
+    'GET /services/:id/why': 'Explains the state of a service.',
+    'GET /tasks/:id/why': 'Explains the state of a task.',
+    'POST /tasks/:id/restart': 'Starts a replica that has exited again.',
+    'POST /tasks/:id/exec':
+      "Creates a command in a task. Continue with Docker's `/exec/:id/…` on the same manager.",
+    'GET /exec/:id/ws':
+      'Starts that command on a WebSocket. Binary messages carry its output, and a text message is an error.',
+  },
+  'Secrets and configs': {
+    'POST /secrets/:id/versions': 'Creates a new version from the body `{"Data": BASE64}`.',
+    'POST /secrets/:id/rollback': 'Returns to the previous version.',
+    'POST /secrets/:id/remove/plan': 'Plans the removal of a secret.',
+    'POST /configs/:id/versions': 'Creates a new version from the body `{"Data": BASE64}`.',
+    'POST /configs/:id/rollback': 'Returns to the previous version.',
+    'POST /configs/:id/remove/plan': 'Plans the removal of a config.',
+  },
+  Volumes: {
+    'GET /swarm/volumes': 'Lists the volumes. `?size=true` measures them.',
+    'GET /swarm/volumes/:name': 'Returns a volume with its copies. `?size=true` measures them.',
+    'DELETE /swarm/volumes/:name': 'Removes a volume. Takes `?force=true`.',
+    'POST /swarm/volumes/:name/remove/plan': 'Plans that removal.',
+    'GET /swarm/volume-copies': 'Lists the left-over data. `?size=true` measures it.',
+    'DELETE /swarm/volumes/:name/copies/:node': 'Removes a left-over copy. Takes `?force=true`.',
+    'POST /swarm/volumes/:name/assign':
+      "Makes a node's copy the volume's data. The body has `Node` and `Empty`.",
+    'POST /swarm/volumes/:name/move': 'Starts a move. The body has `Node`, `Force` and `With`.',
+    'POST /swarm/volumes/:name/move/plan': 'Plans that move, and lists the `Targets`.',
+    'POST /swarm/volumes/:name/cancel': "Cancels the volume's operation.",
+    'POST /swarm/volumes/:name/import':
+      'Fills a volume from the tar file in the body. Takes `?node=N&force=true`.',
+    'POST /swarm/volumes/:name/export': 'Returns the data as a tar file. Takes `?stop=true` or `?live=true`.',
+    'POST /swarm/volumes/:name/backup': 'Starts a backup. Takes `?check=all` or `?check=repair`.',
+    'GET /swarm/volumes/:name/snapshots': 'Lists the backups. `?node=N` chooses the node that reads them.',
+    'POST /swarm/volumes/:name/restore':
+      'Starts a restore. The body has `Snapshot`, `Node`, `As`, `Force`, `Alone` and `With`.',
+    'POST /swarm/volumes/:name/restore/plan': 'Plans that restore.',
+    'POST /swarm/volumes/host-paths': 'Asks the nodes for the `Paths` and `Volumes` of a Compose `Project`.',
+    'POST /swarm/volumes/of-images': 'Asks the nodes which volumes the `Images` declare.',
+    'POST /swarm/volumes/of-images/pull': 'Does the same, and pulls the images that no node has.',
+  },
+  Images: {
+    'GET /swarm/images': "Lists the pushed images. `?copies=true` counts the managers' copies.",
+    'POST /swarm/images/missing': 'Begins a push: returns which of the `Digests` the cluster lacks.',
+    'PUT /swarm/images/blobs/:digest': 'Stores a blob of `?size=N` bytes.',
+    'POST /swarm/images': 'Ends a push: records the image.',
+    'DELETE /swarm/images': 'Removes the image `?name=NAME`.',
+    'GET /distribution/shoal.internal/*name/json': 'Returns the digest and platform of a pushed image.',
+  },
+  'Routes and networks': {
+    'GET /swarm/routes': 'Lists the routes and their certificates.',
+    'POST /services/:id/routes/retry': 'Repeats the failed order of a certificate for `?host=HOST`.',
+    'POST /swarm/routes/renew': 'Orders new certificates for `?hosts=HOST,…` or `?all=true`.',
+    'GET /networks/:id/endpoints': 'Lists the endpoints of a network.',
+    'POST /networks/:id/remove/plan': 'Plans the removal of a network.',
+    'GET /tasks/:id/trace': 'Traces a connection from a task to `?to=SERVICE:PORT`. Takes `?ipv6=true`.',
+    'GET /nodes/:id/trace': "Traces a connection to the node's published `?port=PORT`. Takes `?ipv6=true`.",
+    'GET /nodes/:id/network-difference': "Compares the node's kernel with the desired state of its networks.",
+  },
+  'Cluster and nodes': {
+    'POST /swarm/backup':
+      "Returns a backup of the cluster's state. `X-Shoal-Backup-Key` can carry its key in base64.",
+    'POST /swarm/backups': 'Sends such a backup to the backup target. Takes `?check=all` or `?check=repair`.',
+    'POST /swarm/restore':
+      'Restores the backup in the body, with the same header. Takes `listenAddr`, `advertiseAddr`, `availability` and `awaitNodesMs`.',
+    'POST /swarm/import': 'Creates the objects that `shoal import` has read from a Docker Swarm.',
+    'POST /swarm/leave/undo': 'Brings back the state `?name=TIME` of a manager that has left.',
+    'POST /nodes/:id/promote': 'Promotes a node, and demotes the manager `?demote=NODE` in the same change.',
+    'POST /nodes/:id/remove/plan': 'Plans the removal of a node.',
+    'GET /nodes/:id/cleanup-plan': 'Lists what the cleanup policy `?after=168h&min-free=20` would remove.',
+    'POST /nodes/:id/prune-images': 'Removes the untagged images that nothing needs.',
+    'POST /nodes/:id/renew-certificate': "Renews the node's certificate.",
+  },
+  Monitoring: {
+    'GET /swarm/problems': 'Lists the [problems](../problems.md#the-json-format).',
+    'GET /swarm/checks': 'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts).',
+    'GET /swarm/overview': 'Streams [summaries of all objects](#the-overview).',
+    'GET /swarm/usage':
+      'Returns the `History` of CPU and memory, for all tasks or by `service`, `stack` or `node`. `Latest` is by node ID and service ID.',
+    'GET /swarm/webhooks': 'Lists the webhooks.',
+    'POST /swarm/webhooks': 'Adds a webhook. The body has `URL`, `Name` and `Format`.',
+    'POST /swarm/webhooks/test': 'Sends a test message to all webhooks, or to `?name=NAME`.',
+    'DELETE /swarm/webhooks/:name': 'Removes a webhook.',
+  },
+  Users: {
+    'GET /users': 'Lists the users.',
+    'GET /users/me': 'Returns the caller.',
+    'POST /users/create': 'Creates a user. The body has `Name`, and the fields of `update` and `renew`.',
+    'POST /users/:name/update': 'Sets the `Role`, `Stacks` and `Grants` in the body.',
+    'POST /users/:name/renew':
+      'Issues a certificate. The body has `Request` (a certificate request in PEM), `Expiry` (nanoseconds) and `Endpoint`.',
+    'DELETE /users/:name': 'Removes a user.',
+    'POST /users/:name/remove/plan': 'Plans that removal.',
+    'GET /audit': 'Returns the audit log. Takes `since`, `until`, `user`, `object`, `result` and `limit`.',
+  },
+};
+
+export function apiPage(): string {
+  const row = (request: string) => [code(request), code(requestRights[request])];
+  const ofDocker = Object.keys(requestRights).filter((request) =>
+    Object.values(extensions).every((section) => !(request in section)),
+  );
+  return page(
+    'API',
+    "Shoal serves Docker's Engine API and the requests on this page, on the same socket:",
+    '    curl --unix-socket /run/shoal/shoal.sock http://localhost/swarm/problems',
+    "A certificate that is not accepted gets the status 401, and a [user](../access.md) without the request's right gets 403:",
+    `- \`view\`: every user has this right, and sees the objects of the user's stacks.
+- \`view-all\`: users who are not limited to stacks have this right.
+- \`deploy\` and \`admin\` are the roles, and \`engine\` is the grant of that name.`,
+    ...Object.entries(extensions).flatMap(([heading, section]) => [
+      `## ${heading}`,
+      table(
+        ['request', 'right', 'description'],
+        Object.entries(section).map(([request, text]) => [...row(request), text]),
+      ),
+    ]),
+    '## Plans',
+    "A plan takes the parameters and body of its request, and changes nothing. Pass the plan's `Version` as `?planVersion=` to a removal, to a stack's deploy or rollback, or to a volume's move or restore. That request then fails if it would no longer do what the plan showed. Plans for objects other than services and stacks are `{Version, Effects, Refusal}`.",
+    '## The overview',
+    '`GET /swarm/overview` returns lines of `{Changed, Removed, More}`, with nodes, services, networks, secrets and unfinished tasks grouped by kind. The overview is complete at the first line with `More: false`. With `?follow=1`, changes follow, and an empty change every 2 s. The tasks of a removed service count as removed. When the stream ends, discard your state and request it again.',
+    "## Docker's requests",
+    "The cluster answers these requests of Docker's API. All others go to the node's engine and need the right `engine`, except for `POST /auth` and `GET /distribution/…`, which need `deploy`.",
+    table(['request', 'right'], ofDocker.map(row)),
+  );
+}

@@ -1,0 +1,101 @@
+/** Generates the label reference. A label that has a flag gets the flag's help text; this file describes the other labels. */
+import { makeProgram } from '../../cli/commands/commands.ts';
+import { optionDescriptions } from '../../proto/options/service-options.ts';
+import { code, page, plain, table } from './markdown.ts';
+
+/** The flag of `swarm update` that sets each label of the cluster. */
+const clusterFlags = {
+  'shoal.acme.agreed': '--acme-agree',
+  'shoal.acme.ca': '--acme-ca',
+  'shoal.acme.directory': '--acme-directory',
+  'shoal.acme.email': '--acme-email',
+  'shoal.allow-privileges': '--allow-privileges',
+  'shoal.backup': '--backup-schedule',
+  'shoal.backup.check': '--backup-check',
+  'shoal.backup.keep': '--backup-keep',
+  'shoal.backup.secret': '--backup-secret',
+  'shoal.backup.target': '--backup-target',
+  'shoal.backup.timezone': '--backup-timezone',
+  'shoal.cleanup.after': '--cleanup-after',
+  'shoal.cleanup.min-free': '--cleanup-min-free',
+  'shoal.max-replicas': '--max-replicas',
+  'shoal.restart-grace': '--restart-grace',
+  'shoal.return-within': '--return-within',
+  'shoal.routes.trusted-proxies': '--route-trusted-proxies',
+};
+
+const nodeLabels = {
+  'shoal.drain': '`at-once` stops all tasks at once when the node is drained; `node drain --now` sets it',
+  'shoal.routes':
+    '`false` keeps the node from serving [routes](../routes.md); while any node has `true`, only such nodes serve them',
+};
+
+const engineLabels = {
+  'shoal.agent.abilities': 'the features that the daemon supports, separated by commas',
+  'shoal.daemon.ports': 'the ports of the daemon that differ from the defaults',
+  'shoal.data-path.address': "the data path address, if it differs from the node's address",
+  'shoal.dataplane':
+    '`vxlan` if networks reach other hosts, or `proxy` if a proxy serves published TCP ports',
+  'shoal.dataplane.cause': 'the reason in `shoal.dataplane.missing`, as a code for programs',
+  'shoal.dataplane.encryption': 'how the node encrypts networks',
+  'shoal.dataplane.encryption.cause': 'the reason in `shoal.dataplane.encryption.missing`, as a code',
+  'shoal.dataplane.encryption.missing': "why the node can't encrypt networks",
+  'shoal.dataplane.limits': 'which features of networks the node lacks, and why',
+  'shoal.dataplane.missing': 'why the node has no overlay networks',
+  'shoal.engine.disk': "the engine's directory whose disk is filling up, and how full it is",
+  'shoal.engine.id': 'the ID of the container engine',
+  'shoal.engine.unavailable': "why the engine doesn't respond",
+  'shoal.version': 'the version of `shoald`',
+};
+
+const internalLabels = {
+  'shoal.host-path': 'on a volume: the path of the host that it stands for',
+  'shoal.project-directory': "on a volume for a relative path: hashes that identify the project's directory",
+  'shoal.volume.former-marker': 'on an old copy: the ID and generation of its data',
+  'shoal.volume.old-copy-of': 'on an old copy: the name of its volume',
+  'shoal.volume.staging-of': 'on a volume that is being filled: the volume that it will replace',
+  'shoal.network.id': "on an engine's network: the ID of the cluster's network",
+  'shoal.network.bridge': "on an engine's network: the name of its bridge",
+  'shoal.network.gateway': "on an engine's network: its gateway address",
+  'shoal.network.gateway-mode': "on an engine's network: the gateway mode that it was created with",
+  'shoal.privileges': 'on a task: its devices and privileges, as JSON',
+  'shoal.task.volumes': 'on a task: the records of its volumes, as JSON',
+};
+
+export function labelsPage(): string {
+  const services = optionDescriptions
+    .toSorted((one, other) => (one.label < other.label ? -1 : 1))
+    .map(({ label, flag, help, defaultText }) => [code(label), code(flag), code(defaultText), plain(help)]);
+  const swarm = makeProgram().commands.find((one) => one.name() === 'swarm')!;
+  const { options } = swarm.commands.find((one) => one.name() === 'update')!;
+  const cluster = Object.entries(clusterFlags).map(([label, flag]) => [
+    code(label),
+    code(flag),
+    plain(options.find((one) => one.long === flag)!.description),
+  ]);
+  return page(
+    'Labels',
+    "Shoal stores the settings that Docker's API has no field for as labels.",
+    '## Services',
+    'Set these labels under `deploy.labels`, with `--label`, or with their flag of `shoal service create` and `update`. A service with an unknown or invalid label `shoal.*` is rejected. [Services](../services.md) has examples and limits.',
+    table(['label', 'flag', 'default', 'description'], services),
+    '## Cluster',
+    'The flags of `shoal swarm update` set these labels. The value of `shoal.acme.agreed` is the URL of the directory whose terms you have accepted.',
+    table(['label', 'flag', 'description of the flag'], cluster),
+    '## Nodes',
+    'Set these labels with `shoal node update --label-add`.',
+    described(nodeLabels),
+    '`shoald` reports these labels, which constraints can test as `engine.labels.NAME`.',
+    described(engineLabels),
+    '## Images and containers',
+    'The label `shoal.cleanup` with the value `keep` protects an image or container from the cleanup policy.',
+    '## Volumes, networks and tasks',
+    "Shoal sets these labels for its own use. Don't set them yourself.",
+    described(internalLabels),
+  );
+}
+
+function described(labels: Record<string, string>): string {
+  const rows = Object.entries(labels).map(([label, text]) => [code(label), text]);
+  return table(['label', 'description'], rows);
+}

@@ -1,0 +1,13 @@
+import { apiPage } from './api.ts';
+import { commandsPage, daemonPage } from './commands.ts';
+import { labelsPage } from './labels.ts';
+import { metricsPage } from './metrics.ts';
+
+/** The function that makes each page, by the page's path in the repository. */
+export const pages: Record<string, () => string> = {
+  'docs/reference/api.md': apiPage,
+  'docs/reference/commands.md': commandsPage,
+  'docs/reference/daemon.md': daemonPage,
+  'docs/reference/labels.md': labelsPage,
+  'docs/reference/metrics.md': metricsPage,
+};

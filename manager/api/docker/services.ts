@@ -1,0 +1,293 @@
+/** /services */
+
+import { type Request, Router } from 'express';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
+import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
+import type { RunsAnswer } from '../../../proto/api/services.ts';
+import { type CronRun, type Service, type ServiceMode, stackLabel } from '../../../proto/objects/objects.ts';
+import { cronOptions } from '../../../proto/options/service-options.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Random } from '../../../proto/runtime/runtime.ts';
+import { splitLabel } from '../../../proto/syntax/key-value.ts';
+import type { Change } from '../../model/change.ts';
+import {
+  createServiceChanges,
+  type ServiceUpdate,
+  updateServiceChanges,
+} from '../../model/services/service-changes.ts';
+import { modeName } from '../../model/tables.ts';
+import type { View } from '../../model/view.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
+import { serviceForVersion } from '../http/api-versions.ts';
+import {
+  checkFilters,
+  type Filters,
+  filterValues,
+  hasLabels,
+  matchesExactly,
+  matchesPrefix,
+  readFilters,
+} from '../http/filters.ts';
+import { lookup } from '../http/lookup.ts';
+import {
+  buildServiceStatus,
+  lostNodes,
+  serviceJson,
+  serviceResponse,
+  withDefaults,
+} from '../http/object-responses.ts';
+import { buildPlan, buildRemovalPlan, requireShownPlan } from '../http/plans.ts';
+import {
+  apiVersion,
+  authorOf,
+  commit,
+  idMaker,
+  jsonBody,
+  looseFlag,
+  managedCluster,
+  pathParameter,
+  query,
+  requireOwnStack,
+  specBody,
+  strictFlag,
+  versionParameter,
+} from '../http/request.ts';
+import { streamList } from '../http/response-stream.ts';
+import { mountWarningsAfter } from '../validation/mount-warnings.ts';
+import { inheritedCredentials, registryAuthOf, withCredentials } from '../validation/registry-credentials.ts';
+import { readServiceSpec } from '../validation/service-schema.ts';
+import { serviceWarnings } from '../validation/service-warnings.ts';
+import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
+
+/** The first API version in which the list of services can include each service's status. */
+const statusMinor = 41;
+
+export function serviceHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.get('/services', async (request, response) => {
+    const filters = readFilters(request);
+    const withStatus = apiVersion(request) >= statusMinor && strictFlag(request, 'status');
+    const { store } = await managedCluster(host, request);
+    const services = listServices(store, filters);
+    const lost = withStatus ? lostNodes(store) : undefined;
+    await streamList(
+      response,
+      services.map((service) => ({ service, status: lost && buildServiceStatus(store, service, lost) })),
+      ({ service, status }) => serviceJson(service, status),
+    );
+  });
+  router.post('/services/create', async (request, response) => {
+    response.status(201).json(await createService(host, request));
+  });
+  router.get('/services/:id', async (request, response) => {
+    const insertDefaults = strictFlag(request, 'insertDefaults');
+    const { store } = await managedCluster(host, request);
+    const service = lookup(store, 'service', pathParameter(request, 'id'));
+    response.json(serviceResponse(insertDefaults ? withDefaults(service) : service));
+  });
+  router.post('/services/:id/rebalance', async (request, response) => {
+    response.json({ Moves: await retryOnConflict(() => rebalance(host, request)) });
+  });
+  router.post('/services/:id/update', async (request, response) => {
+    const { cluster, changes, warnings } = await planUpdate(host, request);
+    await commit(cluster, changes);
+    response.json({ Warnings: warnings.length > 0 ? warnings : null });
+  });
+  // Not part of Docker's API: accepts the same request as an update, and returns the plan for that update.
+  router.post('/services/:id/plan', async (request, response) => {
+    const { cluster, changes, warnings } = await planUpdate(host, request);
+    response.json({ Warnings: warnings, ...buildPlan(cluster, changes, warnings) });
+  });
+  router.get('/services/:id/runs', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(runsOf(store, lookup(store, 'service', pathParameter(request, 'id'))));
+  });
+  router.post('/services/:id/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(buildRemovalPlan(cluster, removal(cluster.store, request), null));
+  });
+  router.delete('/services/:id', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const changes = removal(cluster.store, request);
+    requireShownPlan(request, () => buildRemovalPlan(cluster, changes, null));
+    await commit(cluster, changes);
+    response.status(200).end();
+  });
+  return router;
+}
+
+function removal(view: View, request: Request): Change[] {
+  return [{ op: 'remove', kind: 'service', id: lookup(view, 'service', pathParameter(request, 'id')).ID }];
+}
+
+/** Returns a job's schedule and runs, newest first. Not part of Docker's API. Throws 'failed-precondition' without a schedule. */
+function runsOf(view: View, { ID, Spec, Private }: Service): RunsAnswer {
+  const options = cronOptions(Spec.Labels);
+  if (options === undefined) {
+    throw new ShoalError('failed-precondition', `service ${Spec.Name} has no schedule (label shoal.cron)`);
+  }
+  const time = (at: number) => new Date(at).toISOString();
+  const tasks = view.find('task', 'service', ID);
+  const taskOf = ({ Iteration }: CronRun) => {
+    const own = tasks.filter(
+      ({ JobIteration }) => Iteration !== undefined && JobIteration?.Index === Iteration,
+    );
+    const task = own.findLast(({ Status }) => ['failed', 'rejected'].includes(Status.State)) ?? own.at(-1);
+    return task && { TaskID: task.ID };
+  };
+  return {
+    Schedule: options.schedule,
+    Timezone: options.timezone,
+    Overlap: options.overlap,
+    ...(Private.Cron?.NextAt !== undefined && { NextAt: time(Private.Cron.NextAt) }),
+    Runs: [...(Private.Cron?.Runs ?? [])].reverse().map((run) => ({
+      ScheduledAt: time(run.ScheduledAt),
+      ...(run.StartedAt !== undefined && { StartedAt: time(run.StartedAt) }),
+      ...(run.EndedAt !== undefined && { EndedAt: time(run.EndedAt) }),
+      ...(run.Iteration !== undefined && { Iteration: run.Iteration }),
+      ...taskOf(run),
+      Outcome: run.Outcome,
+    })),
+  };
+}
+
+/** Values of the filter `mode`. Jobs have two names: the CLI's and the engine's. */
+const modeWords: Record<keyof ServiceMode, readonly string[]> = {
+  Replicated: ['replicated'],
+  Global: ['global'],
+  ReplicatedJob: ['replicated-job', 'replicatedjob'],
+  GlobalJob: ['global-job', 'globaljob'],
+};
+
+function listServices(view: View, filters: Filters): Service[] {
+  checkFilters(filters, ['name', 'id', 'label', 'mode', 'runtime']);
+  if (!matchesExactly(filters, 'runtime', 'container')) return [];
+  return candidates(view, filters).filter(
+    (service) =>
+      matchesPrefix(filters, 'name', service.Spec.Name) &&
+      matchesPrefix(filters, 'id', service.ID) &&
+      hasLabels(filters, 'label', service.Spec.Labels) &&
+      modeWords[modeName(service.Spec.Mode)].some((word) => matchesExactly(filters, 'mode', word)),
+  );
+}
+
+/** Uses the store's index to find the services of the stack in the label filter. Returns all services if no stack is named. */
+function candidates(view: View, filters: Filters): Service[] {
+  const stacks = filterValues(filters, 'label')
+    .map(splitLabel)
+    .filter(([key, value]) => key === stackLabel && value !== '');
+  return stacks.length > 0 ? view.find('service', 'stack', stacks[0]![1]) : view.list('service');
+}
+
+async function createService(host: ApiHost, request: Request): Promise<{ ID: string; Warnings?: string[] }> {
+  const { body, ignored } = serviceForVersion(jsonBody(request), apiVersion(request));
+  const read = readServiceSpec(body);
+  const named = read.Name === '' ? { ...read, Name: randomName(host.random) } : read;
+  requireOwnStack(request, 'service', named);
+  const credentials = registryAuthOf(request);
+  const cluster = await managedCluster(host, request);
+  const spec = withCredentials(acceptServiceSpec(cluster.store, named), credentials);
+  if (cluster.store.find('service', 'name', spec.Name).length > 0) {
+    throw swarmError(
+      'already-exists',
+      `name conflicts with an existing object: service ${spec.Name} already exists`,
+    );
+  }
+  const { service, changes } = createServiceChanges(spec, host.clock.now(), idMaker(host), {
+    by: authorOf(request, cluster),
+  });
+  const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
+  await commit(cluster, changes);
+  const Warnings = [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
+  return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
+}
+
+interface PlannedUpdate {
+  readonly cluster: ManagedCluster;
+  readonly changes: readonly Change[];
+  readonly warnings: string[];
+}
+
+async function planUpdate(host: ApiHost, request: Request): Promise<PlannedUpdate> {
+  const { body, ignored } = serviceForVersion(specBody(request), apiVersion(request));
+  const read = readServiceSpec(body);
+  const version = versionParameter(request, 'service');
+  const rollback = query(request, 'rollback');
+  if (!['', 'none', 'previous'].includes(rollback)) {
+    throw new ShoalError('invalid-argument', `unrecognized rollback option ${rollback}`);
+  }
+  const cluster = await managedCluster(host, request);
+  const current = lookup(cluster.store, 'service', pathParameter(request, 'id'));
+  if (current.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
+  const update: ServiceUpdate =
+    rollback === 'previous'
+      ? { rollback: 'previous' }
+      : {
+          spec: withCredentials(
+            acceptServiceSpec(cluster.store, read, current.ID),
+            inheritedCredentials(request, current),
+          ),
+        };
+  const changes = updateChanges(host, cluster.store, current, update, authorOf(request, cluster));
+  const specs = changes.flatMap((one) =>
+    one.kind === 'service' && one.op === 'update' ? [one.object.Spec] : [],
+  );
+  const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
+  return {
+    cluster,
+    changes,
+    warnings: [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts],
+  };
+}
+
+function updateChanges(host: ApiHost, view: View, service: Service, update: ServiceUpdate, by: string) {
+  try {
+    const next = updateServiceChanges(view, service, update, host.clock.now(), idMaker(host), {
+      by,
+      ...('rollback' in update ? { what: 'rollback' } : {}),
+    });
+    checkAllowed(view, next.service.Spec);
+    return next.changes;
+  } catch (error) {
+    throw asSwarmError(error);
+  }
+}
+
+const adjectives =
+  'bold brave bright calm clever eager fleet gentle glad keen lively lucid merry nimble quick quiet sharp steady swift warm'.split(
+    ' ',
+  );
+
+const nouns =
+  'anchovy bass bream carp cod dace eel goby haddock herring mackerel minnow perch pike pollock roach salmon sardine smelt sole sprat tench trout tuna'.split(
+    ' ',
+  );
+
+/** Returns a random name such as `swift_herring_4f2a`: two memorable words, and two bytes that make a conflict unlikely. */
+function randomName(random: Random): string {
+  const [first, second, ...rest] = random.bytes(4);
+  const suffix = rest.map((byte) => byte.toString(16).padStart(2, '0')).join('');
+  return `${adjectives[first! % adjectives.length]}_${nouns[second! % nouns.length]}_${suffix}`;
+}
+
+/** Marks the tasks to move, and returns the moves. */
+async function rebalance(host: ApiHost, request: Request) {
+  const isDryRun = looseFlag(request, 'dry-run');
+  const cluster = await managedCluster(host, request);
+  const service = lookup(cluster.store, 'service', pathParameter(request, 'id'));
+  if (modeName(service.Spec.Mode) !== 'Replicated') {
+    throw new ShoalError(
+      'invalid-argument',
+      `service ${service.Spec.Name} is not replicated: its tasks can't be moved to other nodes`,
+    );
+  }
+  const { moves, changes } = cluster.rebalance(service);
+  if (!isDryRun && changes.length > 0) await commit(cluster, changes);
+  return moves.map(({ task, from, to, reason }) => ({
+    TaskID: task.ID,
+    Slot: task.Slot,
+    From: from,
+    To: to,
+    Reason: reason,
+  }));
+}

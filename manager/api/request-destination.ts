@@ -1,0 +1,68 @@
+/**
+ * Decides whether the cluster or the container engine handles a request. Pure. The listeners call this before they read a
+ * request. Paths that are not listed here belong to the engine and are forwarded unchanged. Both the cluster and the engine have
+ * networks and events, so the cluster's handlers query the engine for its part.
+ */
+import { clusterHost } from '../../proto/images/cluster-images.ts';
+
+/** Resources that the cluster handles, by the first part of the path. */
+const clusterResources: ReadonlySet<string> = new Set([
+  '_ping',
+  'audit',
+  'configs',
+  'events',
+  'info',
+  'networks',
+  'nodes',
+  'secrets',
+  'services',
+  'stacks',
+  'swarm',
+  'tasks',
+  'users',
+  'version',
+]);
+
+/** A request's target without its query, split into version and path. */
+export interface Target {
+  /** The API version from the prefix /v1.NN; undefined when the path has no prefix. */
+  readonly version: { readonly major: number; readonly minor: number } | undefined;
+  /** The path without the version, beginning with a slash. */
+  readonly path: string;
+}
+
+/** Splits the prefix /v1.NN off a request's target, e.g. /v1.41/containers/json?all=1. */
+export function readTarget(target: string): Target {
+  const [whole] = target.split('?', 1) as [string];
+  const match = /^\/v(\d+)\.(\d+)(?=\/|$)/.exec(whole);
+  if (!match) return { version: undefined, path: whole };
+  const version = { major: Number(match[1]), minor: Number(match[2]) };
+  return { version, path: whole.slice(match[0].length) || '/' };
+}
+
+/** Whether the container engine handles requests for `path` (without the version). */
+export function isEngineRequest(path: string): boolean {
+  return (
+    !clusterResources.has(path.split('/', 2)[1] ?? '') && !path.startsWith(`/distribution/${clusterHost}/`)
+  );
+}
+
+const handledWhileLocked = /^\/(_ping|version|info|events|networks|swarm\/unlock|swarm\/leave)(\/|$)/;
+
+/**
+ * Whether a locked manager handles requests for `path`. It handles status requests, unlocking and leaving. For resources that it
+ * shares with the engine, it refuses only the cluster's part.
+ */
+export function isHandledWhileLocked(path: string): boolean {
+  return handledWhileLocked.test(path);
+}
+
+const hijackedPaths = /^\/(?:containers\/[^/]+\/attach|exec\/[^/]+\/start)$/;
+
+/**
+ * Whether the engine turns the request's connection into a raw two-way stream. The engine does so even without the header
+ * `Upgrade`, and then responds with 200 instead of 101.
+ */
+export function isHijacked(method: string, path: string): boolean {
+  return method === 'POST' && hijackedPaths.test(path);
+}

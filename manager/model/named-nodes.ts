@@ -1,0 +1,43 @@
+/** How problems and their remedies refer to nodes. Pure. */
+import type { Remedy } from '../../proto/api/problems.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { engineIdLabel } from '../../proto/objects/node-labels.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+
+export interface NamedNode {
+  readonly node: ClusterNode;
+  /** The name to show in a sentence. */
+  readonly name: string;
+  /** The name or ID to put into a command. */
+  readonly reference: string;
+}
+
+/** Adds the id to names that several nodes share, which happens when a host joins again. */
+export function namedNodes(nodes: readonly ClusterNode[]): NamedNode[] {
+  const byName = groupBy(nodes, nodeName);
+  return nodes.map((node) => {
+    const name = nodeName(node);
+    if (byName.get(name)!.length === 1) return { node, name, reference: isPlainWord(name) ? name : node.ID };
+    return { node, name: `${name} (${node.ID})`, reference: node.ID };
+  });
+}
+
+/** Whether a name is safe in a shell. A node chooses its own name, and users paste the suggested commands. */
+function isPlainWord(name: string): boolean {
+  return /^\w[\w.-]*$/.test(name);
+}
+
+/** Whether the node runs shoald rather than Docker’s own agent. */
+export function isOurs({ Description }: ClusterNode): boolean {
+  return Description.Engine.Labels?.[engineIdLabel] !== undefined;
+}
+
+export function startRemedy(node: ClusterNode): Remedy {
+  const Host = nodeName(node);
+  return {
+    Text: `start the host ${Host} or, if only its daemon is stopped`,
+    Command: `systemctl start ${node.ManagerStatus || isOurs(node) ? 'shoald' : 'docker'}`,
+    Host,
+  };
+}

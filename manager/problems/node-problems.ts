@@ -1,0 +1,193 @@
+/** Finds the problems of one node, using only what the managers have stored about the node. Pure. */
+import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { NetworkCause } from '../../proto/objects/node-labels.ts';
+import {
+  dataPlaneCauseLabel,
+  dataPlaneLimitsLabel,
+  dataPlaneMissingLabel,
+  encryptionCauseLabel,
+  encryptionMissingLabel,
+  engineDiskLabel,
+  engineUnavailableLabel,
+} from '../../proto/objects/node-labels.ts';
+import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
+import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
+import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
+
+/** The oldest Docker Engine version that Shoal is tested with. */
+const oldestEngine = [20, 10] as const;
+/** How long a duplicate node is reported. A refused daemon retries only on restart, so managers can't tell if its host is gone. */
+const duplicateShownMs = 3_600_000;
+
+type Found = readonly [Kind: ProblemKind, Cause: string, Advice: Remedy[], rest?: Partial<Details>];
+
+/** Returns a node's problems. `all` lists all nodes, including this node. */
+export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs: number): Problem[] {
+  const { node, name } = named;
+  const found =
+    node.Status.State === 'down'
+      ? [down(named)]
+      : [...reachability(named), ...host(named), ...networks(named)];
+  return [...duplicate(named, all, nowMs), ...found].map(([Kind, Cause, Advice, rest]) =>
+    problemOf({ Type: 'node', ID: node.ID, Name: name }, Kind, {
+      Cause,
+      Advice,
+      sinceMs: changedAtMs(node),
+      ...rest,
+    }),
+  );
+}
+
+function down({ node, reference }: NamedNode): Found {
+  const { Status, Spec, Private } = node;
+  const since = { sinceMs: Private.DownSince ?? changedAtMs(node) };
+  const remove = `${Spec.Role === 'manager' ? `shoal node demote ${reference} && ` : ''}shoal node rm ${reference}`;
+  if (Status.HasLeft)
+    return [
+      'node-down',
+      Status.Message ?? 'it has left the swarm',
+      [{ Text: 'to remove it', Command: remove }],
+      since,
+    ];
+  const remedies = [
+    startRemedy(node),
+    { Text: 'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)' },
+    { Text: 'if it is gone', Command: remove },
+  ];
+  return ['node-down', `it is down${Status.Message ? `: ${Status.Message}` : ''}`, remedies, since];
+}
+
+function reachability({ node }: NamedNode): Found[] {
+  const { Status, ManagerStatus } = node;
+  const host = nodeName(node);
+  if (Status.RestartingUntil !== undefined) {
+    const remedy = readOnly('if it does not come back', 'systemctl status shoald', host);
+    return [['node-down', Status.Message ?? 'its daemon restarts', [remedy], { isPlanned: true }]];
+  }
+  if (!ManagerStatus || ManagerStatus.Reachability === 'reachable') return [];
+  const remedies = [
+    readOnly('to see whether it is stopped or locked', 'shoal info', host),
+    { Text: 'allow 2377/tcp between managers' },
+  ];
+  // A failed manager is first unreachable and then down. Both states share a topic, so they count as one problem.
+  const topic = 'node-down';
+  return [
+    [
+      'manager-unreachable',
+      ManagerStatus.Problem ?? 'the other managers can’t reach it',
+      remedies,
+      { topic },
+    ],
+  ];
+}
+
+function host({ node, reference }: NamedNode): Found[] {
+  const { Description, ClockAheadMs, Private, Spec } = node;
+  const { EngineVersion, Labels = {} } = Description.Engine;
+  const Host = nodeName(node);
+  const found: Found[] = [];
+  if (ClockAheadMs !== undefined) {
+    const difference = `${formatDurationMs(Math.abs(ClockAheadMs))} ${ClockAheadMs > 0 ? 'ahead of' : 'behind'}`;
+    found.push([
+      'clock',
+      `its clock is ${difference} the leader’s`,
+      [
+        {
+          Text: 'synchronize the clock of the leader and of this node',
+          Command: 'timedatectl set-ntp true',
+          Host,
+        },
+      ],
+    ]);
+  }
+  const [silence, disk] = [Labels[engineUnavailableLabel], Labels[engineDiskLabel]];
+  if (silence) {
+    const since = { sinceMs: Private.EngineDownSince ?? changedAtMs(node) };
+    const remedy = { Text: 'to restart the engine', Command: 'systemctl restart docker', Host };
+    found.push(['engine', `its container engine does not answer: ${silence}`, [remedy], since]);
+  }
+  if (disk) {
+    const remedies = [readOnly('to see what uses the disk', 'docker system df', Host), pruneRemedy];
+    found.push(['disk-full', disk, remedies, { Fix: { action: 'prune-images', nodeId: node.ID } }]);
+  }
+  if (isOutdated(EngineVersion)) {
+    const cause = `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
+    const update = (availability: string) =>
+      `"shoal node update --availability ${availability} ${reference}"`;
+    const Text = `run ${update('drain')}, upgrade the package docker-ce or docker.io on ${Host}, then run ${update(Spec.Availability)}`;
+    found.push(['configuration', cause, [{ Text }], { topic: 'engine-version' }]);
+  }
+  return found;
+}
+
+function isOutdated(version: string): boolean {
+  const match = /^(\d+)\.(\d+)/.exec(version);
+  if (!match) return false;
+  const [major, minor] = [Number(match[1]), Number(match[2])];
+  return major < oldestEngine[0] || (major === oldestEngine[0] && minor < oldestEngine[1]);
+}
+
+function networks({ node, reference }: NamedNode): Found[] {
+  const labels = node.Description.Engine.Labels ?? {};
+  // Networks fail whenever the engine is unavailable, so they are not reported separately.
+  if (labels[engineUnavailableLabel]) return [];
+  const lacking = (topic: string, lack: string | undefined, causeLabel: string): Found[] => {
+    const remedy = lack && networkRemedy(nodeName(node), labels[causeLabel]);
+    return remedy ? [['network', lack, [remedy], { topic }]] : [];
+  };
+  const [missing, unencrypted] = [labels[dataPlaneMissingLabel], labels[encryptionMissingLabel]];
+  // If a node has no overlay networks, its other limitations follow from that and are not listed.
+  const limits = missing ? `no overlay networks: ${missing}` : labels[dataPlaneLimitsLabel];
+  return [
+    ...lacking('data-plane', limits, dataPlaneCauseLabel),
+    ...lacking('encryption', unencrypted && `no encrypted networks: ${unencrypted}`, encryptionCauseLabel),
+    ...(node.Problems ?? []).map(({ Message, NetworkID, ServiceID, Port, Since }): Found => {
+      const topic = ['network', NetworkID, ServiceID, Port].filter(Boolean).join('/');
+      const remedy = readOnly('to see the state of its networks', `shoal node inspect --pretty ${reference}`);
+      return ['network', Message, [remedy], { topic, sinceMs: Date.parse(Since) }];
+    }),
+  ];
+}
+
+function duplicate({ node }: NamedNode, all: readonly NamedNode[], nowMs: number): Found[] {
+  if (node.Duplicate === undefined) return [];
+  const { Addr, RefusedAt } = node.Duplicate;
+  const hasJoined = all.some(({ node: { Status } }) => Status.Addr === Addr && Status.State === 'ready');
+  const sinceMs = Date.parse(RefusedAt);
+  if (hasJoined || nowMs - sinceMs > duplicateShownMs) return [];
+  const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
+  const cause = `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`;
+  const remedies = [
+    { Text: `if ${Addr} is the copy, on it: ${leave}, then join it again` },
+    {
+      Text: `if ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
+    },
+  ];
+  return [['configuration', cause, remedies, { topic: 'duplicate', sinceMs }]];
+}
+
+const commands = new Map<string, string>([
+  ['br_netfilter', 'modprobe br_netfilter'],
+  ['iproute2', 'apt-get install iproute2'],
+  ['vxlan', 'modprobe vxlan'],
+  ['nftables', 'apt-get install nftables && modprobe nf_tables'],
+  ['wireguard-tools', 'apt-get install wireguard-tools'],
+  ['wireguard', 'modprobe wireguard'],
+] satisfies [NetworkCause, string][]);
+
+/** Returns the remedy that enables a host's overlay networks; undefined when the operator has disabled them on purpose. */
+function networkRemedy(host: string, cause = ''): Remedy | undefined {
+  if (cause === 'configured' || cause === 'other-daemon') return undefined;
+  const command = commands.get(cause);
+  // The command restarts the daemon, because the daemon tests the kernel at startup.
+  if (command)
+    return {
+      Text: 'to install what is missing',
+      Command: `${command} && systemctl restart shoald`,
+      Host: host,
+    };
+  if (cause === 'not-root') return { Text: `on ${host}: run shoald as root, or with --data-plane proxy` };
+  return { Text: `on ${host}: install a kernel and nftables that support it, and reboot` };
+}

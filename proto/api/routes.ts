@@ -1,0 +1,70 @@
+/** The response of /swarm/routes, and the texts that describe its certificates. Pure. */
+import type { NodeId, ServiceId } from '../objects/ids.ts';
+import type { Route } from '../routes/route.ts';
+
+/** Times are in RFC 3339. */
+export interface RouteCertificate {
+  /**
+   * - `ready`: a certificate is served, and no order is open. The certificate may have expired.
+   * - `ordering`: the first certificate or a renewal is being ordered.
+   * - `failing`: the last order failed, or the service's secrets contain no usable certificate.
+   * - `none`: no certificate exists, and none is ordered.
+   */
+  readonly State: 'ready' | 'ordering' | 'failing' | 'none';
+  /** The certificate that nodes serve. If it is absent, nodes serve plain HTTP. */
+  readonly Served?: {
+    readonly Source: 'own' | 'acme';
+    readonly Issuer: string;
+    readonly NotBefore: string;
+    readonly NotAfter: string;
+  };
+  /** Why the order fails, or why no certificate is ordered. It may contain text from the certificate authority. */
+  readonly Reason?: string;
+  /** How to fix the problem, as a command or a sentence. */
+  readonly Remedy?: string;
+  /** When a failed order is retried. Absent during an attempt, and while the order waits for DNS or for the nodes. */
+  readonly RetryAt?: string;
+}
+
+export interface ListedRoute {
+  readonly Host: Route['host'];
+  readonly Path: Route['path'];
+  readonly Port: Route['port'];
+  /** The URL begins with https:// once the host name has a certificate. */
+  readonly URL: string;
+  readonly ServiceID: ServiceId;
+  readonly ServiceName: string;
+  /** The number of tasks that receive the route's requests. */
+  readonly Tasks: number;
+  readonly Certificate: RouteCertificate;
+}
+
+/** A node that is chosen to serve routes. */
+export interface RouteNode {
+  readonly ID: NodeId;
+  readonly Name: string;
+  /** A `starting` node has not reported yet. An `unable` node is down, or lacks what routes need. */
+  readonly State: 'serving' | 'starting' | 'failing' | 'unable';
+  /** Even a serving node can have problems. `Host` is set when only that host name is affected. */
+  readonly Problems: readonly { Message: string; Remedy?: string; Host?: string }[];
+}
+
+export interface RouteList {
+  readonly Routes: readonly ListedRoute[];
+  /** Empty while there are no routes. */
+  readonly Nodes: readonly RouteNode[];
+}
+
+/** Returns a short description of a certificate for a table. `span` formats a duration in ms. */
+export function certificateText(
+  { State, Served }: RouteCertificate,
+  nowMs: number,
+  span: (durationMs: number) => string,
+): string {
+  if (!Served) return State === 'ordering' ? 'being ordered' : State === 'failing' ? 'failed' : 'none';
+  const leftMs = Date.parse(Served.NotAfter) - nowMs;
+  const expiry = leftMs > 0 ? `expires in ${span(leftMs)}` : `expired ${span(-leftMs)} ago`;
+  const failure = Served.Source === 'own' ? ', replacement failed' : ', renewal failed';
+  const note = State === 'ordering' ? ', being renewed' : State === 'failing' ? failure : '';
+  return `${Served.Source === 'own' ? 'own' : Served.Issuer || 'ACME'}, ${expiry}${note}`;
+}

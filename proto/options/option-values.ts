@@ -1,0 +1,200 @@
+/** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
+import { parseRoute, type Route, routeName, routeTexts } from '../routes/route.ts';
+import { parseDurationMs } from '../syntax/duration.ts';
+import { parseSelector } from '../syntax/metric-selector.ts';
+import { parseRetention, retentionForm } from './backup-options.ts';
+import { isTimezone, scheduleFault } from './cron-schedule.ts';
+import { isolationForm, parseIsolation } from './isolation.ts';
+import { parseDevice, parseSecurityOption } from './privileges.ts';
+import { parseRotation } from './rotation.ts';
+
+/** Throws BadOption or BadEntry for an invalid value. */
+export type Parser<T> = (value: string) => T;
+
+/** An invalid option value. The message describes the valid values, and is printed after the label's name. */
+export class BadOption extends Error {}
+/** An invalid entry in an option's value. The message says what is wrong without quoting the whole value. */
+export class BadEntry extends Error {}
+
+export function oneOf<const T extends string>(...allowed: readonly T[]): Parser<T> {
+  return (value) => {
+    const found = allowed.find((one) => one === value);
+    if (found === undefined) throw new BadOption(`must be one of ${allowed.join(', ')}`);
+    return found;
+  };
+}
+
+export function parseBoolean(value: string): boolean {
+  return oneOf('true', 'false')(value) === 'true';
+}
+
+export function parseRoutes(value: string): Route[] {
+  const routes = new Map<string, Route>();
+  for (const text of routeTexts(value)) {
+    const route = parseRoute(text);
+    if ('fault' in route) throw new BadEntry(`${JSON.stringify(text)} ${route.fault}`);
+    if (routes.has(routeName(route))) throw new BadEntry(`${routeName(route)} is there twice`);
+    routes.set(routeName(route), route);
+  }
+  if (routes.size === 0) throw new BadOption('must be HOST[/PATH]=PORT, or several separated by commas');
+  return [...routes.values()];
+}
+
+export function parseSecretNames(value: string): string[] {
+  const names = value.split(',').map((name) => name.trim());
+  if (names.every((name) => /^[\w.-]{1,64}$/.test(name))) return names;
+  // Don't quote the value, because it may be a private key that was pasted by mistake.
+  throw new BadEntry('must be names of secrets, separated by commas');
+}
+
+export function parseShare(value: string): number {
+  const percent = /^(\d{1,2})%?$/.exec(value)?.[1];
+  if (percent !== undefined && Number(percent) >= 1) return Number(percent);
+  throw new BadOption('must be a share of new connections from 1% to 99%');
+}
+
+export function numberFrom(lowest: number, highest: number): Parser<number> {
+  return (value) => {
+    const number = /^\d{1,9}$/.test(value) ? Number(value) : Number.NaN;
+    if (number >= lowest && number <= highest) return number;
+    throw new BadOption(`must be a whole number from ${lowest} to ${highest}`);
+  };
+}
+
+/** Makes a parser from a function that returns undefined for invalid values. `form` describes the valid values. */
+function requiring<T>(read: (value: string) => T | undefined, form: string): Parser<T> {
+  return (value) => {
+    const parsed = read(value);
+    if (parsed === undefined) throw new BadOption(form);
+    return parsed;
+  };
+}
+
+export function listOf<T>(parse: Parser<T>): Parser<T[]> {
+  return (value) => value.split(',').map((part) => parse(part.trim()));
+}
+
+export const parseDevices = listOf(
+  requiring(
+    parseDevice,
+    'must be a comma-separated list of devices: /dev/NAME[:/dev/NAME_IN_CONTAINER[:rwm]]',
+  ),
+);
+export const parseSecurityOptions = listOf(
+  requiring(
+    parseSecurityOption,
+    'must be no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE or label=…, separated by commas (seccomp profile files are not supported)',
+  ),
+);
+export const parseKeep = requiring(parseRetention, `must be ${retentionForm}`);
+export const parseRotate = requiring(
+  parseRotation,
+  'must be restart, none, or signal:NAME with a signal that programs can handle, such as signal:SIGHUP',
+);
+
+export function parseSize(value: string): number {
+  const [, amount, unit] = /^([1-9]\d{0,11})(k|m|g)?b?$/i.exec(value) ?? [];
+  if (amount === undefined) throw new BadOption('must be a size, such as 64m or 1g');
+  const bytes = Number(amount) * 1024 ** ' kmg'.indexOf((unit ?? ' ').toLowerCase());
+  if (bytes > Number.MAX_SAFE_INTEGER) throw new BadOption('must be a smaller size');
+  return bytes;
+}
+
+export function parseResourceKind(value: string): string {
+  if (/^[\w.-]{1,64}$/.test(value)) return value;
+  throw new BadOption('must be the kind of a generic resource that the service reserves, such as gpu');
+}
+
+type Metric = { readonly kind: 'cpu' | 'memory' } | { readonly kind: 'prometheus'; readonly name: string };
+
+export function parseMetric(value: string): Metric {
+  if (value === 'cpu' || value === 'memory') return { kind: value };
+  const name = value.startsWith('prometheus:') ? value.slice('prometheus:'.length).trim() : '';
+  if (parseSelector(name)) return { kind: 'prometheus', name };
+  throw new BadOption(
+    'must be cpu, memory or prometheus:NAME, where NAME is a metric with optional labels, as in prometheus:jobs{queue="mail"}',
+  );
+}
+
+/** Parses an autoscaling target: a percentage of a task's reservation, a size in bytes, or an amount of the metric. */
+export function parseTarget(value: string): {
+  readonly kind: 'percent' | 'size' | 'amount';
+  readonly value: number;
+} {
+  const percent = /^(\d{1,6}(?:\.\d+)?)%$/.exec(value)?.[1];
+  if (Number(percent) > 0) return { kind: 'percent', value: Number(percent) };
+  if (/^[1-9]\d*[kmg]b?$/i.test(value)) return { kind: 'size', value: parseSize(value) };
+  if (/^\d{1,12}(?:\.\d{1,9})?$/.test(value) && Number(value) > 0)
+    return { kind: 'amount', value: Number(value) };
+  throw new BadOption('must be a percentage (70%), a size (200m), or an amount of a metric (25), above 0');
+}
+
+export function parseWindow(value: string): number {
+  const durationMs = value === '0' ? 0 : parseDurationMs(value);
+  if (durationMs !== undefined && durationMs <= 24 * 3_600_000) return durationMs;
+  throw new BadOption('must be a duration of at most a day, such as 90s or 5m');
+}
+
+export const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
+
+export function parseServiceName(value: string): string {
+  if (serviceName.test(value)) return value;
+  throw new BadOption('must be the name of a service');
+}
+
+export function parsePath(value: string): string {
+  if (/^\/[\w./~%?&=+-]{0,200}$/.test(value)) return value;
+  throw new BadOption('must be a path, such as /metrics');
+}
+
+export function parseSchedule(value: string): string {
+  const fault = scheduleFault(value);
+  if (fault !== undefined) throw new BadOption(fault);
+  return value;
+}
+
+export function parseTimezone(value: string): string {
+  if (isTimezone(value)) return value;
+  throw new BadOption('must be a time zone name such as Europe/Berlin');
+}
+
+export function parseMaxPause(value: string): number {
+  const durationMs = parseDurationMs(value) ?? 0;
+  if (durationMs >= 1 && durationMs <= 3_600_000) return Math.round(durationMs);
+  throw new BadOption('must be a duration of at most an hour, such as 10s or 2m');
+}
+
+export function shellCommand(purpose: string): Parser<string> {
+  return (value) => {
+    if (value.trim() !== '') return value;
+    throw new BadOption(`must be a shell command that ${purpose}`);
+  };
+}
+
+/** Waits are limited to 100 years, because much later dates can't be represented. */
+const longestWaitMs = 100 * 365 * 24 * 3_600_000;
+
+/** Parses when a lost node's tasks are replaced. `afterMs` is 0 for at once, and infinite for never. */
+export function parsePartition(value: string): { readonly afterMs: number } {
+  if (value === 'replace') return { afterMs: 0 };
+  if (value === 'never') return { afterMs: Number.POSITIVE_INFINITY };
+  const afterMs = value.startsWith('wait:') ? parseDurationMs(value.slice('wait:'.length)) : undefined;
+  if (afterMs === undefined) {
+    throw new BadOption('must be replace, never or wait:<duration>, such as wait:10m');
+  }
+  return { afterMs: afterMs > longestWaitMs ? Number.POSITIVE_INFINITY : afterMs };
+}
+
+/** Returns the time in ms after which an isolated agent stops a task, or undefined if it never does. */
+export function parseStopOnIsolation(value: string): number | undefined {
+  const limit = requiring(parseIsolation, isolationForm)(value);
+  return limit === 'never-stops' ? undefined : limit;
+}
+
+/** How many tasks are moved at a time; 0 turns rebalancing off. */
+export function parseRebalance(value: string): number {
+  if (value === 'off') return 0;
+  if (value === 'on') return 1;
+  if (/^[1-9]\d{0,3}$/.test(value)) return Number(value);
+  throw new BadOption('must be on, off or how many tasks to move at a time, such as 2');
+}

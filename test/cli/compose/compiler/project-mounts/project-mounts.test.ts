@@ -1,0 +1,434 @@
+/** Tests decisions about mounts in situations that are slow to set up. lab/volumes/compose-mounts tests with real engines. */
+
+import assert from 'node:assert/strict';
+import type { Project, ProjectService } from '../../../../../cli/compose/project/project.ts';
+import { decideMounts } from '../../../../../cli/compose/project-mounts/project-mounts.ts';
+import { isSystemPath, nameFor, sourcesOf } from '../../../../../cli/compose/project-mounts/sources.ts';
+import type { Host, LocalPath, VolumeRecord } from '../../../../../cli/compose/project-mounts/survey.ts';
+import type { Mount, ServiceSpec } from '../../../../../proto/objects/objects.ts';
+import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
+import { directoryName } from '../../../../../proto/syntax/host-directory.ts';
+import type { PathKind } from '../../../../../proto/volumes/host-paths.ts';
+
+interface Situation {
+  /** The paths that exist on the client. */
+  readonly local?: Record<string, LocalPath>;
+  /** The paths that exist on the nodes h1, h2 and h3. */
+  readonly paths?: Record<string, Record<string, PathKind>>;
+  readonly copies?: Record<string, string[]>;
+  /** The node on which docker compose has left a volume of the project. */
+  readonly left?: string;
+  readonly down?: string;
+  readonly stock?: string;
+  /** The node with Engine 20.10. */
+  readonly old?: string;
+  readonly records?: Record<string, string>;
+  /** The volumes that a user has removed. */
+  readonly removed?: string[];
+  /** The stack's volume records that no mount refers to. */
+  readonly strays?: string[];
+  /** The mounts of the deployed service `app`, and the node to which that service is tied. */
+  readonly deployed?: readonly [Partial<Mount>, string?];
+}
+
+/** Builds a project in /app from mounts of the form `SOURCE:TARGET[:ro]`, as Compose prints it. */
+function projectOf(
+  services: Record<string, string | [string, ProjectService['deploy']]>,
+  isResolved: boolean,
+) {
+  const mountOf = (text: string) => {
+    const [written = '', target = '', mode] = text.split(':');
+    const common = { target, read_only: mode === 'ro' };
+    if (/^\w/.test(written)) return { type: 'volume', source: written, ...common };
+    const resolved = written
+      .replace(/^\.\.\//, '/')
+      .replace(/^\.\//, '/app/')
+      .replace('~', '/home/me');
+    return {
+      type: 'bind',
+      source: isResolved ? resolved : written,
+      bind: { create_host_path: true },
+      ...common,
+    };
+  };
+  const entries = Object.entries(services).map(([key, given]) => {
+    const [mounts, deploy] = typeof given === 'string' ? [given] : given;
+    return [key, { volumes: mounts.split(' ').map(mountOf), deploy }];
+  });
+  return { services: Object.fromEntries(entries) } as Project;
+}
+
+function decide(services: Parameters<typeof projectOf>[0], situation: Situation = {}) {
+  const { local = {}, paths = {}, copies = {}, down, stock, old, records = {}, deployed } = situation;
+  const project = projectOf(services, true);
+  const options = { directory: '/app', unresolved: projectOf(services, false) };
+  const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
+  const asked = [...sources.map(({ path }) => path), deployed?.[0].Source ?? ''];
+  const hosts = ['h1', 'h2', 'h3'].map((name): Host => {
+    const Labels = name === stock ? {} : { [capabilitiesLabel]: 'volumes' };
+    const node = {
+      ID: name,
+      Spec: { Role: name === 'h1' ? 'manager' : 'worker', Availability: 'active', Labels: {} },
+      Description: {
+        Hostname: name,
+        Engine: { EngineVersion: name === old ? '20.10.24' : '28.5.2', Labels },
+      },
+      Status: { State: name === down ? 'down' : 'ready' },
+    } as Host['node'];
+    const states = Object.fromEntries(
+      asked.map((path) => [path, { Kind: paths[name]?.[path] ?? 'missing' }]),
+    );
+    const Problem = name === down ? 'is down' : name === stock && 'is a stock engine';
+    const Volumes = (copies[name] ?? []).map((Name) => ({ Name }));
+    const answer = Problem
+      ? { Paths: {}, Problem }
+      : { Paths: states, Leftovers: name === situation.left ? ['volume shop_db'] : [] };
+    return {
+      id: name,
+      name,
+      node,
+      report: {
+        NodeID: name,
+        Volumes,
+        Removed: situation.removed ?? [],
+        VolumePaths: {},
+        Containers: [],
+        ...answer,
+      },
+    };
+  });
+  const recordOf = ([Name, Node]: [string, string]): VolumeRecord => {
+    return { Name, Node, NodeID: Node, State: Node === 'gone' ? 'node-removed' : 'ready', Users: [] };
+  };
+  const specOf = ([mount, node]: NonNullable<typeof deployed>) => ({
+    Name: 'shop_app',
+    TaskTemplate: {
+      ContainerSpec: { Mounts: [{ Type: 'bind', Target: '/data', ...mount }] },
+      Placement: { Constraints: node ? [`node.id==${node}`] : [] },
+    },
+  });
+  const resolved = decideMounts({
+    stackName: 'shop',
+    project,
+    sources,
+    local: new Map(sources.map(({ path }) => [path, local[path] ?? { Kind: 'missing' }])),
+    hosts,
+    records: Object.entries(records).map(recordOf),
+    known: (situation.strays ?? []).map((name) => {
+      return { name, stack: 'shop', node: records[name]!, isRecorded: true, isMounted: false, isStray: true };
+    }),
+    deployed: deployed ? [specOf(deployed) as ServiceSpec] : [],
+  });
+  const { app = {} } = resolved.project.services;
+  const node = /^node\.id==(.*)/.exec(app.deploy?.placement?.constraints?.at(-1) ?? '')?.[1];
+  return { ...resolved, app, node, mount: app.volumes?.[0], refusal: resolved.refusals.join('\n') };
+}
+
+const file = { name: '', isDirectory: false, bytes: 5, mode: 0o644, uid: 0, gid: 0 };
+const directory = { ...file, isDirectory: true, mode: 0o755 };
+const smallDirectory: LocalPath = { Kind: 'directory', files: [directory, { ...file, name: 'a' }] };
+const on = (constraint: string) => ({ placement: { constraints: [constraint] } });
+
+describe('mounts of a Compose project: relative paths', () => {
+  const app = './data:/data';
+  const volume = 'shop_data-d888200a';
+
+  it('gives a path the same valid volume name in every release', () => {
+    assert.equal(nameFor('shop', './data'), volume);
+    assert.notEqual(nameFor('shop', './a/b'), nameFor('shop', './a-b'));
+    for (const stack of ['shop', 's'.repeat(55), 's'.repeat(61)])
+      assert.match(nameFor(stack, `../${'ä .'.repeat(40)}`), /^[a-z][\w.-]{1,62}[0-9a-f]$/);
+  });
+
+  it('treats ../data as relative, and an absolute path inside the project as absolute', () => {
+    assert.equal(decide({ app: '../data:/data' }).mount?.type, 'volume');
+    assert.equal(decide({ app: '/app/data:/data' }).mount?.type, 'bind');
+  });
+
+  it('refuses a new volume while a node can’t be queried, until the user has assigned the volume', () => {
+    for (const situation of [{ down: 'h2' }, { stock: 'h2' }]) {
+      assert.match(decide({ app }, situation).refusal, /node h2 is .*assign shop_data-d888200a NODE --empty/);
+      assert.equal(decide({ app }, { ...situation, records: { [volume]: 'h1' } }).refusal, '');
+    }
+  });
+
+  it('refuses a new volume when docker compose has run the project on a node, in an unknown directory', () => {
+    const left = 'h2';
+    assert.match(
+      decide({ app }, { left }).refusal,
+      /on node h2, where docker compose has left volume shop_db/,
+    );
+    assert.equal(decide({ app }, { left, records: { [volume]: 'h1' } }).refusal, '');
+    // There is no refusal when other data reveals the directory, or when an already deployed service only gets one more mount.
+    const paths = { h2: { '/app/db': 'directory' as const } };
+    assert.equal(decide({ app: `${app} ./db:/db` }, { left, paths }).refusal, '');
+    assert.equal(decide({ app }, { left, deployed: [{ Target: '/other' }] }).refusal, '');
+  });
+
+  it('refuses a new volume when the service had its data on a node that was removed', () => {
+    assert.match(decide({ app }, { records: { 'slot:shop_app.1': 'gone' } }).refusal, /has left the cluster/);
+  });
+
+  it('does not send a local file in place of the data on a node that is down', () => {
+    const local = { '/app/data': { Kind: 'file', isText: true, files: [file] } } as const;
+    const { refusal } = decide({ app }, { local, down: 'h2', copies: { h2: [`${volume}.at-0badcafe`] } });
+    assert.match(refusal, /on node h2, which is down/);
+  });
+
+  it('suggests an import for each copy when several machines have data', () => {
+    const situation = {
+      local: { '/app/data': smallDirectory },
+      paths: { h2: { '/app/data': 'directory' as const } },
+    };
+    assert.match(
+      decide({ app }, situation).refusal,
+      /import \S+ \/app\/data` or `ssh h2 'tar -C \/app\/data/,
+    );
+  });
+
+  it('finds the data of a bind mount that stack deploy created from another directory', () => {
+    const { node, notes } = decide(
+      { app },
+      { deployed: [{ Source: '/srv/app/data' }], paths: { h2: { '/srv/app/data': 'directory' } } },
+    );
+    assert.equal(node, 'h2');
+    assert.match(notes[0]!, /mounted in place: \/srv\/app\/data/);
+  });
+
+  it('refuses to use another node’s directory when the directory that the service used is gone', () => {
+    const deployed = [{ Type: 'volume', Source: `${volume}.at-0badcafe` }, 'h1'] as const;
+    const { refusal } = decide({ app }, { deployed, paths: { h2: { '/app/data': 'directory' } } });
+    assert.match(
+      refusal,
+      /on node h2, but that data may be outdated, because the services had their data on node h1/,
+    );
+  });
+
+  it('does not reuse the previous path’s directory when the project mounts a different path', () => {
+    const VolumeOptions = { Labels: { 'shoal.host-path': '/app/data' } };
+    const deployed = [{ Type: 'volume', Source: `${volume}.at-0badcafe`, VolumeOptions }, 'h1'] as const;
+    const paths = { h1: { '/app/data': 'directory', '/app/next': 'directory' } } as const;
+    const { notes, refusal } = decide({ app: './next:/data ./data:/old' }, { deployed, paths });
+    assert.equal(refusal, '');
+    assert.match(notes.join('\n'), /\.\/next holds data, and is mounted in place: \/app\/next/);
+  });
+
+  it('suggests commands to replace or remove a volume that hides this machine’s files', () => {
+    const situation = {
+      local: { '/app/data': smallDirectory },
+      records: { [volume]: 'h2' },
+      copies: { h1: [volume] },
+    };
+    assert.match(decide({ app }, situation).notes[0]!, /run `shoal volume import --force \S+ \/app\/data`$/);
+    assert.match(decide({ app: `${app}:ro` }, situation).notes[0]!, /`shoal volume rm shop_data-d888200a`/);
+  });
+
+  it('treats a small directory as data when any service writes to it or to an enclosing directory', () => {
+    const local = { '/app/data': smallDirectory, '/app/data/sub': smallDirectory };
+    assert.equal(decide({ app: `${app}:ro` }, { local }).app.configs?.length, 1);
+    assert.match(decide({ app: `${app}:ro`, other: app }, { local }).refusal, /holds data/);
+    assert.match(decide({ app: `${app}:ro`, other: './data/sub:/sub' }, { local }).refusal, /holds data/);
+  });
+
+  it('sends the files of a read-only directory that is no longer empty, although an empty volume exists for it', () => {
+    const deployed = [{ Type: 'volume', Source: volume, ReadOnly: true }] as const;
+    const situation = { local: { '/app/data': smallDirectory }, copies: { h1: [volume] }, deployed };
+    assert.equal(decide({ app: `${app}:ro` }, situation).app.configs?.length, 1);
+  });
+
+  it('gives a global service a new volume on each node, but refuses a local directory that has data', () => {
+    const global = { app: [app, { mode: 'global' }] } satisfies Parameters<typeof decide>[0];
+    assert.deepEqual([decide(global).mount?.type, decide(global).node], ['volume', undefined]);
+    assert.match(decide(global, { local: { '/app/data': smallDirectory } }).refusal, /one node only/);
+  });
+
+  it('refuses to mount a single data file on an engine that would mount the file’s whole directory', () => {
+    assert.match(
+      decide({ app }, { old: 'h3', paths: { h3: { '/app/data': 'file' } } }).refusal,
+      /Engine of node h3/,
+    );
+  });
+
+  it('lets the image set a directory’s owner only when the local directory belongs to a non-root user', () => {
+    const nocopy = (uid: number) =>
+      decide({ app }, { local: { '/app/data': { Kind: 'empty', files: [{ ...directory, uid }] } } }).mount
+        ?.volume?.nocopy;
+    assert.deepEqual([nocopy(0), nocopy(1000)], [true, false]);
+  });
+});
+
+describe('mounts of a Compose project: absolute paths', () => {
+  const app = '/srv/data:/data';
+  const data = { '/srv/data': 'directory' } as const;
+  const deployed = [{ Source: '/srv/data', BindOptions: { CreateMountpoint: true } }, 'h2'] as const;
+
+  it('leaves system paths, global services and shared paths unchanged', () => {
+    const system = '/var/run/docker.sock:/a /etc/localtime:/b /:/c /proc:/d /dev/dri:/e /lib/modules:/f';
+    const labels = { 'shoal.volume.sticky': 'false' };
+    const services: Parameters<typeof decide>[0] = {
+      app: system,
+      all: [app, { mode: 'global' }],
+      any: [app, { labels }],
+    };
+    assert.deepEqual(decide(services, { down: 'h1' }).project, projectOf(services, true));
+  });
+
+  it('prefers a node with data, then a node with an empty directory, and only then creates the directory', () => {
+    const empty = { '/srv/data': 'empty' } as const;
+    assert.equal(decide({ app }, { paths: { h1: empty, h3: data } }).node, 'h3');
+    const { node, mount } = decide({ app }, { paths: { h1: empty } });
+    assert.deepEqual([node, mount?.bind?.create_host_path], ['h1', false]);
+  });
+
+  it('needs a constraint when several nodes have data, or a node can’t be queried', () => {
+    for (const situation of [{ paths: { h1: data, h2: data } }, { down: 'h3' }, { stock: 'h2' }]) {
+      assert.match(decide({ app }, situation).refusal, /node\.hostname==NODE/);
+      const { node, refusal } = decide({ app: [app, on('node.hostname==h2')] }, situation);
+      assert.deepEqual([node, refusal], ['h2', '']);
+    }
+  });
+
+  it('refuses to start a service with an empty directory while its data is elsewhere', () => {
+    const onManager = { app: [app, on('node.role==manager')] } satisfies Parameters<typeof decide>[0];
+    assert.match(decide(onManager, { paths: { h2: data } }).refusal, /holds data on node h2/);
+    assert.match(decide(onManager, { deployed, down: 'h2' }).refusal, /can’t be queried/);
+    assert.match(decide({ app }, { local: { '/srv/data': smallDirectory } }).refusal, /on this machine/);
+    assert.match(decide({ app }, { deployed: [{ Source: '/old' }] }).refusal, /has its data in \/old/);
+    assert.match(decide({ app }, { records: { 'slot:shop_app.1': 'h2' } }).refusal, /is missing on node h2/);
+    assert.match(decide({ app }, { records: { 'slot:shop_app.1': 'gone' } }).refusal, /has left the cluster/);
+  });
+
+  it('keeps the node and the options of a deployed mount when other nodes get the path too', () => {
+    const { node, mount } = decide({ app }, { deployed, paths: { h1: data, h2: data } });
+    assert.deepEqual([node, mount?.bind?.create_host_path], ['h2', true]);
+  });
+
+  it('creates a missing path only on an engine that supports it', () => {
+    for (const old of ['h1', 'h2', 'h3']) assert.notEqual(decide({ app }, { old }).node, old);
+    assert.match(
+      decide({ app: [app, on('node.hostname==h1')] }, { old: 'h1' }).refusal,
+      /`mkdir -p \/srv\/data`/,
+    );
+  });
+
+  it('keeps the home directory of the first deploy', () => {
+    const situation = { deployed: [{ Source: '/root/data' }, 'h2'], down: 'h2' } as const;
+    assert.equal(decide({ app: '~/data:/data' }, situation).mount?.source, '/root/data');
+  });
+
+  it('pins a service with a read-only mount to a node only when other nodes lack the path', () => {
+    const reader = { app: `${app}:ro` };
+    assert.equal(decide(reader, { paths: { h2: data } }).node, 'h2');
+    const paths = { h1: data, h2: data, h3: data };
+    assert.equal(decide(reader, { paths }).node, undefined);
+    assert.equal(decide(reader, { paths, down: 'h1', deployed: [deployed[0]] }).node, undefined);
+  });
+
+  it('creates a path on the node that has the service’s volumes, and refuses a service whose data is on two nodes', () => {
+    const services = { app: `${app} db:/db` };
+    assert.equal(decide(services, { records: { shop_db: 'h3' } }).node, 'h3');
+    const { refusal } = decide(services, { records: { shop_db: 'h3' }, paths: { h1: data } });
+    assert.match(refusal, /\/srv\/data \(on h1\) and volume shop_db \(on h3\)/);
+  });
+});
+
+describe('mounts of a Compose project: named volumes', () => {
+  const app = 'db:/data';
+
+  it('lets the scheduler place a volume that has a single writer', () => {
+    const { node, notes } = decide({ app }, { copies: { h2: ['shop_db'] } });
+    assert.deepEqual(
+      [node, notes],
+      [undefined, ['volume shop_db exists on node h2, and is reused with its existing data']],
+    );
+  });
+
+  it('runs readers and replicas on the node that has the volume', () => {
+    const copies = { h3: ['shop_db'] };
+    assert.equal(decide({ app: `${app}:ro` }, { copies }).node, 'h3');
+    assert.equal(decide({ app: [app, { replicas: 3 }] }, { copies }).node, 'h3');
+  });
+
+  it('refuses to deploy when several nodes have the volume, or when an unreachable node may have it', () => {
+    const copies = { h1: ['shop_db'], h2: ['shop_db'] };
+    for (const situation of [{ copies }, { down: 'h2' }, { stock: 'h2' }]) {
+      assert.match(decide({ app }, situation).refusal, /shoal volume assign shop_db NODE/);
+      assert.equal(decide({ app }, { ...situation, records: { shop_db: 'h1' } }).refusal, '');
+    }
+  });
+
+  it('recreates a removed volume while a node is down, unless a stock Docker engine may still have the volume', () => {
+    const removed = ['shop_db'];
+    assert.equal(decide({ app }, { removed, down: 'h2' }).refusal, '');
+    assert.match(decide({ app }, { removed, stock: 'h2' }).refusal, /may exist on a node/);
+  });
+
+  it('refuses to start replicas on a new volume after their node was removed', () => {
+    const { refusal } = decide({ app: [app, { replicas: 2 }] }, { records: { 'slot:shop_app.1': 'gone' } });
+    assert.match(refusal, /had its data on node gone/);
+  });
+});
+
+describe('mounts of a Compose project: a directory that has a volume record', () => {
+  const name = directoryName('shop', '/srv/data');
+  const moved = {
+    paths: { h1: { '/srv/data': 'directory' }, h2: { '/srv/data': 'directory' } },
+    records: { [name]: 'h2', 'slot:shop_app.1': 'h1' },
+  } as const;
+
+  it('uses the node in the record, even when the path, the pin and the deployed constraint point to the former node', () => {
+    for (const deployed of [{}, { deployed: [{ Source: '/srv/data' }, 'h1'] } as const]) {
+      const { node, refusal } = decide({ app: '/srv/data:/data' }, { ...moved, ...deployed });
+      assert.deepEqual([node, refusal], ['h2', '']);
+    }
+  });
+
+  it('suggests a restore when a relative path is missing on its node, or the node was removed', () => {
+    const inPlace = 'shop_data-d888200a.at-0badcafe';
+    const refusal = (node: string) =>
+      decide({ app: './data:/data' }, { records: { [inPlace]: node } }).refusal;
+    assert.match(
+      refusal('h2'),
+      /is missing there.*restore \S+0badcafe --node h2 --force.*0badcafe h2 --empty/,
+    );
+    assert.match(refusal('gone'), /has left the cluster.*restore \S+0badcafe --node NODE --force/);
+  });
+
+  it('does not offer a directory left behind by a move in place of the recorded directory', () => {
+    const records = { 'shop_data-d888200a.at-0badcafe': 'h2' };
+    const left: Situation[] = [
+      { local: { '/app/data': { Kind: 'directory' } } },
+      { paths: { h1: { '/app/data': 'directory' } } },
+    ];
+    for (const situation of left) {
+      const refusal = (more: Situation) =>
+        decide({ app: './data:/data' }, { records, ...situation, ...more }).refusal;
+      assert.match(refusal({}), /on node h2, and is missing there.*inspect --pretty \S+0badcafe/);
+      assert.match(refusal({ down: 'h2' }), /on node h2, which is down. Try again.*inspect --pretty/);
+      assert.doesNotMatch(refusal({}) + refusal({ down: 'h2' }), /volume import/);
+    }
+  });
+
+  it('looks for a file that a service mounts on the node that has the service’s directory', () => {
+    const app = '/srv/data:/data /srv/app.db:/app.db';
+    const both = { '/srv/data': 'directory', '/srv/app.db': 'file' } as const;
+    const records = { [name]: 'h2' };
+    assert.equal(decide({ app }, { records, paths: { h1: both, h2: both } }).node, 'h2');
+    assert.match(decide({ app }, { records, paths: moved.paths }).refusal, /app.db is missing on node h2/);
+  });
+
+  it('refuses to create a path while a stopped project has a recorded directory that it no longer mounts', () => {
+    const situation = { records: { [name]: 'h2' }, strays: [name] };
+    const app = '/srv/next:/data';
+    assert.match(decide({ app }, situation).refusal, /no longer mounts.* on node h2.*`mkdir -p \/srv\/next`/);
+    assert.equal(decide({ app }, { ...situation, paths: { h2: { '/srv/next': 'empty' } } }).node, 'h2');
+  });
+
+  it('suggests commands when a constraint requires another node', () => {
+    const { refusal } = decide({ app: ['/srv/data:/data', on('node.hostname==h1')] }, moved);
+    assert.match(
+      refusal,
+      new RegExp(`had its data on node h2.*volume assign ${name} h1.*volume move ${name} h1`),
+    );
+  });
+});

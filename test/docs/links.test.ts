@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { filesBelow, read, root } from './repository.ts';
+
+function withoutCodeBlocks(markdown: string): string {
+  return markdown.replace(/^ *```[\s\S]*?^ *```/gm, '');
+}
+
+/** The anchor that GitHub gives a heading. */
+function anchor(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replace(/[^\p{L}\p{N} _-]/gu, '')
+    .replaceAll(' ', '-');
+}
+
+/** Whether the file of `PATH[#ANCHOR]` exists, and has a heading with that anchor. */
+function exists(target: string): boolean {
+  const [path = '', wanted] = target.split('#');
+  if (!existsSync(join(root, path))) return false;
+  if (wanted === undefined) return true;
+  const headings = withoutCodeBlocks(read(path)).match(/(?<=^#+ ).+/gm) ?? [];
+  return headings.some((heading) => anchor(heading) === wanted);
+}
+
+function linksOfPage(path: string): string[] {
+  const text = withoutCodeBlocks(read(path)).replace(/`[^`\n]*`/g, '');
+  return (text.match(/(?<=\]\()[^)\s]+|(?<=^\[[^\]]+\]: )\S+/gm) ?? [])
+    .filter((link) => !/^[a-z]+:/.test(link))
+    .map((link) => (link.startsWith('#') ? path + link : join(dirname(path), link)));
+}
+
+/** Messages and comments name a section by its anchor, or by its heading in quotes before or after the page. */
+function linksOfSource(path: string): string[] {
+  const text = read(path);
+  const before = [...text.matchAll(/"([A-Z][^"\n]*)" in (?:docs\/)?([a-z/-]+\.md)/g)];
+  const after = [...text.matchAll(/(docs\/[\w/-]+\.md), "([^"\n]+)"/g)];
+  return [
+    ...(text.match(/(?<![\w/])docs\/[\w/-]+\.md(#[\w-]+)?/g) ?? []),
+    ...before.map(([, heading, page]) => `docs/${page}#${anchor(heading!)}`),
+    ...after.map(([, page, heading]) => `${page}#${anchor(heading!)}`),
+  ];
+}
+
+describe('links to the manual', () => {
+  function brokenLinks(files: RegExp, linksOf: (path: string) => string[]): string[] {
+    const links = filesBelow('.')
+      .filter((path) => files.test(path))
+      .flatMap((path) => linksOf(path).map((target) => ({ path, target })));
+    assert.ok(links.length > 20, `only ${links.length} links were found`);
+    return links.filter(({ target }) => !exists(target)).map(({ path, target }) => `${path}: ${target}`);
+  }
+
+  it('in Markdown files point to existing files and headings', () => {
+    assert.deepEqual(brokenLinks(/\.md$/, linksOfPage), []);
+  });
+
+  it('in the source code point to existing pages and headings', () => {
+    assert.deepEqual(brokenLinks(/\.(tsx?|sh|ya?ml|service)$|^\.ci\/[\w-]+$/, linksOfSource), []);
+  });
+});

@@ -1,0 +1,100 @@
+/**
+ * Decides which test files `npm run test:quick` runs. A file is quick unless it is listed here, and `guard.ts` fails a quick
+ * file that starts a process or opens a socket.
+ */
+
+/** The tests in these folders and their subfolders start processes or open sockets. */
+const slowFolders = [
+  'agent/docker-socket',
+  'agent/identity',
+  'agent/images',
+  'agent/network/nftables',
+  'agent/network/overlay',
+  'cli/access',
+  'cli/backups',
+  'cli/client',
+  'cli/clusters',
+  'cli/daemon/addresses',
+  'cli/notify',
+  'cli/routes',
+  'cli/volume',
+  'conformance/clients',
+  'conformance/compose',
+  'conformance/docker-cli',
+  'deploy',
+  'lab',
+  'manager/api',
+  'manager/images',
+  'manager/volumes/operations',
+  'proto/backup',
+  'proto/rpc',
+];
+
+/** These files are quick, although their folder is slow. */
+const quickFiles = [
+  'agent/network/nftables/rule-sync',
+  'cli/client/detach-keys',
+  'cli/routes/flags',
+  'manager/api/replacement',
+  'proto/backup/backup-secret',
+  'proto/rpc/link-version',
+];
+
+/** The slow files of the other folders, by folder. The simulation's files open no sockets, but they take too long. */
+const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
+  agent: ['execs', 'grpc', 'reconnecting-stream', 'returning'],
+  'agent/engine': ['docker-engine', 'out-of-memory'],
+  'agent/network': ['bound-ports', 'capability-probe', 'data-plane', 'data-plane-plan'],
+  'agent/network/bridge': ['stale-networks'],
+  'agent/network/dns': ['dns-server', 'dns-supervisor'],
+  'agent/network/kernel': ['listen-backlog', 'nft-session', 'shell-pool', 'vanished-ports'],
+  'agent/network/proxy': ['port-reservations', 'tcp-proxy'],
+  'agent/routes': ['changes', 'serving'],
+  'agent/streams': ['usage-meter'],
+  'agent/tasks': ['secret-files'],
+  'agent/volumes': ['host-directories', 'host-paths', 'load', 'paused-copy', 'volume-directory'],
+  cli: ['run-daemon', 'secrecy', 'terminal', 'usage-error'],
+  'cli/completion': ['shells'],
+  'cli/compose': ['commands', 'env-file', 'lost-node', 'renamed', 'translation'],
+  'cli/daemon': ['daemon', 'shutdown-reason', 'socket-activation'],
+  'cli/daemon/directory': ['truncated-files'],
+  'cli/dashboard': ['local-server', 'objects', 'page', 'routes', 'users'],
+  'cli/diagnosis': ['advice', 'older-manager'],
+  'cli/image': ['commands', 'push-listener'],
+  'conformance/docker-api': ['operations', 'recorded'],
+  'conformance/raft': ['scenarios-command'],
+  manager: ['caller-authorization', 'gossip-relay', 'metrics', 'overload', 'versions'],
+  'manager/ca': ['certificate-issuer', 'rotation'],
+  'manager/certificates': ['orders'],
+  'manager/dispatcher': ['dispatcher-service', 'node-restarts'],
+  'manager/dispatcher/liveness': ['keepalive-monitor'],
+  'manager/leader': ['clock-reader'],
+  'manager/logs': ['log-service'],
+  'manager/notifications': ['http-post'],
+  'manager/problems': ['route-problems'],
+  'manager/raft': ['killed-leader'],
+  'manager/raft/log': ['sealed-file-writer'],
+  'manager/raft/snapshot': ['snapshot-sender'],
+  'manager/raft/transport': ['transport'],
+  'manager/routes': ['route-publisher', 'route-rules'],
+  'manager/volumes': ['directories', 'removal', 'volume-advice'],
+  'manager/volumes/backups': ['repository-checks'],
+  'proto/engine': ['engine-client'],
+  quick: ['quick'],
+  simulation: ['planted-bugs', 'simulation'],
+  'simulation/rollout': ['rollout'],
+  workers: ['corpus', 'pool'],
+};
+
+const slowFiles = Object.entries(slowFilesByFolder).flatMap(([folder, names]) =>
+  names.map((name) => `${folder}/${name}`),
+);
+
+/** A test checks that each of these folders and files exists. */
+export const listed = { folders: slowFolders, files: [...quickFiles, ...slowFiles] };
+
+/** `name` is the path below `test/` without `.test.ts`, such as `manager/store/store`. */
+export function isQuick(name: string): boolean {
+  if (slowFolders.some((folder) => name.startsWith(`${folder}/`))) return quickFiles.includes(name);
+  return !slowFiles.includes(name);
+}
