@@ -1,4 +1,4 @@
-/** Finds the single-file bundles that the build makes of programs (deploy/bundle.ts). Node loads a bundle faster. */
+/** Finds a program's single-file bundle (built by deploy/bundle.ts), which Node loads faster than separate modules. */
 import { existsSync } from 'node:fs';
 
 /** Returns the URL of the bundle for `program`, a module in this folder, or undefined when no bundle exists. */

@@ -1,7 +1,7 @@
 /**
- * Explains proxies to people who give shoald the proxy settings of dockerd. HTTP proxies must be set on the container engine,
- * which pulls the images. shoald connects directly to the engine, to other nodes and to tasks. Only notifications and certificate
- * orders use the proxy from shoald's environment.
+ * Holds the advice for users who pass dockerd's proxy settings to shoald. HTTP proxies must be set on the container engine, which pulls the images.
+ * shoald connects directly to the engine, to other nodes and to tasks. Only notifications and certificate orders use the proxy from shoald's
+ * environment.
  */
 
 /** dockerd's proxy flags, and the key for proxies in its configuration file. */

@@ -7,7 +7,7 @@ import type { Clock, Random, Timer } from '../proto/runtime/runtime.ts';
 /** Node's maximum timer delay. A longer delay would fire after 1 ms, so it is split into several timers. */
 const longestTimerMs = 2 ** 31 - 1;
 
-/** The process's start, counted from the machine's boot, so that a restarted daemon can compare times that it saved before. */
+/** The time from the machine's boot to the start of this process. With this offset, a restarted daemon can compare times that it saved before. */
 const startedMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
 
 export const realClock: Clock = {

@@ -31,7 +31,7 @@ export class VolumeStream {
     this.#inventory = inventory;
     options.volumes.onChange(() => inventory.onChange());
     options.onEngineEvent((event) => {
-      // A new report makes the leader retry whatever failed while the engine was down.
+      // Report again, so that the leader retries the operations that failed while the engine was down.
       if (event.kind === 'engine-back') inventory.reportAgain();
       else if (event.kind === 'volume' && event.action !== 'mount') inventory.onChange();
     });
@@ -68,7 +68,7 @@ export class VolumeStream {
       return handler(JSON.parse(json), { signal: abort.signal, progress });
     };
     const reply = await encodeReply(execute());
-    // Compare the controller, because the next leader reuses request ids.
+    // Delete only this request's own entry, because a new leader may have reused the request id.
     if (this.#running.get(id) === abort) this.#running.delete(id);
     await this.#inventory.report();
     send({ response: { ...reply, id } });

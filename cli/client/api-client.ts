@@ -17,9 +17,9 @@ import { type Clock, delay, type Timer, withTimeout } from '../../proto/runtime/
 import { realClock } from '../runtime.ts';
 import { parseSshHost, SshAgent, type SshHost } from './ssh-connection.ts';
 
-/** A restart of the daemon usually takes less time than this. */
+/** How long a request may go unanswered before the client pings the daemon. A daemon restart usually takes less time. */
 const requestTimeoutMs = 2_000;
-/** This timeout is longer than the time that the daemon waits for its engine before answering a ping. */
+/** The timeout for a ping. It must be longer than the daemon's own wait for its engine during a ping. */
 const pingTimeoutMs = 3_000;
 
 export const defaultHost = 'unix:///run/shoal/shoal.sock';
@@ -63,13 +63,13 @@ export class ApiClient {
 
   readonly #prefix: string;
 
-  /** Undefined once the notice has been printed. */
+  /** The pending notice, or undefined once it has been printed. */
   #notice: WaitNotice | undefined;
 
   /** Keeps ssh connections open for reuse. Node's global agents do that for the other kinds of connections. */
   readonly #ssh: SshAgent | undefined;
 
-  /** The last request that uses or waits for the ssh connection. */
+  /** The last request in the queue for the ssh connection. */
   #lastTurn: Promise<unknown> | undefined;
 
   /** True until a response has shown that the daemon's release is supported. */
@@ -230,7 +230,7 @@ export class ApiClient {
 
   /** Detects a closed connection or an unsupported daemon before a write is sent. */
   async #prepareWrite(): Promise<void> {
-    // Over ssh, the client may not have learned yet that the daemon has closed the connection.
+    // Over ssh, ping first, because the daemon may have closed the idle connection without the client noticing.
     if (this.#mustCheckRelease || this.#ssh?.hasIdleConnection)
       await readText(await this.#send('GET', '/_ping'));
     // The kernel already knows whether a direct connection is closed, but this process may have been too busy to notice.

@@ -8,7 +8,7 @@ import type { Platform } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
 export interface LocalImage {
-  /** The id differs between image stores, so it identifies the image only to the same engine. */
+  /** The image's id. It depends on the image store, so it is valid only on the engine that reported it. */
   readonly id: string;
   readonly platform: Platform;
   readonly variant: string;
@@ -117,8 +117,8 @@ async function layerSizes({ id, layers }: LocalImage): Promise<number[]> {
 }
 
 /**
- * Tags the image until `remove` is called or this process exits for any reason. A shell outside the terminal's process group
- * creates the tag, and removes it when the shell's input closes.
+ * Tags the image until `remove` is called or this process exits for any reason. A helper shell outside the terminal's process group creates the tag, and
+ * removes the tag when its standard input closes.
  */
 export function temporaryTag({ id }: LocalImage, name: string) {
   const script = `trap '' HUP INT PIPE TERM
@@ -189,7 +189,7 @@ function start(args: readonly string[]) {
     status: code,
     stderr: stderr.trim(),
   }));
-  // Nothing awaits this promise if the reader stops early.
+  // Avoid an unhandled rejection: nothing awaits this promise if the reader stops early.
   exited.catch(() => {});
   return { child, exited };
 }

@@ -78,7 +78,7 @@ function fromVariable(
   try {
     return fromLogins(registry, JSON.parse(DOCKER_AUTH_CONFIG) as DockerConfig);
   } catch {
-    // The parser's message would quote the variable, which holds passwords.
+    // Omit the parser's message, because it would quote the variable, which holds passwords.
     warn('Warning: DOCKER_AUTH_CONFIG is ignored, because it is not JSON of the form {"auths": {…}}.');
     return undefined;
   }
@@ -123,7 +123,7 @@ function fromHelper(
     encoding: 'utf8',
     timeout: helperTimeoutMs,
   });
-  // A helper that doesn't read its input sets `result.error` even though it may have answered, so only the exit status counts.
+  // If the helper doesn't read its input, `result.error` is set even when the helper has answered. So check only the exit status.
   if (result.status === null) throw failed(`can't be run: ${messageOf(result.error ?? result.signal)}`);
   const output = result.stdout.trim();
   if (result.status !== 0) {

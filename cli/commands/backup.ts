@@ -75,7 +75,7 @@ function addCreate(backup: Command, context: Context): void {
       try {
         const bytes = await buffer(withProgress(response));
         const { head, facts } = await openBackup(bytes, key.text);
-        // Once the old backup is replaced, print the new backup's key before any step that can fail.
+        // As soon as the old backup is replaced, print the new backup's key, because a later step may fail.
         const onReplaced = (): void => {
           outcome = `${file} was written, but may not survive a power failure`;
           print(
@@ -271,6 +271,6 @@ function readKeyFile(path: string): string {
     throw new ShoalError('not-found', `--key-file: ${messageOf(cause)}`, { cause });
   }
   if (key === '') throw new ShoalError('invalid-argument', `--key-file: ${path} is empty`);
-  // The key may be given as the whole credentials file of the backup target. The key is then one variable in that file.
+  // The user may pass the backup target's whole credentials file as the key. In that case, extract the key's variable from the file.
   return new RegExp(`^\\s*${clusterKeyVariable}=(\\S+)`, 'm').exec(key)?.[1] ?? key;
 }

@@ -54,7 +54,7 @@ async function reportOf(client: ApiClient): Promise<Report> {
   try {
     return await clusterReportOf(client, info);
   } catch (error) {
-    // A manager whose address has changed receives nothing from the leader, so it can report only about itself.
+    // A manager whose address has changed receives nothing from the leader, so it can check only its own address.
     const findings = ownAddressFindings([], (await info)?.Swarm);
     if (findings.length === 0) throw error;
     return { findings, scope: 'on this node', note: `the cluster was not checked: ${messageOf(error)}` };
@@ -117,7 +117,7 @@ async function repair(context: Context, before: Report): Promise<Report> {
   for (;;) {
     if (awaited.size > 0) await delay(clock, fixPollMs);
     const after = await reportOf(client);
-    // After a fix, a node opens a new session and can't be checked meanwhile, so wait for new findings to disappear.
+    // After a fix, a node reconnects and briefly can't be checked. That causes new findings, so wait until they disappear.
     const isNew = ({ where, kind }: Finding) =>
       awaited.size > 0 && !before.findings.some((one) => one.where === where && one.kind === kind);
     const isWaiting = after.findings.some((one) => (one.fix && awaited.has(pathOf(one.fix))) || isNew(one));

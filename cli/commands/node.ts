@@ -117,7 +117,7 @@ function columns({ NodeID: selfId, Cluster }: SwarmInfo): Column<ListedNode>[] {
     {
       heading: 'ENGINE VERSION',
       field: 'EngineVersion',
-      // A node whose engine doesn't respond still counts as up, and docker has no status for that case.
+      // Show an unresponsive engine in this column, because its node still counts as up and docker has no node status for that case.
       value: (row) =>
         row.Description.Engine?.Labels?.[engineUnavailableLabel] === undefined
           ? (row.Description.Engine?.EngineVersion ?? '')
@@ -353,10 +353,10 @@ function addRoles(node: Command, context: Context): void {
   }
 }
 
-/** Warns that a demotion may be delayed. The leader delays it only while it can still fetch layers that no other manager has. */
+/** Warns that a demotion may be delayed. The leader delays it only while it can still fetch layers that only the demoted manager has. */
 async function noteLayers(context: Context, name: string): Promise<void> {
   const client = context.client();
-  // The demoted manager may be the one that the client talks to, and may have stopped answering.
+  // Ignore errors, because the client may be connected to the demoted manager, which may no longer answer.
   const node = await client.get<ListedNode>(nodePath(name)).catch(() => undefined);
   if (node?.ManagerStatus?.Reachability !== 'reachable') return;
   const images = await client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(() => []);

@@ -64,7 +64,7 @@ async function test(context: Context, name: string | undefined): Promise<void> {
     throw new ShoalError('unavailable', `the test message was not delivered to ${failed.join(', ')}`);
 }
 
-/** If the user passes a secret URL as the name, it would appear in the error and in the audit log. */
+/** Refuses a URL as a webhook's name, because the secret URL would appear in the error and in the audit log. */
 function checkedName(name: string): string {
   if (name.includes('/'))
     throw new UsageError('give the name of the webhook, not its URL: "shoal notify ls" lists the names');

@@ -77,7 +77,7 @@ function clientVersion() {
   };
 }
 
-/** `type` names the type in go-types.ts that templates see. */
+/** `type` is the name of the value's type in go-types.ts, which templates use. */
 function printFormatted(type: string, value: unknown, { format }: Flags, text: () => string): void {
   if (format === undefined) print(text());
   else printLines([parseTemplate(format === 'json' ? '{{json .}}' : format)(typed(type, value))]);

@@ -30,7 +30,7 @@ export interface ComposeInput {
   readonly readFile: ReadFile;
   /** The path conventions (POSIX or Windows). Defaults to this machine's. */
   readonly paths?: PlatformPath;
-  /** Whether to keep a secret or config as it is in the cluster. A kept object is treated as external: it is not read and gets no spec. */
+  /** Decides whether a secret or config stays unchanged in the cluster. Such an object is treated as external: it is not read and gets no spec. */
   readonly keeps?: KeepsData;
 }
 

@@ -1,8 +1,8 @@
 /**
  * Reads the files that `env_file` names.
  *
- * When a service appears in several compose files, each file's `env_file` variables and variables without a value are resolved
- * before the files are merged. So a later file's variables override an earlier file's, wherever they come from. Pure.
+ * A service may appear in several compose files. Its `env_file` entries and variables without a value are then resolved in each file before the merge.
+ * So a later file's variables always override an earlier file's variables. Pure.
  */
 import { parseEnvFile, type Variable } from '../../proto/syntax/env-file.ts';
 import type { Entry, Path, Place, Tree } from './yaml/yaml-tree.ts';
@@ -62,7 +62,7 @@ function withVariables(service: Tree, name: string, sources: VariableSources): T
   const items = files?.value.kind === 'list' ? files.value.items : [];
   if ((files && files.value.kind !== 'list') || (environment && environment.value.kind !== 'map'))
     return service;
-  // The long syntax may name an optional file, so such files are read later, when the service is compiled.
+  // Leave entries in the long syntax until the service is compiled, because they may name optional files.
   if (items.some((item) => item.kind !== 'scalar')) return service;
   const at = files?.at ?? environment?.at;
   if (!at) return service;

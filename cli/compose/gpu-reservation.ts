@@ -1,6 +1,6 @@
 /**
- * Compiles GPU reservations (`deploy.resources.reservations.devices`) to a count of generic resources, which the scheduler
- * assigns, and to the service option that names the resource. Pure.
+ * Compiles GPU reservations (`deploy.resources.reservations.devices`) to a count of generic resources and a service option that names the resource. The
+ * scheduler assigns the resources. Pure.
  */
 import { optionLabel } from '../../proto/options/service-options.ts';
 import type { ComposeDeploy } from './schema.ts';

@@ -14,7 +14,7 @@ const assignments = ['environment', 'labels', 'sysctls'];
 const stringLists = ['dns', 'dns_search', 'env_file', 'tmpfs'];
 /** Lists that a later file replaces. */
 const replacedLists = new Set(['command', 'entrypoint', 'healthcheck.test']);
-/** Lists that a later file appends to, even with duplicates. Docker does the same, so both clients deploy the same service. */
+/** A later file appends to these lists, even if that creates duplicates. Docker does the same, so both clients deploy the same service. */
 const extendedLists = new Set([
   'dns',
   'dns_search',
@@ -23,7 +23,7 @@ const extendedLists = new Set([
   'deploy.placement.preferences',
   'deploy.resources.reservations.generic_resources',
 ]);
-/** Maps in which a name without a value has the empty string as its value. */
+/** In these maps, a name without a value means the empty string. */
 const maps = new Set(['labels', 'sysctls', 'deploy.labels', 'logging.options']);
 
 /** Normalizes every section of the tree to the form that the schema expects. */

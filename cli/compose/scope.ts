@@ -12,7 +12,7 @@ import {
   type Tree,
 } from './yaml/yaml-tree.ts';
 
-/** Reads a file that a compose file refers to, or returns undefined if it is missing. `path` is absolute if the compose file's path is. */
+/** Reads a file that a compose file refers to, or returns undefined if it is missing. `path` is absolute when the compose file has an absolute path. */
 export type ReadFile = (path: string) => string | Uint8Array | undefined;
 
 /** Reported problems with their positions, as `file:line: path: message`. */

@@ -121,7 +121,7 @@ function isRepeated(service: ComposeService | undefined): boolean {
   return policy ? (policy.condition ?? 'any') === 'any' : !service.restart?.startsWith('on-failure');
 }
 
-/** Whether an ignored key's effect applies anyway: services reach each other on every port and by their own names. */
+/** Whether ignoring the key changes nothing. Services always reach each other on every port and by their own names. */
 function worksAnyway(key: IgnoredKey, name: string, service: ComposeService): boolean {
   return key === 'expose' || (key === 'container_name' && service.container_name === name);
 }

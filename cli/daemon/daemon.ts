@@ -1,8 +1,8 @@
 /**
  * A node's daemon, which manages the node's membership in a cluster.
  *
- * In: options; requests to init, join, leave and unlock. Out: the ApiHost that the HTTP API uses. What runs while the node is
- * part of a cluster is in member/.
+ * In: options; requests to init, join, leave and unlock. Out: the ApiHost that the HTTP API uses. The code that runs while the node is in a cluster is
+ * in member/.
  */
 
 import { mkdirSync, rmSync } from 'node:fs';
@@ -60,7 +60,7 @@ import {
 import { forgetNodeId } from './stale-containers.ts';
 
 const joinWaitMs = 20_000;
-/** `swarm init` succeeds after this time even without an agent session, because a hanging engine must not prevent creating the cluster. */
+/** `swarm init` waits at most this long for an agent session, because a hanging engine must not prevent creating the cluster. */
 const initWaitMs = 2_000;
 const pollMs = 50;
 const pendingPollMs = 50;
@@ -290,7 +290,7 @@ export class Daemon implements ApiHost {
     (await this.#becomeMember(manager, [])).pursueRole();
   }
 
-  /** Handles the managers' refusal of this node. The membership state shows the error until the node leaves and joins again. */
+  /** Called when the managers reject this node. The membership state shows the error until the node leaves and joins again. */
   async #onRefused(error: ShoalError): Promise<void> {
     const member = this.#member;
     if (!member || this.#isEnding) return;
@@ -324,7 +324,7 @@ export class Daemon implements ApiHost {
     return held.certificate.nodeId;
   }
 
-  /** Returns this node's manager. If the node had failed to start, this tries once more without changing its disk. */
+  /** Returns this node's manager. If the node had failed to start, this retries the start once without changing the disk. */
   async #runningManager(): Promise<Manager> {
     const state = this.#state;
     if (state.kind === 'error' && state.held) {
@@ -344,7 +344,7 @@ export class Daemon implements ApiHost {
       remotes,
       isActive: () => this.#state === member && !this.#isEnding,
       onDuplicate: (error) => {
-        // A cloned host must not renew the node's certificate, and must not take the node over when the original restarts.
+        // A cloned host must not renew the node's certificate, or replace the original host when the original restarts.
         this.#identity.stop();
         void this.#onRefused(error);
       },

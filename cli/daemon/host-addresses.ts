@@ -66,9 +66,8 @@ export function isAbsentAddress(host: string): boolean {
 }
 
 /**
- * Guesses the address at which other nodes reach this node. It uses the listen address unless that is a wildcard, then
- * `sourceAddress`, then the machine's only address. Like Docker, throws 'invalid-argument' when the machine has several
- * addresses.
+ * Guesses the address at which other nodes reach this node. It tries the listen address (unless that is a wildcard), then `sourceAddress`, then the
+ * machine's only address. Like Docker, it throws 'invalid-argument' when the machine has several addresses.
  */
 export function guessAdvertiseAddress(listenAddress: string, sourceAddress?: string): string {
   if (!isWildcard(hostOf(listenAddress))) return listenAddress;

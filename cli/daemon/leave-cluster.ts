@@ -11,8 +11,8 @@ const notRemovedWarning =
   'the other managers could not be notified, and still count this node as a member: remove it there with `shoal node demote` and `shoal node rm`';
 
 /**
- * Whether the node leaves as a manager, whose disk may hold the last copy of the swarm's state. Throws 'unavailable' for a
- * manager unless `force` is set.
+ * Whether the node leaves as a manager. A manager's disk may hold the last copy of the swarm's state, so this throws 'unavailable' unless `force` is
+ * set.
  */
 export function leavesAsManager(state: MembershipState, dataDir: string, force: boolean): boolean {
   if (!managesSwarm(state, dataDir)) return false;

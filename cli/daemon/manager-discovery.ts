@@ -16,7 +16,7 @@ import type { Member } from './member/member.ts';
 import type { MembershipState } from './membership-state.ts';
 
 const searchTimeoutMs = 20_000;
-/** The timeout for a token whose root the node doesn't trust. Such a token most likely belongs to another cluster. */
+/** The timeout when the node doesn't trust the token's root certificate. Such a token most likely belongs to another cluster. */
 const otherRootTimeoutMs = 5_000;
 const nextAddressMs = 1_000;
 const pollMs = 50;
@@ -34,8 +34,8 @@ export function hasLostManagers(state: MembershipState): state is Member {
 }
 
 /**
- * Resolves when the agent has a session with a manager of the token's cluster. Throws 'unavailable' with the reason, and
- * 'already-in-swarm' when the node still trusts another root than the token's.
+ * Resolves when the agent has a session with a manager of the token's cluster. Throws 'unavailable' with the reason, or 'already-in-swarm' if the node
+ * still doesn't trust the token's root.
  */
 export async function findManagers(
   agent: Pick<Agent, 'session' | 'leaderHint'>,

@@ -24,7 +24,7 @@ export type MembershipState =
       readonly isDuplicate?: boolean;
     };
 
-/** The state as the API shows it; `nodeId` returns the node's id and is called for members only. */
+/** Converts the state to the API's format. `nodeId` returns the node's id, and is called only for members. */
 export function membershipOf(state: MembershipState, nodeId: () => NodeId): Membership {
   switch (state.kind) {
     case 'none':
@@ -97,7 +97,7 @@ export function whyNotReady(state: MembershipState): string | undefined {
   }
 }
 
-/** The state after a failed start: locked, or the error's message. */
+/** Returns the state after a failed start: either `locked`, or `error` with the error's message. */
 export function stateAfter(error: unknown, held: HeldIdentity | undefined): MembershipState {
   if (!isShoalError(error, 'locked'))
     return { kind: 'error', held, message: messageOf(error), isDuplicate: isDuplicateNode(error) };

@@ -19,7 +19,7 @@ export class LocalServer {
   readonly #client: ApiClient;
   readonly #servePage = loadPage();
   readonly #cookie = `shoal=${newSecret()}`;
-  /** Browsers send cookies to every port of a host, so a secret cookie path hides the session from other local users' servers. */
+  /** A secret cookie path hides the session from other local users' servers, because browsers send cookies to every port of a host. */
   readonly #base = `/${newSecret()}`;
   readonly #isOwnUser = new WeakMap<Socket, boolean>();
   #login: string | undefined;

@@ -1,4 +1,4 @@
-/** What `shoal doctor` reports: the cluster's problems, and what it finds by testing the hosts. */
+/** The findings that `shoal doctor` reports: the cluster's problems and the results of host checks. */
 
 import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
 import { adviceOf, remedyLine } from '../../proto/problems/remedies.ts';

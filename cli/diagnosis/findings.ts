@@ -20,7 +20,7 @@ export function examine(
   const measured = hasFailed ? [failureFinding(checks)] : hostFindings(nodes, checks);
   const listed = problems.map(findingOf);
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
-  // Prefer measured clocks. Stored clock problems are differences to the leader's clock, which may itself be wrong.
+  // Prefer measured clocks. Stored clock problems are relative to the leader's clock, which may itself be wrong.
   const hasClocks = measured.some(({ kind }) => kind === 'clock');
   return [
     ...nodes.flatMap((node) => movedManagerFindings(node, hasFailed ? [] : checks.BlockedPorts)),

@@ -48,7 +48,7 @@ export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined,
   const isDns = probe.Kind === 'dns';
   const isTunnelled = probe.Kind === 'task' && probe.IsEncrypted;
   const causes = [
-    // firewalld accepts whatever DNAT has redirected, which includes the DNS queries.
+    // Skip firewalld for DNS queries, because it accepts all traffic that DNAT has redirected.
     ...(isDns ? [] : firewalldCauses(firewall, isTunnelled)),
     ...(isDns ? dnsCauses(firewall) : forwardCauses(firewall)),
     ...(isTunnelled ? tunnelCauses(firewall, vxlanPort) : []),

@@ -98,8 +98,8 @@ function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }
 type ClockReading = NonNullable<HostCheck['Clock']>;
 
 /**
- * Returns the median clock, so that a leader with a wrong clock is reported instead of all other nodes. If there are two medians,
- * the reading closer to the leader's clock wins.
+ * Returns the median clock as the reference. If the leader's clock is wrong, only the leader is then reported. Of two medians, the reading closer to the
+ * leader's clock is used.
  */
 function referenceClock(hosts: readonly HostCheck[]): ClockReading | undefined {
   const clocks = hosts.flatMap(({ Clock }) => Clock ?? []).sort((a, b) => a.AheadMs - b.AheadMs);

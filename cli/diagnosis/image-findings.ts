@@ -4,7 +4,7 @@ import { pushAgain } from '../../proto/images/manifest.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, remedies } from './finding.ts';
 
-/** Images that only a rollback needs are left out, because nobody can build them again. */
+/** Skips images that are kept only for rollbacks, because nobody can rebuild them. */
 export function imageFindings(images: readonly ListedImage[]): Finding[] {
   return images.flatMap(({ Name, Digest, Copies, Services, IsTagged }) => {
     if (!Copies || (Services.length === 0 && !IsTagged)) return [];

@@ -9,7 +9,7 @@ import { type Finding, remedies } from './finding.ts';
 export function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
   const { Status, ManagerStatus } = node;
   if (ManagerStatus === undefined || Status.State !== 'ready') return [];
-  // A manager with a new address still counts as reachable while the leader receives its vote requests.
+  // Check the ports too, because a manager with a new address counts as reachable while the leader receives its vote requests.
   const isBlocked = blockedPorts.some(({ To, Use }) => To === node.ID && Use === 'cluster');
   if (ManagerStatus.Reachability === 'reachable' && !isBlocked) return [];
   const advertised = ManagerStatus.Addr.replace(/:\d+$/, '');

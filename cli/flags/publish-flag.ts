@@ -15,8 +15,8 @@ const keyOf = (port: PortConfig): string =>
   `${port.TargetPort}/${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? ''}`;
 
 /**
- * Adds ports, replacing any port with the same numbers. As with the docker CLI, a port that is given without an address keeps its
- * current addresses, so only 0.0.0.0 makes it public.
+ * Adds ports, replacing any port with the same numbers. As with the docker CLI, a port without an address keeps its current addresses. To make the port
+ * public, give 0.0.0.0.
  */
 export function withPublished(spec: ServiceSpec, values: readonly string[]): ServiceSpec {
   const given = groupBy(values.flatMap(parsePublish), keyOf);

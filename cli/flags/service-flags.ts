@@ -93,7 +93,7 @@ function withoutNone(spec: ServiceSpec): HealthConfig {
   return Test && Test[0] !== 'NONE' ? { Test, ...rest } : rest;
 }
 
-/** Parses a count for a flag whose value docker accepts with a sign. */
+/** Parses a count that may have a sign, as docker allows for some flags. */
 function parseSigned(text: string, what: string): number {
   return parseCount(text.replace(/^\+/, ''), what);
 }

@@ -154,7 +154,7 @@ function parseLongPublish(text: string, what: string): AddressedPort {
   return port;
 }
 
-/** Network fields for containers, which docker also accepts for services but ignores. */
+/** Network fields that apply only to containers. For services, docker accepts and ignores them. */
 export const ignoredNetworkFields = ['ip', 'ip6', 'mac-address', 'link-local-ip', 'gw-priority'];
 
 /** Parses `name` or `name=NAME,alias=ALIAS`. The result's Target is a name or an id, which the daemon resolves. */

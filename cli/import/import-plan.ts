@@ -1,7 +1,6 @@
 /**
- * Turns the objects of a Docker Swarm into a request to our managers. In: the swarm's objects. Out: specs whose
- * references are names, and the objects that can't be imported, each with the reason and what to do. Pure; the manager
- * decides about objects that exist already.
+ * Turns the objects of a Docker Swarm into a request to Shoal's managers. In: the swarm's objects. Out: specs that refer to objects by name, and the
+ * objects that can't be imported, each with a reason and a remedy. Pure. The manager handles objects that already exist.
  */
 
 import type { NetworkResource } from '../../proto/api/docker.ts';
@@ -203,7 +202,7 @@ function serviceOf(
   return [{ ...rest, TaskTemplate: { ...task, ...(Networks.length > 0 ? { Networks } : {}) } }];
 }
 
-/** Returns, for each slot of a service with volumes, the newest task that has had a container. */
+/** Returns the newest task that has had a container, for each slot of each service with volumes. */
 function tasksWithVolumes({ services, tasks, nodes }: SourceSwarm): ImportedTask[] {
   const hostnames = new Map(nodes.map(({ ID, Description }) => [ID, Description.Hostname]));
   const oldestFirst = tasks.toSorted(
@@ -229,9 +228,8 @@ function nodeLabelsOf(nodes: readonly SourceNode[]): Record<string, Labels> {
 }
 
 /**
- * Describes the swarm's networks whose subnets this cluster uses (`used`) or will allocate from its address pools. On a host that
- * is in both clusters, the engine refuses the tasks of the second network with the same subnet. Returns undefined when no subnets
- * collide.
+ * Describes the swarm's networks whose subnets collide with this cluster's `used` subnets or address pools. On a host that is in both clusters, the
+ * engine refuses tasks on a second network with the same subnet. Returns undefined when no subnets collide.
  */
 export function sharedSubnets(
   source: SourceSwarm,

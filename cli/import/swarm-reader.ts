@@ -48,7 +48,7 @@ export async function readSwarm(host: Host): Promise<SourceSwarm> {
   };
 }
 
-/** Returns the swarm's networks, plus the engine networks that services refer to by an id that the network list omits. */
+/** Returns the swarm's networks. Adds the engine networks that services refer to by id but that the network list omits. */
 async function networksOf(client: ApiClient, services: SourceSwarm['services']): Promise<NetworkResource[]> {
   const networks = (await client.get<NetworkResource[] | null>('/networks')) ?? [];
   const known = new Set(networks.map(({ Id }) => Id));

@@ -1,7 +1,6 @@
 /**
- * Waits until a service has converged, and shows its progress: a bar for each task on a terminal, and otherwise a count. Like
- * docker, it waits without a time limit. Meanwhile it shows what prevents tasks from running, and it fails when the service can
- * no longer converge. Ctrl-C stops only the waiting.
+ * Waits until a service has converged, and shows its progress. A terminal gets a bar for each task, and other outputs get a count. Like docker, it has
+ * no time limit. It shows what prevents tasks from running, and fails when the service can no longer converge. Ctrl-C stops only the waiting.
  */
 import colors from 'picocolors';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';

@@ -1,6 +1,6 @@
 /**
- * Computes a service's progress: which slots run what they should, what blocks the other slots, and whether the service can still
- * converge. In: the service, its tasks and the nodes. Out: the progress. Pure.
+ * Computes a service's progress: which slots are up to date, what blocks the other slots, and whether the service can still converge. In: the service,
+ * its tasks and the nodes. Out: the progress. Pure.
  */
 
 import { blockingProblem, whyUnpublished } from '../../proto/networks/node-problems.ts';
@@ -89,8 +89,8 @@ export function serviceProgress(
 }
 
 /**
- * Explains that a task's node is down, because the task keeps its last state meanwhile. Returns undefined when the node is up or
- * the task has ended.
+ * Returns a note if the task's node is down, which the task's last known state doesn't show. Returns undefined when the node is up or the task has
+ * ended.
  */
 export function lostReason(task: ListedTask | undefined, nodes: readonly ClusterNode[]): string | undefined {
   const node =
@@ -182,7 +182,7 @@ function eligibleNodes(
     .map((node) => node.ID);
 }
 
-/** Constraints compare the node's present role, which the API does not return; its desired role is used instead. */
+/** Uses the node's desired role for constraints, because the API does not return the current role that constraints compare. */
 function withPrivateRole(node: ClusterNode): ClusterNode {
   return {
     ...node,
@@ -190,7 +190,7 @@ function withPrivateRole(node: ClusterNode): ClusterNode {
   };
 }
 
-/** Whether the slot has reached its goal: a running task, or a completed one that is not restarted. */
+/** Whether the slot has reached its goal: its task is running, or has completed and will not be restarted. */
 function isDoneSlot(service: Service, task: ListedTask): boolean {
   if (service.JobStatus) return task.Status.State === 'complete';
   if (task.Status.State === 'running') return isActive(task);
@@ -213,7 +213,7 @@ function endFailure(slots: readonly SlotProgress[]): string | undefined {
   return `${count} exited and will not be restarted because of the restart policy: ${reason ?? 'see `shoal service ps`'}`;
 }
 
-/** Whether a task has a node but isn't running yet. Its message then only names the next step, so the previous failure is more useful. */
+/** Whether a task has a node but isn't running yet. Such a task's message only names the next step, so the previous failure is shown instead. */
 function isStarting(task: ListedTask | undefined): boolean {
   return (
     task !== undefined &&

@@ -1,6 +1,6 @@
 /**
- * Prints objects exactly as docker does for `inspect --format pretty`, because scripts parse that output. `--pretty` is for
- * people and shows more. In: an object of the API. Out: its text. Pure.
+ * Prints objects exactly as docker does for `inspect --format pretty`, because scripts parse that output. The separate `--pretty` format is for people
+ * and shows more. In: an object of the API. Out: its text. Pure.
  */
 import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import type { ClusterNode, Secret, Service, ServiceMode, UpdateConfig } from '../../proto/objects/objects.ts';

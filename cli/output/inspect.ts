@@ -50,7 +50,7 @@ export async function inspect<T>(
   throwAll(failures);
 }
 
-/** For some types docker prints the API's response unchanged. It encodes the other types itself. */
+/** For some types, docker prints the API's response unchanged. For the other types, it re-encodes the JSON. */
 function compactJson(type: string, found: readonly unknown[]): string {
   const isPassedOn = ['Secret', 'Config', 'Network'].includes(type);
   return isPassedOn ? JSON.stringify(found) : htmlSafeJson(found.map((object) => typed(type, object)));

@@ -12,7 +12,7 @@ export interface Column<T> {
   readonly heading: string;
   readonly field: string;
   readonly value: (row: T) => string;
-  /** Returns the value for --format when it differs from the value in the default table, which may show more. */
+  /** Returns the value for --format, if it differs from the value in the default table. The default table may show more. */
   readonly raw?: (row: T) => unknown;
   /** The column's template for `--format table`. Defaults to just the field. */
   readonly cell?: string;
@@ -96,12 +96,12 @@ function listRow<T>(row: T, columns: readonly Column<T>[], show: (text: string) 
   );
 }
 
-/** The fields that docker's list has. */
+/** The fields that docker's version of this list also has. */
 function dockerFields<T>(columns: readonly Column<T>[]): string[] {
   return columns.filter((column) => !column.isOwn).map((column) => column.field);
 }
 
-/** Refuses a template that names fields the list doesn't have, because they would print as empty. */
+/** Refuses a template with unknown fields, which would otherwise print as empty text. */
 function checkFields<T>(format: string, columns: readonly Column<T>[]): void {
   for (const [, actions = ''] of format.matchAll(/\{\{(.*?)\}\}/gs)) {
     const unquoted = actions.replace(/"(?:[^"\\]|\\.)*"|`[^`]*`/g, '');

@@ -48,7 +48,7 @@ interface Row {
   node: string;
 }
 
-/** Prints the tasks that match `scope` and the user's filters, newest of each slot first. */
+/** Prints the tasks that match `scope` and the user's filters. Within each slot, the newest task comes first. */
 export async function listTasks(
   context: Context,
   scope: Record<string, readonly string[]>,
@@ -155,7 +155,7 @@ function imageName(image: string, width: number): string {
   return width === Number.POSITIVE_INFINITY ? image : image.replace(/@sha256:[0-9a-f]+$/, '');
 }
 
-/** Returns why the task waits or has ended. A reason for waiting may be longer than the error of an ended task. */
+/** Returns why the task waits or has ended. The reason for waiting is truncated less than the error of an ended task. */
 function errorOf(task: ListedTask, width: number): string {
   const text = task.Status.Err ?? '';
   if (text === '') return '';

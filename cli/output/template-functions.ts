@@ -1,7 +1,7 @@
 /** Implements Docker's and Go's functions for `--format` templates. Pure. */
 import { GoBytes, GoNumber, GoStruct, GoValue, goText, htmlSafeJson } from './go-value.ts';
 
-/** An object in a list, with the fields that the list's templates have. */
+/** A row of a list, with the fields that templates can use. */
 export class ListRow {
   readonly fields: Readonly<Record<string, unknown>>;
   readonly labels: Readonly<Record<string, string>>;

@@ -1,6 +1,6 @@
 /**
- * Replaces the data of a volume with that of a staging volume, and turns data into old copies. Engines can't rename
- * volumes, so their data directories are renamed. Each function continues correctly after a crash at any point.
+ * Replaces a volume's data with a staging volume's data, and keeps replaced data as old copies. Engines can't rename volumes, so the data directories
+ * are renamed. Each function resumes correctly after a crash at any point.
  */
 import { mkdir, opendir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -72,7 +72,7 @@ async function makeRoom(context: Context, present: EngineVolume, labels: EngineV
     );
   await keepAsOldCopy(context, present);
   if (Object.entries(labels).every(([key, value]) => present.labels[key] === value)) return;
-  // Recreate the volume, because labels can only be set at creation. If a stopped container blocks that, go without the labels.
+  // Recreate the volume, because labels can only be set at creation. If a stopped container prevents the removal, keep the old labels.
   await volumes.remove(present.name).catch(ignoring('in-use'));
 }
 
@@ -83,7 +83,7 @@ export async function retire(context: Context, name: string, marker: VolumeMarke
   if (!present || present.hostPath || !hasMarker(present, marker)) return;
   const containers = await volumes.containersUsing(name);
   const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
-  // The error is retryable for a task's container, because a task that outlived its node's outage is about to be stopped.
+  // If the container belongs to a task, the error is retryable: a task that kept running while its node was down will soon be stopped.
   if (other)
     throw new ShoalError(
       taskIdLabel in other.labels ? 'unavailable' : 'in-use',

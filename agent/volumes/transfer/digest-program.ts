@@ -13,7 +13,7 @@ const encoding = 'latin1';
 
 const content = createHash('sha256');
 const links = createHash('sha256');
-/** Device and inode → the first path seen of each hard-linked file. */
+/** Maps the device and inode of each hard-linked file to the first path at which the file was seen. */
 const firstNames = new Map<string, string>();
 
 /** Timestamps are not part of the digest, because file systems store them with different precision. */

@@ -76,11 +76,11 @@ function daemonConfig(directory: string): string {
 export interface ReceiveOptions {
   /** Whether this is the final pass, which tolerates no errors. */
   readonly isFinal: boolean;
-  /** Compares the content of files instead of their sizes and times, which writes through mmap may not change. */
+  /** Whether to compare files by content instead of by size and time. Writes through mmap may change neither size nor time. */
   readonly comparesContent: boolean;
   /**
-   * Whether to rewrite only the changed parts of files, which creates no new holes. This corrupts files that are hard-linked here
-   * but no longer in the source.
+   * Whether to rewrite only the changed parts of files. This creates no new sparse holes, and it corrupts files that are hard-linked in the copy but no
+   * longer in the source.
    */
   readonly isInPlace: boolean;
   readonly clock: Clock;
@@ -98,7 +98,7 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
     // Compares times in nanoseconds.
     '--modify-window=-1',
     ...(comparesContent ? ['--checksum'] : []),
-    // With both --inplace and --sparse, rsync before 3.3.0 keeps old bytes where a file's end became zeros, and reports success.
+    // With both --inplace and --sparse, rsync before 3.3.0 silently keeps the old bytes when the end of a file has changed to zeros.
     isInPlace ? '--inplace' : '--sparse',
     ...['--blocking-io', `--rsh=${remoteShell}`, 'source::volume/', `${directory}/`],
   ];
@@ -116,8 +116,8 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
 }
 
 /**
- * Whether rsync failed only because files vanished or shrank while they were read, which the final pass fixes. The receiver's own
- * errors would persist.
+ * Whether rsync failed only because files vanished or shrank while they were read. The final pass fixes such errors, but not errors on the receiver's
+ * side.
  */
 function isOfRunningWriter(exit: Exit): boolean {
   if (exit.code !== vanishedCode && exit.code !== partialCode) return false;

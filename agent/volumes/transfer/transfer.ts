@@ -93,7 +93,7 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
   };
 }
 
-/** Rejects requests from a 0.3.0 leader, which would change the volume's owner without verifying the copy. */
+/** Rejects requests from a 0.3.0 leader, which would assign the volume to the new node without verifying the copy. */
 function requireComparison({ isCompared }: { readonly isCompared?: true }): void {
   if (isCompared) return;
   throw new ShoalError(
@@ -261,10 +261,7 @@ class Transfers {
     }
   }
 
-  /**
-   * Flushes periodically while data arrives. That keeps the last flush short, and a manager's log on the same disk never waits
-   * behind gigabytes.
-   */
+  /** Flushes periodically while data arrives, so that the last flush is short and a Raft log on the same disk never waits for gigabytes of writes. */
   async #whileFlushing<T>(directory: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     const { clock } = this.#context;
     let isDone = false;
@@ -283,7 +280,7 @@ class Transfers {
   }
 }
 
-/** Computes the digest by which a move compares the copy with its source. It shares no code with rsync. */
+/** Computes the digest that a move uses to compare the copy with its source. The computation shares no code with rsync. */
 export async function computeDigest(directory: string, signal: AbortSignal): Promise<DirectoryDigest> {
   const text = await programOutput(process.execPath, [program, directory], signal, 'reading the files');
   return JSON.parse(text) as DirectoryDigest;

@@ -48,7 +48,7 @@ export interface BuildFlags {
 
 export interface BuildRequest {
   readonly plugin: ComposePlugin;
-  /** The project including the services that this command doesn't deploy, because a build may refer to them. */
+  /** The whole project. It includes services that this command doesn't deploy, because a build may refer to them. */
   readonly whole: Project;
   readonly stack: StackState;
   readonly builds: readonly ProjectBuild[];
@@ -125,7 +125,7 @@ async function findSource(
   return chooseImageSource(build, { ...facts, isInRegistry });
 }
 
-/** Throws before anything is built when the result could not be deployed. */
+/** Plans the images to send. If they could not be deployed, this throws before anything is built. */
 async function planDeliveries(
   context: Context,
   request: BuildRequest,
@@ -142,7 +142,7 @@ async function planDeliveries(
   const asksEngine = !flags.dryRun || platformsOfNodes(nodes).length > 1;
   const [native] = await Promise.all([
     asksEngine ? enginePlatform().then(platformName) : undefined,
-    // Managers refuse this first request of a push until all of them can store images. Sending it early avoids a useless build.
+    // Managers refuse this request until all of them can store images. Send it now, to avoid building an image that can't be pushed.
     flags.dryRun ? undefined : context.client().post('/swarm/images/missing', { Digests: [] }),
   ]);
   if (nodes.length === 0) {

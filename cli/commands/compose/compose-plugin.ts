@@ -29,7 +29,7 @@ const defaultFiles = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'dock
 export class ComposePlugin {
   readonly #flags: ProjectFlags;
   readonly #command = findCompose();
-  /** The standard input for `-f -`. It is kept because each run of Compose needs it again. */
+  /** The text read from standard input for `-f -`. It is kept because each run of Compose needs it again. */
   readonly #input: string;
 
   constructor(flags: ProjectFlags) {
@@ -116,8 +116,7 @@ export class ComposePlugin {
       ...services,
     ];
     const env = {
-      // Attestations are never sent to the cluster. Without them, Docker reports the configuration's digest without a `docker
-      // save`.
+      // Disable attestations, which the cluster never receives. Docker then reports the configuration's digest without a `docker save`.
       BUILDX_NO_DEFAULT_ATTESTATIONS: '1',
       ...process.env,
       DOCKER_DEFAULT_PLATFORM: platform,
@@ -210,8 +209,8 @@ export class ComposePlugin {
 }
 
 /**
- * Reduces `build.platforms` to `platform`. `docker compose build` builds all listed platforms and has no flag to choose, but the
- * classic image store holds only one. Returns undefined when no service lists several platforms.
+ * Reduces `build.platforms` to `platform`. `docker compose build` always builds all listed platforms, but the classic image store holds only one
+ * platform. Returns undefined when no service lists several platforms.
  */
 function withSinglePlatform(project: Project, platform: string): Project | undefined {
   const hasSeveral = ({ build }: ProjectService) =>

@@ -94,14 +94,14 @@ async function down(
     await context.client().delete(volumePath(pin));
 }
 
-/** Removes a volume and its copies on other nodes, which a later `up` would find. A copy on a down node is never used again. */
+/** Removes a volume and its copies on other nodes, so that a later `up` doesn't reuse them. A copy on a down node is never used again. */
 async function removeVolume(
   context: Context,
   { ID, Name, NodeID, State, Copies }: InspectedVolume,
 ): Promise<void> {
   const client = context.client();
   print(`Removing volume ${Name}`);
-  // A manager of version 0.3.0 removes only volumes for which it has a record.
+  // Record the volume first, because a 0.3.0 manager removes only recorded volumes.
   const only = ID === '' && Copies.length === 1 && !Copies[0]!.IsNodeDown ? Copies[0] : undefined;
   if (only) await client.post(`${volumePath(Name)}/assign`, { Node: only.NodeID });
   const isRecorded = ID !== '' || only !== undefined;

@@ -1,4 +1,4 @@
-/** Restarts exited replicas of a service whose other replicas still run. A forced update would replace all replicas. */
+/** Restarts the exited replicas of a service while its other replicas keep running. A forced update would replace all replicas. */
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';

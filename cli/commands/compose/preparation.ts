@@ -33,7 +33,7 @@ export interface PreparationFlags extends BuildFlags {
 export interface PreparedStack {
   readonly compiled: CompiledStack;
   readonly before: StackState;
-  /** The names, as in the compose file, of the services being deployed and of the subset whose logs are shown. */
+  /** `selected` lists the services being deployed, by their names in the compose file. Logs are shown for the subset `attached`. */
   readonly selected: readonly string[];
   readonly attached: readonly string[];
   /** The selected services, with their original mounts from the project. */

@@ -83,7 +83,7 @@ export function needsNewRun({ progress: { slots, isJob } }: Pick<ServiceState, '
   return exited.length > 0 && (isJob || exited.length === slots.length);
 }
 
-/** Whether a service has no image digest and all its tasks are rejected or waiting, as after a deploy without a registry login. */
+/** Whether a service has no image digest and all its tasks are rejected or waiting. This happens after a deploy without a registry login. */
 export function lacksImage({ services }: StackState, name: string): boolean {
   const { service, tasks = [] } = services.find((one) => one.name === name) ?? {};
   if (!service || service.Spec.TaskTemplate.ContainerSpec.Image.includes('@')) return false;
@@ -96,7 +96,7 @@ export function lacksImage({ services }: StackState, name: string): boolean {
 export interface Replica {
   /** The replica's number, from 1. Replicas of a global service are numbered in the order of their nodes' ids. */
   readonly index: number;
-  /** The running task, or else the slot's current task. */
+  /** The replica's running task. If no task is running, this is the slot's current task. */
   readonly task: ListedTask;
   readonly state: (typeof containerStates)[number];
 }

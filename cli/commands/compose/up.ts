@@ -63,7 +63,7 @@ export function addUp(compose: Command, context: Context): void {
     .option('--no-resolve-image', 'do not ask registries for the digests of images')
     .option('--with-registry-auth', 'send registry authentication details to the nodes')
     .option('--timestamps', 'show timestamps in the logs');
-  // These flags are accepted and ignored, because Shoal always behaves as they request.
+  // These flags are accepted and ignored, because they describe Shoal's default behaviour.
   for (const flag of ['--quiet-pull', '-y, --yes']) command.addOption(new Option(flag).hideHelp());
   refuseUnsupported(displayOptions(command));
   command.action((services: string[], flags: UpFlags) =>
@@ -139,7 +139,7 @@ interface Waiting {
 }
 
 const pollMs = 250;
-/** How long a state must last to count. A crashing container runs briefly, and other nodes need time to learn of a new container. */
+/** A state counts only after it has lasted this long. A crashing container runs briefly, and other nodes need time to learn of a new container. */
 const stableMs = 1000;
 
 /** Prints each change of a service's state, and then the new routes. A timeout of 0 means none. */

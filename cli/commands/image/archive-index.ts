@@ -50,12 +50,12 @@ export class ArchiveIndex {
     return this.#config;
   }
 
-  /** When an image has the same layer twice, the archive format up to Docker 24 stores one as a link. */
+  /** Records a link. Up to Docker 24, the archive stores a repeated layer as a link to the other copy. */
   addLink(name: string, target: string): void {
     this.#links.set(name, posix.join(posix.dirname(name), target));
   }
 
-  /** Returns false when `bytes` is not JSON, and so may be a layer. */
+  /** Returns false when `bytes` is not JSON. The entry may then be a layer. */
   addDocument(name: string, bytes: Buffer): boolean {
     const parsed = parseJson(bytes);
     if (parsed === undefined) return false;
@@ -84,7 +84,7 @@ export class ArchiveIndex {
     );
   }
 
-  /** Returns the uncompressed digest of the layer in entry `name`, or undefined when the entry is not, or not yet, known to be a layer. */
+  /** Returns the uncompressed digest of the layer in entry `name`. Returns undefined while the entry is not known to be a layer. */
   layerOf(name: string): string | undefined {
     const { layers, config } = this.#image;
     const configName = this.#config?.name ?? blobName(config);

@@ -38,7 +38,7 @@ export async function* gzipped(bytes: Bytes): Bytes {
   const running: Promise<Buffer>[] = [];
   for await (const block of blocksOf(bytes)) {
     running.push(gzip(block, { level: shrinks(block) ? 1 : 0, chunkSize: block.length + 1024 }));
-    // The block and its compressed copy will both be garbage soon.
+    // The block and its compressed copy will both be garbage soon, so count them towards the next garbage collection.
     countDeadBytes(block.length);
     if (running.length >= parallelBlocks) yield await running.shift()!;
   }

@@ -62,7 +62,7 @@ async function push(context: Context, Name: string, flags: PushFlags): Promise<v
   print((await pushImage(context, image, request, { ...flags, sizes })).Reference);
 }
 
-/** Docker resolves a multi-platform image to its own platform, which may differ from the nodes' platforms. */
+/** Selects the variant of a multi-platform image that the nodes can run. By default, Docker selects the local platform. */
 async function forNodes(image: LocalImage, name: string, platforms: readonly string[]): Promise<LocalImage> {
   if (platforms.length === 0 || platforms.includes(platformName(image.platform))) return image;
   for (const platform of image.isIndex ? platforms : []) {

@@ -16,8 +16,8 @@ import { peerUser } from '../../client/socket-owner.ts';
 import { type Bytes, Spool, type Spooled } from './spool.ts';
 
 /**
- * The port is fixed so that the repository's name stays the same. The classic store offers a layer under 10 MB by its digest only
- * to a repository that had the layer before.
+ * A fixed port keeps the repository's name the same. For a layer under 10 MB, the classic store asks whether a repository has the layer only if that
+ * repository had it before.
  */
 const usualPort = 23_771;
 const repository = 'shoal-push';
@@ -39,7 +39,7 @@ export class PushListener {
 
   readonly #server = createServer({ requestTimeout: 0 });
   readonly #spools: Spool[] = [];
-  /** The digests of uploads whose bytes have all arrived but which the engine has not committed yet. */
+  /** The digests of uploads that are fully received but not yet committed by the engine. */
   readonly #uploads = new Map<string, string>();
   #uploadCount = 0;
 
@@ -65,7 +65,7 @@ export class PushListener {
     return `127.0.0.1:${(server.address() as AddressInfo).port}/${repository}`;
   }
 
-  /** After closing, the received blobs can no longer be read. */
+  /** Closes the listener. The received blobs can't be read afterwards. */
   async close(): Promise<void> {
     this.#server.close().closeAllConnections();
     await Promise.allSettled(this.#spools.map((spool) => spool.close()));

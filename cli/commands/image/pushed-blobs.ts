@@ -21,7 +21,7 @@ export interface Wanted {
   readonly onLayer: (layer: Layer) => Promise<void>;
 }
 
-/** `docker push` is used only up to this fraction of an image, because the classic store pushes several times slower than it saves. */
+/** Use `docker push` only if at most this fraction of the image is wanted, because the classic store pushes several times slower than it saves. */
 const largestWantedShare = 0.25;
 /** A push that makes no progress for this long is aborted. */
 const silenceMs = 3000;

@@ -26,7 +26,7 @@ const smallBytes = 8 * 2 ** 20;
 /** Returns the configuration if it is needed. Throws when the archive lacks something that is wanted. */
 export async function extractBlobs(extraction: Extraction): Promise<Config | undefined> {
   const reader = new BlobReader(extraction);
-  // Unless all layers are wanted, skip large unidentified entries as probably unwanted. A wrong guess costs a second read.
+  // Unless all layers are wanted, skip large unidentified entries, which are probably not needed. If one was needed, the archive is read again.
   const skipped = await reader.read(extraction.image.layers.some((one) => !extraction.layers.has(one)));
   if (skipped.some((name) => reader.wantedIn(name))) await reader.read(false);
   if (reader.isComplete) return reader.index.config;

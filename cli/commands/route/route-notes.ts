@@ -1,4 +1,4 @@
-/** Builds notes on why routes don't answer over HTTPS and what to do. Host names or nodes with the same cause share a note. Pure. */
+/** Builds notes that explain why routes don't answer over HTTPS, and what to do. Host names or nodes with the same cause share a note. Pure. */
 
 import type { ListedRoute, RouteNode } from '../../../proto/api/routes.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';

@@ -14,7 +14,7 @@ const columns: readonly Column<HistoryEntry>[] = [
   { heading: 'WHAT', field: 'What', value: (row) => row.What },
 ];
 
-/** Formats a history entry's number. An entry that can't be fully restored by a rollback has no number. */
+/** Formats a history entry's number. An entry has no number if a rollback can't fully restore it. */
 function numberOf({ Number: number, IsKept }: HistoryEntry): string {
   return number === 0 ? '-' : `${number}${IsKept ? '' : ' (not kept)'}`;
 }

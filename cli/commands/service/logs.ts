@@ -73,7 +73,7 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     stdout.endLine();
     stderr.endLine();
   }
-  // Unlike Docker, exit with 0. Scripts written for earlier releases expect the other nodes' logs while one node is down.
+  // Unlike Docker, exit with 0. Scripts for earlier releases expect the command to succeed with partial logs while a node is down.
   if (failure !== '') printNote(failure.trim());
 }
 
@@ -104,7 +104,7 @@ interface Message {
 /** Writes lines with their prefixes. The parts of a line are joined, unless another task's line comes between. */
 export class LineWriter {
   readonly #target: NodeJS.WritableStream;
-  /** The id of the task whose last written line has no line break yet. */
+  /** The id of the task that has an unfinished line in the output. */
   #unfinished: string | undefined;
 
   constructor(target: NodeJS.WritableStream) {

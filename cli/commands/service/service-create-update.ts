@@ -159,14 +159,14 @@ const emptyModes: Record<(typeof serviceModes)[number], ServiceMode> = {
   'global-job': { GlobalJob: {} },
 };
 
-/** As in docker, a job with --replicas alone runs all its tasks at once. */
+/** As in docker, a job that sets only --replicas runs all its tasks at once. */
 function withJobDefaults(mode: ServiceMode): ServiceMode {
   if (!mode.ReplicatedJob) return mode;
   const { MaxConcurrent, TotalCompletions = 1 } = mode.ReplicatedJob;
   return { ReplicatedJob: { MaxConcurrent: MaxConcurrent ?? TotalCompletions, TotalCompletions } };
 }
 
-/** Builds the spec from the flags of `service create`. Fetches from the daemon only the objects that the flags name. */
+/** Builds the spec from the flags of `service create`. The daemon is queried only for objects that the flags name. */
 export async function createSpec(
   image: string,
   args: readonly string[],

@@ -93,7 +93,7 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
   process.stdout.write('\n');
   const columns = routeColumns(nowMs).filter(({ field }) => field !== 'Service');
   printList(routes, columns, (row) => row.URL, {});
-  // Collect the remedies already shown, because a certificate problem has the same remedy as its route.
+  // Collect the remedies already shown, so that a route's note doesn't repeat the remedy for its certificate problem.
   const told = problems.flatMap(adviceOf).map(({ Text }) => Text);
   const isTold = ({ Certificate: { Remedy = '' } }: ListedRoute) => told.includes(Remedy);
   print(

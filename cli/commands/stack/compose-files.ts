@@ -35,7 +35,7 @@ export function composeOptions(command: Command): Command {
     );
 }
 
-/** Warns when a `.env` file that is not read would change the result. */
+/** Builds the compiler's input. Warns when an ignored `.env` file would have changed the result. */
 export function composeInput(flags: ComposeFlags) {
   // Docker's own clients also accept a comma-separated list.
   const paths = (flags.composeFile ?? []).flatMap((path) => (existsSync(path) ? [path] : path.split(',')));

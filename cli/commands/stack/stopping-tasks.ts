@@ -10,8 +10,8 @@ import type { ListedTask } from '../../output/task-table.ts';
 const pollMs = 200;
 
 /**
- * Returns the stack's tasks that may have a container. Call this before their service is removed, because no filter finds them
- * afterwards. A down node never reports that its tasks have stopped.
+ * Returns the stack's tasks that may have a container. Call this before removing their service, because no filter finds the tasks afterwards. Tasks on
+ * down nodes are skipped, because those nodes never report that a task has stopped.
  */
 export async function liveTasks(context: Context, stack: string): Promise<ListedTask[]> {
   const client = context.client();

@@ -30,10 +30,7 @@ export function warnOfDamage({ Name, Backup }: Pick<ListedVolume, 'Name' | 'Back
     printNote(`Warning: the repository of volume ${Name} is damaged, so restores can fail: ${damage}`);
 }
 
-/**
- * Throws when a check that the user requested has a bad result. `owner` is a text such as "volume db", and `command` is the
- * command that backs it up.
- */
+/** Throws when a requested check has failed or found damage. `owner` is a text such as "volume db", and `command` is the owner's backup command. */
 export function reportCheck(
   { LastSuccess, Check }: BackupState,
   flags: CheckFlags,

@@ -1,4 +1,4 @@
-/** Builds the section of `shoal volume ls` that lists data that no service uses, with a removal command for each item. Pure. */
+/** Builds the section of `shoal volume ls` for unused data, with a removal command for each item. Pure. */
 import type { ListedVolume, OtherCopy, VolumeSize } from '../../../proto/api/volumes.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { projectOf } from '../../compose/project/other-volumes.ts';

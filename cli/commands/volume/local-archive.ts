@@ -49,7 +49,7 @@ async function* decompressed(input: Readable): Bytes {
   yield* head.subarray(0, gzipMagic.length).equals(gzipMagic) ? through(whole(), createGunzip()) : whole();
 }
 
-/** Errors of both streams reach the reader. With `stream.compose`, an error at the end of the input would crash the process. */
+/** Errors of both streams reach the reader. `stream.compose` is avoided, because an error at the end of the input would crash the process. */
 function through(bytes: Bytes, transform: Transform): Bytes {
   pipeline(bytes, transform).catch(() => {});
   return transform;
@@ -95,7 +95,7 @@ function startTar(args: readonly string[], directory: string) {
     const lines = (await errors).trim().split('\n').slice(0, 3).join('; ');
     if (code !== 0) throw new ShoalError('failed-precondition', `tar failed in ${directory}: ${lines}`);
   });
-  // Nothing awaits this promise if the stream fails first.
+  // Avoid an unhandled rejection: nothing awaits this promise if the stream fails first.
   exited.catch(() => {});
   return { child, exited };
 }

@@ -7,7 +7,7 @@ import type { ProgressLine } from '../../output/progress-line.ts';
 import { getVolume } from './volume-requests.ts';
 
 const pollIntervalMs = 200;
-/** How long to wait for the daemon, because the operation continues during a leader election or a daemon restart. */
+/** How long to wait for an unavailable daemon. The operation continues during a leader election or a daemon restart. */
 const daemonWaitMs = 60_000;
 
 /** Resolves with the outcome of the operation `id` of a volume, whether or not it has failed. */

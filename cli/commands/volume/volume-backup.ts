@@ -106,7 +106,7 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
     ...(flags.with && { With: flags.with }),
   };
   const client = context.client();
-  // A restore sets a directory aside only if it has files. The list is needed only for a note, so errors are ignored.
+  // Look up the old directories, because a restore keeps a directory only if it has files. Errors are ignored, because the list is only for a note.
   const oldDirectories = async () =>
     (await getOtherCopies(client).catch(() => [])).filter(({ Status, Path }) => Status === 'old' && Path);
   const earlier = await oldDirectories();

@@ -84,7 +84,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Outcome &&
     `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
   const Schedule = volume.Backup?.Schedule;
-  // These remedies are shared with `doctor`, so a remedy may suggest the command that is already running. Omit that remedy.
+  // Omit the remedy that suggests this same command. The remedies include it because `doctor` shows them too.
   const remedies = adviceOf(Problem ?? {})
     .filter(({ Command }) => Command !== `shoal volume inspect --pretty ${Name}`)
     .map((one) => remedyLine(one, nowMs));

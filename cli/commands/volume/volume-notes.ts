@@ -29,7 +29,7 @@ function volumesWith(client: ApiClient, ...filters: string[]): Promise<ListedVol
 /** A service or slot that can run on only one node, because its volumes are there. */
 interface BoundUser extends ListedVolumeUser {
   readonly volumes: readonly ListedVolume[];
-  /** Whether the service has a label that keeps a drain from stopping a task before its replacement runs. */
+  /** Whether a label of the service makes a drain keep each task running until its replacement runs. */
   readonly staysOnDrain: boolean;
 }
 
@@ -138,8 +138,8 @@ export async function printChoices(context: Context, service: string, slot?: num
 }
 
 /**
- * Warns about an image's `VOLUME` paths that the service's backup schedule doesn't save. The managers don't know these paths. No
- * warning is needed for `compose up`, which creates volumes for them, or for dumps, which replace file backups.
+ * Warns about an image's `VOLUME` paths that scheduled backups miss. The managers don't know these paths. `compose up` needs no warning, because it
+ * creates volumes for the paths. Dumps need no warning, because they replace file backups.
  */
 export async function warnOfUnsavedImageVolumes(
   client: ApiClient,

@@ -31,7 +31,7 @@ import {
 
 const chooseNode = 'the constraint node.hostname==NODE under deploy.placement.constraints';
 
-/** Returns the source's path on the nodes. `~` keeps meaning the home directory of the user who deployed first. */
+/** Returns the source's path on the nodes. On later deploys, `~` still means the home directory of the user who deployed first. */
 export function pathOnNodes(survey: Survey, { path, uses, inHome }: Source): string {
   const earlier = deployedMounts(survey, uses).find(({ Type }) => Type === 'bind')?.Source;
   return inHome !== undefined && earlier?.endsWith(inHome) ? earlier : path;
@@ -90,7 +90,7 @@ function directoryRecord({ survey, path }: Search) {
   return recordOf(survey, directoryName(survey.stackName, path));
 }
 
-/** Refuses nodes other than the directory's recorded node, because the tasks would wait for the recorded node. */
+/** Throws when `hosts` lacks the directory's recorded node, because the tasks would wait for that node. */
 function requireRecordedNode(
   search: Search,
   hosts: readonly Host[] = allowedHosts(search.survey, search.services),
@@ -167,7 +167,7 @@ function findHosts(search: Search): Found {
   return { ...(host && { hosts: [host] }), isMissing: !isDeployed };
 }
 
-/** Returns the id of the node on which the services have used the path, or of another node on the same host. */
+/** Returns the id of the node on which the services have used this path, or else another host directory. */
 function earlierNode(search: Search): string | undefined {
   const { survey, services, isDeployed, isWritten } = search;
   const pinned = services.map((key) => slotPinsOf(survey, key)[0]?.NodeID);

@@ -1,7 +1,4 @@
-/**
- * Detects two conflicts: a project's data exists under another name after a rename, or another project's data has this project's
- * volume name.
- */
+/** Detects two conflicts over a project's data. The data may exist under another name after a rename, or another project may use the same volume name. */
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { copyCommand, isOfRelativePath, type KnownVolume } from '../project/other-volumes.ts';
 import { isAnonymousVolumeOf, isNamedAfter } from '../project/project.ts';
@@ -46,8 +43,8 @@ function isFromThisDirectory({ hosts, origin }: Survey, { name }: KnownVolume): 
 }
 
 /**
- * Returns the volumes that probably have the source's data, because the project's directory or the path was renamed. Under
- * Compose, the data would have moved with the directory. Former volumes that the deployed project no longer mounts don't count.
+ * Returns the volumes that probably have the source's data after a rename of the project's directory or of the path. Under Compose, the data would have
+ * moved with the directory. Volumes that the deployed project no longer mounts are ignored.
  */
 function renamedFrom(survey: Survey, source: Source): KnownVolume[] {
   const isFree = servicesOf(source.uses).every((key) => runsAnywhere(serviceOf(survey, key)));
@@ -78,7 +75,7 @@ export function requireNotRenamed(survey: Survey, source: Source): void {
   );
 }
 
-/** Returns a warning to append when an error suggests importing files that may be stale leftovers of an earlier import. */
+/** Returns a warning for errors that suggest an import. The files to import may be outdated leftovers of an earlier import. */
 export function newerDataHint(survey: Survey, source: Source): string {
   const unused = ofOtherProjects(survey, source).filter(({ isMounted }) => !isMounted);
   const [other] = [...renamedFrom(survey, source), ...unused];
@@ -100,9 +97,8 @@ export function implicitVolumes({ project, stackName, hosts }: Survey): string[]
 }
 
 /**
- * Refuses a volume of another project. Names can collide: project `a` with volume `b_c` and project `a_b` with volume `c` both
- * give `a_b_c`. Returns a note when a collision is possible but not certain, because an import or a restore labels a volume by
- * its name alone.
+ * Refuses a volume of another project. Names can collide: project `a` with volume `b_c` and project `a_b` with volume `c` both give `a_b_c`. Returns a
+ * note when the owner is uncertain, because an import or a restore infers the owner from the volume's name.
  */
 export function requireOwnVolume(survey: Survey, name: string): string | undefined {
   const { hosts, stackName } = survey;

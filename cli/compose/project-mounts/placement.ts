@@ -38,7 +38,7 @@ export interface Pin {
   readonly host: Host | undefined;
   /** All these services get a constraint, because any of them may be placed first. */
   readonly services: readonly string[];
-  /** The services that are pinned by a slot record, because they have no volume whose record would remember their node. */
+  /** The services that need a slot record to stay on their node, because they have no volume record that stores the node. */
   readonly sticky: readonly string[];
 }
 
@@ -79,7 +79,7 @@ function isMounted(survey: Survey, name: string): boolean {
   return deployedMountsOf(survey, name).length > 0;
 }
 
-/** Refuses to start on a new volume when `docker compose` may have left a volume of that name on a node that can't be checked. */
+/** Refuses to create a new volume if a node that can't be checked may have a volume of that name from `docker compose`. */
 export function requireKnownVolume(survey: Survey, name: string, uses: readonly Use[]): void {
   if (uses.every(({ service }) => runsAnywhere(serviceOf(survey, service)))) return;
   if (recordOf(survey, name) || isMounted(survey, name) || hostsWithVolume(survey, name).length > 0) return;
@@ -95,7 +95,7 @@ export function requireKnownVolume(survey: Survey, name: string, uses: readonly 
     );
 }
 
-/** Compose passes a container's anonymous volumes on to its replacement, but a task can't mount them. */
+/** Refuses to lose data in Compose's anonymous volumes. Compose reuses them for a replacement container, but a task can't mount them. */
 export function requireNoAnonymousData(survey: Survey, key: string): void {
   if (deployedSpec(survey, key)) return;
   const left = survey.hosts.flatMap((host) =>
@@ -172,7 +172,7 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
     refuse(apart(survey, group));
   }
   const slots = sticky.flatMap((key) => slotPinsOf(survey, key));
-  // The matching records include those of anonymous volumes, which `ties` doesn't list.
+  // Search the records, because `ties` doesn't list anonymous volumes.
   const records = survey.records.filter(({ Users }) =>
     services.some((key) => Users.some(({ Service }) => Service === deployedSpec(survey, key)?.Name)),
   );
@@ -202,7 +202,7 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
   return { host, services, sticky };
 }
 
-/** Picks a host deterministically, so that a plan and its deploy agree, while different services get different hosts. */
+/** Picks a host deterministically, so that the plan and the deploy agree. Different services get different hosts. */
 function newHost(hosts: readonly Host[], services: readonly string[]): Host {
   const active = hosts.filter(
     ({ node }) => node.Status.State === 'ready' && node.Spec.Availability === 'active',

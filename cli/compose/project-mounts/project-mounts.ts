@@ -1,7 +1,7 @@
 /**
- * Decides what the bind mounts and volumes of a Compose project become in a cluster. In: the project, and what the client and the
- * nodes have at its paths. Out: the project with configs, volumes and constraints, a note for each choice, and refusals. A
- * service never starts with an empty volume while its data exists or may exist elsewhere. Pure.
+ * Decides what the bind mounts and volumes of a Compose project become in a cluster. In: the project, and the files at its paths on the client and the
+ * nodes. Out: the project with configs, volumes and constraints, a note for each choice, and refusals. A service never starts with an empty volume while
+ * its data may exist elsewhere. Pure.
  */
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';

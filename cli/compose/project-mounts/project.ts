@@ -11,7 +11,7 @@ export function unescaped(text: string): string {
   return text.replaceAll('$$', '$');
 }
 
-/** Whether the user lets the service run on any node, with whatever data that node has. */
+/** Whether the user lets the service run on any node and use that node's data. */
 export function runsAnywhere({ deploy }: ProjectService): boolean {
   return deploy?.mode?.startsWith('global') === true || deploy?.labels?.[stickyLabel] === 'false';
 }

@@ -41,7 +41,7 @@ interface Place {
   readonly state: PathState | undefined;
 }
 
-/** The nearest mounted directory that contains a source and has data. */
+/** The nearest mounted parent directory of a source that has data. */
 export interface Parent {
   readonly source: Source;
   readonly decision: Decision;
@@ -81,7 +81,7 @@ export function decideRelative(survey: Survey, source: Source, parent: Parent | 
   };
 }
 
-/** Reuses the volume from an import or an earlier deploy. A volume that nothing could write to has no data, and is ignored. */
+/** Reuses the volume from an import or an earlier deploy. A volume without writers has no data, and is ignored. */
 function existingVolume(survey: Survey, source: Source): Decision | undefined {
   const { name, fileName } = volumeNames(survey, source);
   const file = recordOf(survey, fileName);
@@ -115,8 +115,8 @@ function volumeChoice(survey: Survey, source: Source, isNew: boolean): Choice {
 }
 
 /**
- * Describes the data that the volume hides, and how to use that data instead. Services may have written to the volume, so the
- * user decides.
+ * Describes the data that is ignored in favour of the volume, and how to use that data instead. The user must choose, because services may have written
+ * to the volume.
  */
 function unusedData(survey: Survey, source: Source, name: string): string {
   const local = survey.local.get(source.path);
@@ -163,7 +163,7 @@ function earlierPlaces(survey: Survey, source: Source) {
   );
 }
 
-/** Returns a node that can't be queried at the moment, if an earlier deploy used the source on that node. */
+/** Returns the node on which an earlier deploy used the source, if that node can't be queried now. */
 function silentHolder(survey: Survey, source: Source): Host | undefined {
   return earlierPlaces(survey, source).find(({ path }) => path === undefined)?.host;
 }
@@ -244,7 +244,7 @@ export function possiblePaths(survey: Survey, source: Source, host: Host): strin
           Type === 'bind' ? Source : VolumeOptions?.Labels?.[hostPathLabel],
         ),
     ].filter((path) => path !== undefined);
-  // The project's other paths may be in the same directory on the node as a path that was used before.
+  // A path from an earlier deploy reveals the project's directory on the node, where the project's other paths may be too.
   const directories = survey.sources
     .filter(({ form }) => form === 'relative')
     .flatMap((one) => {
@@ -263,7 +263,7 @@ export function possiblePaths(survey: Survey, source: Source, host: Host): strin
 function placesOf(survey: Survey, source: Source): Place[] {
   return survey.hosts.flatMap((host) => {
     const paths = possiblePaths(survey, source, host);
-    // A Windows client has no path to check on the node, but an unreachable node may have the data at other paths.
+    // A Windows client's path can't be checked on a node. Still include an unreachable node, which may have the data at another path.
     if (paths.length === 0 && host.report.Problem) return [{ host, path: source.path, state: undefined }];
     return paths.map((path) => ({ host, path, state: host.report.Paths[path] }));
   });
@@ -307,7 +307,7 @@ function useData(survey: Survey, source: Source, found: readonly Place[]): Decis
   );
 }
 
-/** Returns the node on which the services have used the source, unless a place in `found` is on that node. */
+/** Returns the node on which the services have used the source. Returns undefined if `found` has a place on that node. */
 function formerNode(survey: Survey, source: Source, found: readonly Place[]): string | undefined {
   const { inPlace } = volumeNames(survey, source);
   const ids = [
@@ -398,8 +398,8 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
 }
 
 /**
- * Whether Compose ran on the host in an unknown directory. A container or another mount's data would reveal the directory. Text
- * files don't count, because every checkout of the project has them.
+ * Whether Compose ran on the host in an unknown directory. The directory is known if a container names it or another mount has data in it. Text files
+ * don't count as data, because every checkout of the project has them.
  */
 function ranInUnknownDirectory(survey: Survey, host: Host): boolean {
   const { Leftovers = [], Containers, Paths } = host.report;

@@ -95,7 +95,7 @@ class Rewrite {
     };
   }
 
-  /** `inner` lists the targets of the service's other mounts below the target of `use`. Those mounts hide the source's files there. */
+  /** `inner` lists the service's other mount targets below the target of `use`. Those mounts hide the source's files at their paths. */
   #replace(parts: Parts, use: Use, { source, choice }: Chosen, inner: readonly string[]): void {
     const { mount } = use;
     const isVisible = (target: string) => !inner.some((one) => one === target || below(one, target));
@@ -151,8 +151,7 @@ class Rewrite {
 
   #addFile(parts: Parts, source: Source, file: LocalFile, target: string, all: readonly LocalFile[]): void {
     if (file.isDirectory) {
-      // The top directory is mounted to hide the image's files, as a bind mount does. A subdirectory needs a mount only if it is
-      // empty.
+      // Mount the top directory to hide the image's files, as a bind mount does. A subdirectory needs a mount only if it is empty.
       if (file.name === '' || !all.some(({ name }) => below(file.name, name)))
         parts.volumes.push(emptyDirectory(target));
       return;

@@ -68,7 +68,7 @@ export interface Survey {
   readonly origin?: string | undefined;
 }
 
-/** Data that ties services to the node that has it. */
+/** Data that keeps services on the node where the data is stored. */
 export interface Tie {
   /** A description of the data, such as `/srv/data` or `volume shop_db`. */
   readonly what: string;
@@ -139,7 +139,7 @@ export function describeUnaskedHosts(hosts: readonly Host[]): string {
   const shown = hosts
     .slice(0, 2)
     .map(({ name, report }) => `node ${name} ${report.Problem ?? 'has not answered'}`);
-  return [...shown, ...(hosts.length > 2 ? [`${hosts.length - 2} more can’t be asked`] : [])].join(', and ');
+  return [...shown, ...(hosts.length > 2 ? [`${hosts.length - 2} more can’t be queried`] : [])].join(', and ');
 }
 
 export function deployedSpec(survey: Survey, key: string): ServiceSpec | undefined {
@@ -184,7 +184,7 @@ export function deployedNode(survey: Survey, key: string): string | undefined {
   return /^node\.id==(.+)$/.exec(last)?.[1];
 }
 
-/** Returns the records that pin a service's replicas to their node when it has no volumes. They outlive the service and the node. */
+/** Returns the records that pin the replicas of a service without volumes to their node. The records outlive the service and the node. */
 export function slotPinsOf({ records, stackName }: Survey, key: string): VolumeRecord[] {
   return records.filter(({ Name, State }) => {
     const slot = Number(Name.slice(Name.lastIndexOf('.') + 1));
@@ -226,7 +226,7 @@ export function constraintsOf(survey: Survey, services: readonly string[]): stri
   return services.flatMap((key) => serviceOf(survey, key).deploy?.placement?.constraints ?? []);
 }
 
-/** The nodes that the constraints of all these services allow. */
+/** The nodes that meet the constraints of all these services. */
 export function allowedHosts(survey: Survey, services: readonly string[]): Host[] {
   const constraints = parseConstraints(constraintsOf(survey, services));
   return survey.hosts.filter(({ node }) =>
@@ -257,7 +257,7 @@ export function asFiles(survey: Survey, source: Source): Decision | undefined {
   if (!local?.files || !hasData(local) || (isWritten && !local.isText)) return undefined;
   const count = local.files.filter(({ isDirectory }) => !isDirectory).length;
   const what = local.Kind === 'file' ? 'a read-only file' : counted(count, 'read-only file');
-  return { choice: { kind: 'files', files: local.files }, note: `is sent along as ${what}` };
+  return { choice: { kind: 'files', files: local.files }, note: `is sent with the deploy as ${what}` };
 }
 
 /** Whether a missing directory may be created. Compose does so for the short mount syntax, and on request for the long syntax. */

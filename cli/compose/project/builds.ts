@@ -45,7 +45,7 @@ export function builderOf(project: Project, allServices: Services, name: string)
     .filter((one) => fullName(one) === fullName(name))
     .sort();
   const wanted = candidates.find(isDeployed) ?? candidates[0];
-  // Compose writes the service's name into the image, so the same service must build it whichever services are deployed.
+  // Always pick the same builder, no matter which services are deployed, because Compose writes the builder's name into the image.
   return candidates.find((one) => isSameBuild(services[one]!, services[wanted!]!));
 }
 
@@ -87,7 +87,7 @@ export function buildsOf(
   });
 }
 
-/** Returns the project's secrets, except those that only builds use, which stay on the user's machine. */
+/** Returns the secrets to deploy. Secrets that only builds use stay on the user's machine. */
 export function secretsToDeploy(project: Project, allServices: Services): NonNullable<Project['secrets']> {
   const ofBuilds = Object.values(allServices).flatMap(({ build }) => build?.secrets ?? []);
   const ofTasks = Object.values(project.services).flatMap(({ secrets }) => secrets ?? []);
@@ -135,7 +135,7 @@ function hasAllowedPlatform({ platforms }: ProjectBuild, spec: ServiceSpec): boo
   return platforms.every(({ allowed }) => allowed.map(normalizedPlatform).includes(platformName(platform)));
 }
 
-/** Returns the deployed spec from which service `name` keeps its image, or undefined when that image comes from a registry. */
+/** Returns the deployed spec whose image service `name` keeps. Returns undefined when that image comes from a registry. */
 export function keptSpecOf(build: ProjectBuild, stackName: string, name: string): ServiceSpec | undefined {
   const usable = build.deployed.filter((spec) => hasAllowedPlatform(build, spec));
   const spec = usable.find(({ Name }) => Name === serviceName(stackName, name)) ?? usable[0];

@@ -1,8 +1,8 @@
 /**
- * Compiles a Compose project to the specs of a stack, with the meaning that it has for `docker compose up`.
+ * Compiles a Compose project to the specs of a stack, following the semantics of `docker compose up`.
  *
- * In: what `docker compose config` prints. Out: a compiled stack. The project is first translated to a stack file, which
- * is also the stack's stored source, and that file goes through the compiler of `stack deploy`. Pure.
+ * In: what `docker compose config` prints. Out: a compiled stack. The project is first translated to a stack file, which is stored as the stack's
+ * source. The compiler of `stack deploy` then compiles that file. Pure.
  */
 
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
@@ -25,7 +25,7 @@ import { anonymousVolumesOf, translateService, withProjectOnlySettings } from '.
 import type { Translation } from './translation.ts';
 
 export interface ProjectInput extends Pick<Translation, 'project' | 'allServices' | 'deployed'> {
-  /** The values of the environment variables from which secrets and configs get their content. */
+  /** The environment variables that supply the content of secrets and configs. */
   readonly environment: Readonly<Record<string, string>>;
   readonly readFile: ReadFile;
 }
@@ -97,7 +97,7 @@ function checkDistinct(
   }
 }
 
-/** Translates a secret or config. Some Compose versions print its variable's value in addition to the variable's name. */
+/** Translates a secret or config. If its content comes from a variable, some Compose versions print both the variable's name and its value. */
 function dataOf(data: ProjectData): Section {
   return data.environment ? { ...data, content: undefined } : data;
 }

@@ -86,7 +86,7 @@ function restartOf({ deploy, restart = 'no' }: ProjectService): Section & { cond
   return { ...rest, condition: conditions[condition] ?? condition };
 }
 
-/** Builds the dependency label here, because the compiler knows only this deploy's services, not those deployed earlier. */
+/** Builds the dependency label. The compiler can't build it, because it doesn't know the services of earlier deploys. */
 function dependencyLabel(translation: Translation, name: string, service: ProjectService): Section {
   const { project, allServices, deployed } = translation;
   const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition, restart }]) => {
@@ -113,7 +113,7 @@ function dependencyLabel(translation: Translation, name: string, service: Projec
   };
 }
 
-/** Nodes report their architecture by the kernel's name for it. */
+/** Nodes report their architecture with the kernel's names. */
 const architectures: Readonly<Record<string, string>> = { amd64: 'x86_64', arm64: 'aarch64', arm: 'armv7l' };
 
 function placementOf(

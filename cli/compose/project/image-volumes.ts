@@ -1,6 +1,6 @@
 /**
- * Gives names to the volumes that only an image declares, as if the project listed their paths. In: a service's spec with its
- * resolved image, the deployed service, and the image's volumes. Out: the spec with the added mounts. Pure.
+ * Names the volumes that an image declares and the project doesn't list. In: a service's spec with its resolved image, the deployed service, and the
+ * image's volumes. Out: the spec with the added mounts. Pure.
  */
 import { fullImageName } from '../../../proto/images/references.ts';
 import { imageOf, isPinnedFrom, withoutDigest } from '../../../proto/images/resolution.ts';
@@ -35,7 +35,7 @@ function runsUnforced({ spec, deployed }: ServiceChange): boolean {
   return deployed?.isRunning === true && countOf(spec) <= countOf(deployed.spec);
 }
 
-/** Whether the service has running containers that neither a new image nor a forced update will replace. */
+/** Whether the service has running containers that this deploy keeps, because it has no new image and no forced update. */
 export function keepsContainers(change: ServiceChange): boolean {
   const { deployed } = change;
   if (!deployed || !runsUnforced(change)) return false;
@@ -114,7 +114,7 @@ function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnsw
   return `${name}: the volumes that ${image} declares are not known (${Problem}). Such a volume starts empty in each new container: list its path under the service's volumes`;
 }
 
-/** After `down`, only a volume's name shows that the image declared it, and the name doesn't reveal the exact path. */
+/** Reports the service's anonymous volumes that would stay unmounted. After `down`, only their names remain, which don't reveal the exact paths. */
 function unmountedData(
   name: string,
   change: ServiceChange,

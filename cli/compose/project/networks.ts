@@ -13,7 +13,7 @@ import type { Translation } from './translation.ts';
 const engineNetworks = ['host', 'none', 'bridge'];
 const bridgeOption = 'com.docker.network.bridge.';
 
-/** Returns the stack file's key for one of the engine's own networks. Compose allows no such key, so it can't collide. */
+/** Returns the stack file's key for one of the engine's own networks. The key is invalid in Compose, so it can't collide with a project's network. */
 function engineKey(name: string): string {
   return `engine:${name}`;
 }

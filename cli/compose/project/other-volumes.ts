@@ -15,7 +15,7 @@ export interface KnownVolume {
   readonly node: string;
   readonly isRecorded: boolean;
   readonly isMounted: boolean;
-  /** Whether the volume belongs to the project's stack although no service of any profile mounts it. */
+  /** Whether the volume belongs to the project's stack, but no service in any profile mounts it. */
   readonly isStray: boolean;
 }
 
@@ -39,8 +39,8 @@ export function isOfRelativePath(name: string): boolean {
 }
 
 /**
- * Returns the volume's project. If the volume was imported or assigned before the project's first deploy, its record names no
- * stack, or a stack whose name is only a prefix of the project's name.
+ * Returns the volume's project. The record can be wrong if the volume was imported or assigned before the project's first deploy. It then names no
+ * stack, or a stack whose name is a prefix of the project's name.
  */
 export function projectOf({ Name, Stack }: Omit<Listed, 'Node'>, projects: readonly string[]): string {
   const byName = Name.slice(0, Math.max(0, Name.lastIndexOf('_')));
@@ -106,7 +106,7 @@ export function newVolumeNotes(
   return specs.flatMap((spec) => {
     if (spec.Mode.Global || serviceOption(spec.Labels, 'volume.sticky') === false) return [];
     const service = spec.Labels[projectServiceLabel] ?? spec.Name;
-    // The manager already reports the volumes that a deployed service stops mounting.
+    // Skip the volumes that this service stops mounting, because the manager already reports them.
     const before = deployed.filter(({ Name }) => Name === spec.Name);
     const own = [spec, ...before].flatMap(namesOf).map(withoutSlot);
     const targets = before.flatMap(volumesOf).map(({ Target }) => Target);

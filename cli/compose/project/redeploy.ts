@@ -24,10 +24,7 @@ export interface RedeployRules {
   removes(name: string): boolean;
 }
 
-/**
- * Services outside this deploy are included unchanged. The deployment in the stack's history is then complete, and a rollback to
- * it does not remove them.
- */
+/** Services outside this deploy are included unchanged. The entry in the stack's history is then complete, so a rollback doesn't remove them. */
 export function specsToDeploy(
   specs: readonly ServiceSpec[],
   deployed: ReadonlyMap<string, DeployedService>,

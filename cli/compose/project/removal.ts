@@ -88,7 +88,7 @@ export function volumesToRemove<Volume extends UsedVolume>(
   return { volumes, notes };
 }
 
-/** Returns the slot pins in `recorded` that are no longer needed, because their services lose all data with the volumes in `gone`. */
+/** Returns the slot pins in `recorded` that can be removed, because all data of their services is in the `gone` volumes. */
 export function pinsToRemove(
   project: Project,
   names: readonly string[],

@@ -15,7 +15,7 @@ import {
 } from './project.ts';
 import type { Translation } from './translation.ts';
 
-/** Keys that Compose has resolved, that need nothing in a cluster, or that are translated to other keys. */
+/** Keys that are not copied, because Compose has resolved them, a cluster doesn't need them, or they are translated to other keys. */
 const consumedKeys = new Set([
   ...[
     'attach',
@@ -33,7 +33,7 @@ const consumedKeys = new Set([
   ...['dns_opt', 'group_add', 'mem_swappiness', 'memswap_limit'],
 ]);
 
-/** Keys that are ignored because they affect neither data nor isolation, each with the consequence. */
+/** Keys that can be ignored because they affect neither data nor isolation. Each value explains the consequence. */
 const ignoredKeys: Readonly<Record<string, string>> = {
   annotations: 'containers of tasks have no annotations; set labels',
   cpu_count: 'it is for Windows containers; set cpus',
@@ -44,7 +44,7 @@ const ignoredKeys: Readonly<Record<string, string>> = {
   oom_kill_disable: 'the kernel may kill the container when memory runs out; set oom_score_adj',
 };
 
-/** Alternatives for keys that the stack compiler would ignore or doesn't know. The compiler refuses further keys itself. */
+/** Refused keys and the alternative to suggest. The stack compiler would ignore or not recognize these keys, and refuses other keys itself. */
 const refusedKeys: Readonly<Record<string, string>> = {
   cgroup: "remove it, and set default-cgroupns-mode in the engines' daemon.json",
   cgroup_parent: "remove it, and set cgroup-parent in the engines' daemon.json",
@@ -77,7 +77,7 @@ export function translateService(translation: Translation, name: string, service
     image: imageNameOf(translation.project.name, name, service),
     security_opt: service.security_opt?.filter((option) => !/^no-new-privileges[:=]false$/.test(option)),
     tmpfs: service.tmpfs?.map((entry) => entry.replace(execOption, '')),
-    // Compose leaves out limits of 0.
+    // Restore limits of 0, which Compose omits from its output.
     ulimits:
       service.ulimits &&
       mapValues(service.ulimits, (limit) =>

@@ -1,6 +1,6 @@
 /**
- * Reads plain scalars, those without quotes, as Docker's YAML parser does: numbers with underscores, in octal with a leading
- * zero, in binary and hexadecimal. Pure.
+ * Reads plain (unquoted) scalars as Docker's YAML parser does, including numbers with underscores, octal numbers with a leading zero, and binary and
+ * hexadecimal numbers. Pure.
  */
 
 export type Scalar = string | number | boolean | null;
@@ -16,8 +16,8 @@ const decimalNumber = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:e[-+]?\d+)?$/i;
 const longestNumber = 400;
 
 /**
- * Returns the value of a plain scalar. A number becomes a string when JavaScript would format it differently from Docker in an
- * environment or a label: Docker writes `1e6` as 1e+06, and keeps all digits of large ids.
+ * Returns the value of a plain scalar. A number is returned as a string if JavaScript and Docker would format it differently in a variable or label.
+ * Docker writes `1e6` as 1e+06, and keeps all digits of large ids.
  */
 export function readPlainScalar(source: string): Scalar {
   const word = words.get(source);

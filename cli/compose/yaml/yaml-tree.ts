@@ -71,7 +71,7 @@ const maximumParsedDepth = 4 * maximumDepth;
 const maximumBytes = 8 * 2 ** 20;
 const tooLarge = 'is larger than 8 MiB: keep long values in separate files (env_file, configs, secrets)';
 
-/** No real compose file has this many nodes. The limit stops the explosion of aliases that refer to other aliases. */
+/** No real compose file has this many nodes. The limit stops nested aliases from expanding exponentially. */
 const maximumNodes = 200_000;
 
 /** Parses YAML and substitutes variables. If the text is invalid, reports the errors and returns undefined. */
@@ -110,10 +110,7 @@ interface Parsed {
   readonly errors: readonly { readonly at: number; readonly message: string }[];
 }
 
-/**
- * Parses `content` as a single document. Duplicate keys are detected by TreeReader, because the parser would compare
- * each key with all others.
- */
+/** Parses `content` as a single document. TreeReader detects duplicate keys, because the parser's own check takes quadratic time. */
 function parseYaml(content: string, lines: LineCounter): Parsed {
   const parser = new Parser(lines.addNewLine);
   let isTooDeep = false;
@@ -323,8 +320,8 @@ interface TextFault {
 }
 
 /**
- * Checks whether a syntax error at one of `lines` comes from characters that editors, browsers and chat programs insert. The
- * parser's messages about such text are misleading.
+ * Checks whether a syntax error at one of `lines` is caused by characters pasted from an editor, browser or chat program. The parser's messages about
+ * such text are misleading.
  */
 function textFaultOf(content: string, lines: readonly number[]): TextFault | undefined {
   const texts = content.split('\n');

@@ -29,7 +29,7 @@ export function settingsAtStart(stored: NodeSettings, host: HostAtStart): NodeSe
   const listenerMoves =
     !isWildcard(listenHost) && (listenHost === hostOf(stored.advertiseAddress) || isAbsent(listenHost));
   const newHost = isAbsent(hostOf(advertiseAddress)) ? hostOf(listenFlag) : hostOf(advertiseAddress);
-  // If the listening and advertised ports differ, the node is behind port forwarding, which may not have changed.
+  // Different listening and advertised ports indicate port forwarding. Keep the listening port then, because the forwarding may be unchanged.
   const isForwarded = portOf(stored.listenAddress) !== portOf(stored.advertiseAddress);
   const listenPort = portOf(isForwarded ? stored.listenAddress : advertiseAddress);
   const listenAddress = `${listenerMoves ? newHost : listenHost}:${listenPort}`;

@@ -24,7 +24,7 @@ import { requireSettings } from '../directory/stored-state.ts';
 import { hostOf, isAbsentAddress, isOwnAddress, ofInterface } from '../host-addresses.ts';
 import { absentAddressWarning, settingsAtStart } from './address-change.ts';
 
-/** This timeout limits how long the check for a cloned host delays the start of a manager whose address has changed. */
+/** The timeout of the check for a cloned host. That check delays the start of a manager whose address has changed. */
 const answerTimeoutMs = 2_000;
 
 export class NodeAddresses {
@@ -127,8 +127,8 @@ function isIdleInterface(flag: string): boolean {
 }
 
 /**
- * Throws when a manager with this node's id answers at `address`. This host is then a copy, which would vote under the
- * original's name or lead a second cluster. Call it before this node listens, so that it does not reach itself.
+ * Throws when a manager with this node's id answers at `address`. This host is then a clone, and would vote as the original or lead a second cluster.
+ * Call this before the node listens, so that it does not reach itself.
  */
 async function refuseCopiedManager(address: string, held: HeldIdentity, clock: Clock): Promise<void> {
   const { identity, certificate } = held;

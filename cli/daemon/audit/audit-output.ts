@@ -21,7 +21,7 @@ export function parseAuditTarget(text: string): AuditTarget {
   );
 }
 
-/** Throws UsageError when the target can't be used. Later errors are only logged, so that they never block an administrator's repair. */
+/** Throws UsageError when the target can't be used. Later write errors are only logged, so that an administrator can still repair the cluster. */
 export function openAuditOutput(text: string, clock: Clock, log: Log): (record: AuditRecord) => void {
   const target = parseAuditTarget(text);
   const report = (error: unknown, line?: string) =>

@@ -60,7 +60,7 @@ export function localClientNames(clock: Clock): (connection: Socket) => Promise<
       perl ??= start();
       if (!handle || perl.pid === undefined) return answer();
       perl.send(question, handle, (error) => error && answer());
-      // Node would queue further handles until the child acknowledges this handle. By then their clients may have disconnected.
+      // Clear the queue, or Node would hold back further handles until the child acknowledges this handle. Their clients may disconnect meanwhile.
       Object.assign(perl, { _handleQueue: null });
     });
 }

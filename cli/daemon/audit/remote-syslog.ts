@@ -1,7 +1,6 @@
 /**
- * Sends lines to a syslog server (RFC 5424). Syslog has no acknowledgements, and a write succeeds even on a connection that the
- * server has closed or forgotten. So each batch of lines gets its own socket, and the way that socket closes shows whether the
- * batch arrived.
+ * Sends lines to a syslog server (RFC 5424). Syslog has no acknowledgements, and a write succeeds even after the server has closed or lost the
+ * connection. So each batch of lines gets its own socket. A clean close shows that the batch arrived.
  */
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';

@@ -1,7 +1,6 @@
 /**
- * Keeps a manager's state for a week after the manager has left its swarm by force: the Raft log with its keys, the certificate
- * and the addresses. The files are moved unchanged into a separate directory, so encrypted files stay encrypted, and are moved
- * back on request. The next start completes a move that a power cut interrupted (finishMoves).
+ * Keeps a manager's Raft log, keys, certificate and addresses for a week after a forced leave. The files are moved unchanged into a separate directory,
+ * so encrypted files stay encrypted. They are moved back on request. If a power cut interrupts a move, the next start completes it (finishMoves).
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -63,7 +62,7 @@ export async function bringBack(dataDir: string, name: string): Promise<void> {
   await finishReturning(dataDir, path);
 }
 
-/** Completes what a power cut interrupted in setAside or bringBack. */
+/** Completes a setAside or bringBack that a power cut interrupted. */
 export async function finishMoves(dataDir: string): Promise<void> {
   for (const entry of entriesOf(dirOf(dataDir))) {
     const path = join(dirOf(dataDir), entry);

@@ -1,6 +1,6 @@
 /**
- * Detects a Raft log that was truncated while its manager was stopped, for example by an incomplete copy. To the log itself this
- * looks like a write interrupted by a power failure, so the manager would start without some acknowledged changes.
+ * Detects a Raft log that was truncated while its manager was stopped, for example by an incomplete copy. The log can't distinguish this from a write
+ * interrupted by a power failure, so the manager would start without some acknowledged changes.
  */
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -34,7 +34,7 @@ export async function requireWholeLog(raft: string, log: Log): Promise<void> {
   }
 }
 
-/** Call this once the manager runs. Opening the log truncates an interrupted write, which the recorded end may have included. */
+/** Call this once the manager runs. The recorded end is then outdated, because opening the log removes any interrupted write. */
 export function forgetLogEnd(raft: string): Promise<void> {
   return rm(join(raft, endFile), { force: true });
 }

@@ -83,10 +83,7 @@ function listenOn(asked: string): string {
   return withPort(ofInterface(asked, 'ListenAddr'), 'ListenAddr');
 }
 
-/**
- * Returns the advertised address, whose port defaults to the listening port. A port in --advertise-addr applies only while the
- * node listens on the address of --listen-addr.
- */
+/** Returns the advertised address. Its port defaults to the listening port. A port in --advertise-addr is used only if the node listens on --listen-addr. */
 function advertised(
   asked: string | undefined,
   listenAddress: string,

@@ -59,7 +59,7 @@ export async function readOtherManagers(
   nodeId: string | undefined,
 ): Promise<readonly string[]> {
   const known = await storedManagers(statePaths(dataDir).agent);
-  // The list includes this node even when its id is unknown because its certificate can't be read.
+  // If the certificate can't be read, this node's id is unknown. A single entry in the list is then this node itself.
   if (nodeId === undefined && known.length === 1) return [];
   return known.filter((manager) => manager.nodeId !== nodeId).map(({ address }) => address);
 }
@@ -80,8 +80,8 @@ export function requireSettings(dataDir: string, settings: NodeSettings | undefi
 }
 
 /**
- * Checks that a node without a Raft log knows other managers. If it knows none, this throws 'failed-precondition' on a manager.
- * On a worker it only logs the remedy, because the remedy needs a running agent.
+ * Checks that a node without a Raft log knows other managers. If it knows none, a manager throws 'failed-precondition'. A worker only logs the remedy,
+ * because the remedy needs a running agent.
  */
 export async function requireOtherManagers(
   dataDir: string,

@@ -1,6 +1,6 @@
 /**
- * Removes the image blobs a week after the node has stopped being a manager. The delay protects what may be the last copy, if the
- * node was demoted while it was down or left by mistake.
+ * Removes the image blobs a week after the node has stopped being a manager. The delay protects the blobs in case they are the last copy, for example if
+ * the node was demoted while down, or left by mistake.
  */
 import { existsSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** Starts and stops this node's manager. Whatever runs only on managers is started and stopped here. */
+/** Starts and stops this node's manager, and all other components that run only on managers. */
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import type { AgentIdentity } from '../../../agent/identity/node-identity.ts';
 import type { Metrics } from '../../../manager/metrics.ts';
@@ -58,7 +58,7 @@ export async function resumeManager(node: LocalNode, unlockKey?: string): Promis
   }
   const report = (error: unknown) => node.log.error({}, messageOf(error));
   await forgetLogEnd(raft).catch(report);
-  // After a power cut, only one of the log and the certificate may be encrypted. Bring both to the same state.
+  // After a power cut, the log may be encrypted while the certificate is not, or the reverse. Bring both to the same state.
   await node.identity.sealUnder(unlockKey).catch(report);
   return server;
 }

@@ -1,6 +1,6 @@
 /**
- * Runs a node while it is part of a cluster: the agent, and also the manager while the node's certificate has the manager role.
- * Whatever runs on every node of a cluster is started in `start` and stopped in `stop`.
+ * Runs a node while it is part of a cluster. The agent always runs, and the manager runs while the node's certificate has the manager role. All
+ * components that run on every node are started in `start` and stopped in `stop`.
  */
 
 import { Agent } from '../../../agent/agent.ts';
@@ -26,7 +26,7 @@ interface MemberOptions {
   readonly manager: ManagerServer | undefined;
   /** Manager addresses to try in addition to the stored addresses. */
   readonly remotes: readonly string[];
-  /** False once the daemon stops or leaves, or has replaced this member. The role no longer changes then. */
+  /** Returns false once the daemon stops, leaves the cluster or replaces this member. After that, the role no longer changes. */
   readonly isActive: () => boolean;
   readonly onDuplicate: (error: ShoalError) => void;
 }

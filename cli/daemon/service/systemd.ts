@@ -8,8 +8,8 @@ import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 /** This directory exists only on hosts that run systemd. */
 const systemdFolder = '/run/systemd/system';
 /**
- * The timeout is long because a host is busy while it shuts down. Without systemd's answer, managers would wait for this daemon
- * to return.
+ * The timeout is long because a host is busy during shutdown. If systemd doesn't answer in time, the managers expect this daemon to restart and wait for
+ * it.
  */
 const askTimeoutMs = 15_000;
 const run = promisify(execFile);
@@ -25,8 +25,8 @@ export function writesToJournal(): boolean {
 }
 
 /**
- * Returns the function that tells systemd that the daemon is ready. The address of systemd's socket is removed from the
- * environment, because programs that the daemon starts, such as systemctl, would report their own state there.
+ * Returns a function that tells systemd that the daemon is ready. Removes the address of systemd's socket from the environment, or child programs such
+ * as systemctl would report their own state there.
  */
 export function takeReadyNotifier(): () => Promise<void> {
   const { NOTIFY_SOCKET } = process.env;

@@ -52,7 +52,7 @@ export function imageVolumeStep(
     const decide = (change: ServiceChange) => withImageVolumes(change, answers.get(imageToRun(change)) ?? {});
     const hasProblem = [...answers.values()].some(({ Problem }) => Problem !== undefined);
     const volumes = hasProblem ? (await getVolumes(client)).map(({ Name }) => Name) : [];
-    // A running container can have data only in the volumes that its current image declares.
+    // Also look up the deployed images, because a running container has data only in the volumes that its current image declares.
     const running = changes.flatMap((one) =>
       one.deployed && decide(one).refusals.length > 0 ? { spec: one.deployed.spec } : [],
     );

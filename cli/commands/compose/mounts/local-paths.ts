@@ -7,10 +7,10 @@ import { pathState, readIdentity } from '../../../../proto/volumes/path-state.ts
 import { hashOf } from '../../../compose/project/project.ts';
 import { isPrivate, type LocalFile, type LocalPath } from '../../../compose/project-mounts/survey.ts';
 
-/** The size limit of a config. It also limits a whole directory, because its files go into one log entry and managers' memory. */
+/** The size limit of a config. It also applies to a whole directory, because all its files go into one Raft log entry and stay in the managers' memory. */
 const maxBytes = 1000 * 1024;
 const maxSecretBytes = 500 * 1024;
-/** The number is limited because each file becomes a separate mount in the container. */
+/** The maximum number of files. Each file becomes a separate mount in the container. */
 const maxEntries = 100;
 const sqliteHeader = 'SQLite format 3\0';
 
@@ -24,7 +24,7 @@ export async function localPath(path: string, mayTravel: boolean): Promise<Local
   return isSmall ? { ...state, files: walk.files, isText: state.Kind === 'file' && walk.isText } : state;
 }
 
-/** Returns the value of `originLabel`, or undefined if the file system has no birth times. An inode alone may be reused. */
+/** Returns the value of `originLabel`, or undefined if the file system has no birth times. The birth time is needed because inodes are reused. */
 export async function readOrigin(directory: string): Promise<string | undefined> {
   const found = await stat(directory, { bigint: true }).catch(() => undefined);
   if (!found?.birthtimeNs) return undefined;
@@ -45,8 +45,7 @@ class Walk {
   /** Resolves with false as soon as the files no longer fit into configs. */
   async add(name: string): Promise<boolean> {
     const path = join(this.#root, name);
-    // Inside a container, a symlink that points out of the directory resolves to a different file, so its local target must not
-    // be sent.
+    // Don't send the target of a symlink that points out of the directory, because the link resolves to a different file in the container.
     if ((await lstat(path)).isSymbolicLink() && !(await realpath(path)).startsWith(this.#root + sep))
       return false;
     const found = await stat(path);

@@ -1,4 +1,4 @@
-/** Compiles a compose file in the browser, with the code of the command line client. Managers only get specs. */
+/** Compiles a compose file in the browser with the CLI's compiler. The managers receive only the specs. */
 import { Buffer } from 'buffer/index.js';
 import type { ObjectName } from '../../../../proto/api/stacks.ts';
 import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
@@ -9,7 +9,7 @@ import { variableName } from './environment-edit.ts';
 // The compiler uses Node's Buffer.
 Object.assign(globalThis, { Buffer });
 
-/** The fields of the response of GET /stacks/NAME that are used here. A stack that the docker CLI deployed has no source. */
+/** The subset of the response of GET /stacks/NAME that is used here. A stack that the docker CLI deployed has no source. */
 export interface DeployedStack {
   readonly Source?: string;
   readonly Secrets: readonly { readonly Name: string }[];

@@ -59,8 +59,8 @@ interface Props extends Parent {
 }
 
 /**
- * Asks for confirmation before a dialog or page with typed text is closed. Switching views leaves the dialog open. Returns the
- * dialog's event handlers, and `close`, which closes without asking.
+ * Asks for confirmation before closing a dialog or page that contains typed text. Switching views leaves the dialog open. Returns the dialog's event
+ * handlers, and a `close` function that doesn't ask.
  */
 function useClosing(dialog: RefObject<HTMLDialogElement | null>) {
   const atFirst = useRef<string[]>([]);
@@ -89,7 +89,7 @@ function useClosing(dialog: RefObject<HTMLDialogElement | null>) {
       // A file input also fires this event, so check the event's target.
       if (event.target === dialog.current && event.cancelable && !mayClose()) event.preventDefault();
     },
-    // Browsers don't let a page refuse Esc twice in a row.
+    // Reopen the dialog if needed, because browsers always close it on a second Esc in a row.
     onClose: () => {
       if (mayClose()) openDialog.value = undefined;
       else dialog.current?.showModal();

@@ -49,8 +49,8 @@ document.addEventListener('visibilitychange', () => {
 });
 
 /**
- * Runs `step` repeatedly, and returns a function that stops the loop. Hidden tabs pause, because all tabs share six connections
- * to a server.
+ * Runs `step` repeatedly, and returns a function that stops the loop. The loop pauses in hidden tabs, because all tabs share six connections to a
+ * server.
  */
 export function repeat(
   pauseMs: number,
@@ -62,7 +62,7 @@ export function repeat(
     const abort = new AbortController();
     void untracked(async () => {
       while (!abort.signal.aborted) {
-        // A step that failed may have left a stream open.
+        // Abort each step when it ends, because a failed step may have left a stream open.
         const ended = new AbortController();
         await step(AbortSignal.any([abort.signal, ended.signal])).catch(
           (error) => abort.signal.aborted || onError(messageOf(error)),

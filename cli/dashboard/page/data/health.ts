@@ -38,7 +38,7 @@ export function problemHealth({ Kind, IsPlanned }: Problem): Health {
   };
 }
 
-/** Returns an object's most urgent unplanned problem. Planned problems are skipped, so a normal update is still shown as an update. */
+/** Returns an object's most urgent problem. Planned problems are skipped, so that a normal update is still shown as an update. */
 export function mainProblem(id: string): Problem | undefined {
   return problemsOf(id).find(({ IsPlanned }) => !IsPlanned);
 }

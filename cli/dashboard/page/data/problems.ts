@@ -11,7 +11,7 @@ export function problemsOf(id: string): readonly Problem[] {
   return byObject.value.get(id) ?? [];
 }
 
-/** Sorts causes before the missing replicas that result from them, and before advice, because only the first problems are shown. */
+/** Sorts root causes first, ahead of the resulting missing replicas and of advice. Only the first problems are shown. */
 export function byUrgency(all: readonly Problem[]): Problem[] {
   const rankOf = ({ Kind, IsPlanned }: Problem) => {
     if (IsPlanned) return 4;

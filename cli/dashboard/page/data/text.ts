@@ -62,7 +62,7 @@ export function labelsText(labels: Readonly<Record<string, string>>): string {
     .join('\n');
 }
 
-/** Returns the items to show and the number of hidden items. A single extra item is shown, because "and 1 more" needs as much space. */
+/** Returns the items to show and the number of hidden items. A single item is never hidden, because "and 1 more" takes as much space. */
 export function cutOff<T>(items: readonly T[], most: number): [readonly T[], number] {
   return items.length > most + 1 ? [items.slice(0, most), items.length - most] : [items, 0];
 }

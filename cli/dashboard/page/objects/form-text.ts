@@ -39,7 +39,7 @@ export function labelEdits(before: string, after: string): Map<string, string | 
   return new Map(keys.map((key) => [key, is.get(key)]));
 }
 
-/** Applies the edits to `present`. Also returns the edited keys whose values someone else has changed since `seen`. */
+/** Applies the edits to `present`. Also returns the conflicts: edited keys that someone else has changed since `seen`. */
 export function mergeLabels(seen: Labels, present: Labels, edits: ReadonlyMap<string, string | undefined>) {
   const [was, labels] = [new Map(Object.entries(seen)), new Map(Object.entries(present))];
   const conflicts: string[] = [];

@@ -10,7 +10,7 @@ import { flagIf } from './form-text.ts';
 
 interface Props extends Parent {
   kind: 'node' | 'network' | 'secret' | 'config' | 'volume' | 'user';
-  /** The object's id. If absent, the name is used. Secrets need that, because after a rotation their id refers to an old version. */
+  /** The object's id. If absent, the name is used. Secrets are removed by name, because after a rotation their id refers to an old version. */
   id?: string;
   name: string;
   /** How the command line refers to the object when its name is ambiguous. */

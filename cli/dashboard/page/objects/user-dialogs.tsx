@@ -20,7 +20,7 @@ const roles: readonly (readonly [UserRole, string])[] = [
 ];
 const pathOf = (name: string, verb: string) => `/users/${encodeURIComponent(name)}/${verb}`;
 
-/** "All stacks" is a choice of its own, so that a field left empty never gives access to everything. */
+/** "All stacks" is an explicit choice, so that an empty field never grants access to everything. */
 function useRights(start?: Rights) {
   const [Role, setRole] = useState(start?.Role ?? 'view');
   const [hasAll, setAll] = useState(start?.Stacks.length === 0);
@@ -187,7 +187,7 @@ export function ChangeUser({ user, onChanged }: UserProps) {
   );
 }
 
-/** The key exists only while this dialog is open, so the link stays visible in case the download has failed. */
+/** The download link stays visible in case the download fails, because the key exists only while this dialog is open. */
 function Credentials({ issued, archive }: { issued: IssuedResponse; archive: BlobPart }) {
   const file = `${issued.Name}.dockercontext`;
   const link = useRef<HTMLAnchorElement>(null);

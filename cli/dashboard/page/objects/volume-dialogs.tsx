@@ -117,8 +117,7 @@ export function RestoreVolume({ name, snapshot }: { name: string; snapshot: List
   const [typedName, setTypedName] = useState(snapshot.Mode === 'dump' ? `${name}_dump` : '');
   const [Alone, setAlone] = useState(false);
   const As = typedName.trim() === name ? '' : typedName.trim();
-  // Force only a restore under the same name, whose plan says which data is replaced. A mistyped name must not overwrite another
-  // volume.
+  // Set Force only when restoring under the same name, where the plan says which data is replaced. A mistyped name must not overwrite another volume.
   const body = { Snapshot: snapshot.ID, Node, As, Alone, Force: As === '' };
   const run = async ({ Version }: ActionPlan) => {
     const path = `${volumePath(name)}/restore?planVersion=${Version}`;
@@ -167,7 +166,7 @@ export function RestoreVolume({ name, snapshot }: { name: string; snapshot: List
   );
 }
 
-/** Finds snapshots by volume name, because backups outlive their volume and a removed volume is in no list. */
+/** Finds snapshots by volume name. Backups outlive their volume, and removed volumes are not listed. */
 export function FindSnapshots() {
   const [name, setName] = useState('');
   const run = async () => {

@@ -23,7 +23,7 @@ interface Props<T> {
 }
 
 const pageSize = 50;
-/** The titles of columns that contain managers' messages, and of columns that contain only links and buttons. */
+/** Columns in `sentenceTitles` contain managers' messages. Columns in `controlTitles` contain only links and buttons. */
 const sentenceTitles = ['Reason', 'Message'];
 const controlTitles = ['Open', 'Action'];
 

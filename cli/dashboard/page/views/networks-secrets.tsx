@@ -50,7 +50,7 @@ function usersColumn(usersOf: UsersOf): Column<{ ID: string }> {
   };
 }
 
-/** A user limited to stacks also sees objects shared by a grant. A stack's own objects have names that begin with the stack's name. */
+/** A stack's own objects have names that begin with the stack's name. A user who is limited to stacks also sees objects shared by a grant. */
 function isOwn(name: string): boolean {
   const stacks = user.value?.Stacks ?? [];
   return stacks.length === 0 || stacks.some((stack) => name.startsWith(`${stack}_`));

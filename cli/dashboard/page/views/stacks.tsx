@@ -21,7 +21,7 @@ function stackHealth(services: readonly ServiceRow[]) {
   return runs && health === notRunning ? { ...health, word: 'degraded' } : health;
 }
 
-/** Explains a stack's state with the reason from the service that determines it, or else from the first service with a reason. */
+/** Explains a stack's state with the reason of its least healthy service, among the services that have a reason. */
 function stackReason(services: readonly ServiceRow[]) {
   const explained = services.filter(serviceReason);
   const word = worst(explained.map(serviceHealth))?.word;

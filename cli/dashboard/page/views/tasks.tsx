@@ -12,7 +12,7 @@ import { Facts, Heading, Problem, Sentence, Tabs } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 
-/** The fields of the response of GET /tasks/ID that are used here. */
+/** The subset of the response of GET /tasks/ID that is used here. */
 interface InspectedTask {
   readonly Spec: { ContainerSpec?: { Image: string } };
   readonly NetworksAttachments?: { Network: { Spec: { Name: string } }; Addresses?: string[] }[];
