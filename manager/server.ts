@@ -48,7 +48,7 @@ export interface ManagerServerOptions extends StartOptions {
   readonly gossipAddress?: string | undefined;
   /** Directory of the Raft log. */
   readonly folder: string;
-  /** Directory of the blobs of images. */
+  /** The directory that holds the image blobs. */
   readonly blobFolder: string;
   /** The release that this manager reports to other managers. Defaults to this build. */
   readonly release?: ReleaseEncoder;
@@ -198,7 +198,7 @@ export class ManagerServer {
   }
 }
 
-/** Removes link versions below the cluster's feature version from `release`, because such old managers can't read the log. */
+/** Removes link versions below the cluster's feature version from `release`, because managers with those versions can't read the log. */
 function releaseFor(store: Store, release: ReleaseEncoder): ReleaseEncoder {
   return {
     ...release,

@@ -63,7 +63,7 @@ async function statusesOf(store: Store | undefined, clock: Clock): Promise<Map<s
   return statuses;
 }
 
-/** Counts tasks like the API, except for jobs: the API reports desired tasks even for a job that is done or awaits its schedule. */
+/** Counts tasks as the API does, except for jobs. The API reports desired tasks even for a job that is done or waits for its next run. */
 function countsOf(store: Store, service: Service, lost: ReadonlySet<string>): ServiceStatus {
   const status = buildServiceStatus(store, service, lost);
   if (!service.Spec.Mode.ReplicatedJob && !service.Spec.Mode.GlobalJob) return status;

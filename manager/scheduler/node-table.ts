@@ -41,7 +41,7 @@ export interface NodeEntry {
   node: ClusterNode;
   /** The engine that runs the node's containers. Nodes that share an engine also share its host ports. */
   engine: string;
-  /** The node's data plane, which determines the nodes whose containers this node's containers can reach. */
+  /** The node's data plane. Containers can reach each other only on nodes with the same data plane. */
   plane: DataPlane;
   nanoCpus: number;
   memoryBytes: number;
@@ -65,7 +65,7 @@ export class NodeTable {
   readonly #ports = new Map<string, Map<string, number>>();
   /** The number of tasks that count as replicas, by network and then by node. */
   readonly #networks = new Map<NetworkId, Map<NodeId, number>>();
-  /** Maps each task that serves until its replacement is prepared to that replacement; see Task.Private.TakesOver. */
+  /** Maps an old task to its replacement. The old task keeps running until the replacement is prepared; see Task.Private.TakesOver. */
   readonly #successors = new Map<TaskId, TaskId>();
   /** Cache of the resource needs of stored revisions. */
   readonly #demands = new Map<RevisionId, Demand>();
@@ -162,7 +162,7 @@ export class NodeTable {
     for (const nodeId of this.#networks.get(networkId)?.keys() ?? []) {
       const entry = this.nodes.get(nodeId);
       if (!entry || entry.node.Status.State === 'down' || entry.node.Spec.Availability === 'drain') continue;
-      // Prefers nodes without a proxy, because a node with a proxy joins the ingress network whatever data plane the others use.
+      // Prefer nodes without a proxy. A node with a proxy joins the ingress network regardless of the other nodes' data plane.
       if (entry.plane.kind !== 'proxy') return entry;
       proxy ??= entry;
     }
@@ -200,7 +200,7 @@ export class NodeTable {
     this.nodes.delete(id);
   }
 
-  /** Returns all claims on a node. Call it rarely, because it scans the claims of all nodes unless this node has none. */
+  /** Returns all claims on a node. Call this rarely: unless the node has no claims, it scans the claims of all nodes. */
   #claimsOn(entry: NodeEntry): [TaskId, Claim][] {
     return entry.claims === 0 ? [] : [...this.#claims].filter(([, claim]) => claim.entry === entry);
   }

@@ -1,7 +1,4 @@
-/**
- * A filter tests whether a node can run a task, and explains the reason to users when no node passes. Filters that don't apply to
- * a task are skipped.
- */
+/** Defines the filters that test whether a node can run a task, and explain to users why no node passes. Filters that don't apply to a task are skipped. */
 
 import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';

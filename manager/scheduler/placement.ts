@@ -1,6 +1,6 @@
 /**
- * Tentatively places waiting tasks. It counts placed tasks in the node table and undoes that at the end, because the table must
- * match the store. One attempt creates the changes of one proposal.
+ * Tentatively places waiting tasks, and creates the changes for one proposal. Placed tasks are counted in the node table only until the attempt ends,
+ * because the table must match the store.
  */
 
 import { networkKey } from '../../proto/networks/data-plane.ts';
@@ -62,7 +62,7 @@ export class PlacementAttempt {
     return this.#entries.length;
   }
 
-  /** Confirms the group's tasks that have a preassigned node. Returns the tasks that their node can't run. */
+  /** Confirms the group's tasks that have a preassigned node. Returns the tasks that can't run on their node. */
   confirm(group: TaskGroup, preset: readonly Task[]): readonly Task[] {
     const filters = this.#filtersOf(group, preset[0]!);
     if (typeof filters === 'string') return preset;
@@ -281,7 +281,7 @@ export class PlacementAttempt {
         task.NodeID === undefined ? { NodeID: claim.entry.id, Status: assigned } : { Status: confirmed };
       if (claim.generic) fields.AssignedGenericResources = [...claim.generic];
       const change = { op: 'merge', kind: 'task', id: task.ID, fields } as const;
-      // Requires the same revision, because a service update that is committed first could tie the task to another node.
+      // Assign the task only if the service still has this revision. A service update could tie the task to another node.
       return group.volumesAsOf ? { ...change, whileRevision: group.volumesAsOf } : change;
     });
     const records = this.#volumes.changes;

@@ -1,7 +1,7 @@
 /**
- * Evicts tasks that wait for their dependencies when other tasks need their resources or addresses. Such a task gets a node
- * early, so that its image is pulled in time. But it must not block a task that could start, least of all its own dependency.
- * After an eviction, its replacement gets a node only when the dependencies are met.
+ * Evicts tasks that wait for their dependencies when other tasks need their resources or addresses. A waiting task gets a node early, so that its image
+ * is pulled in time. But it must not block a task that could start, especially its own dependency. An evicted task's replacement gets a node only when
+ * the dependencies are met.
  */
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
@@ -43,8 +43,8 @@ function hasDependencies({ Spec }: Service): boolean {
 }
 
 /**
- * Returns the evictions that free resources for the first task in `unplaced` that evictions can help. `fitsWithout` returns
- * whether a task has a suitable node once the given tasks have ended.
+ * Finds the first task in `unplaced` that would fit after evictions, and returns those evictions. `fitsWithout` returns whether a task has a suitable
+ * node once the given tasks have ended.
  */
 export function preempt(
   view: View,
@@ -75,7 +75,7 @@ export function preempt(
   return [];
 }
 
-/** Returns the shortest prefix of `tasks` that suffices. The whole list must suffice. */
+/** Returns the shortest prefix of `tasks` for which `suffices` is true. `suffices` must be true for the whole list. */
 function shortestStart(tasks: readonly Task[], suffices: (tasks: readonly Task[]) => boolean): Task[] {
   let [least, most] = [0, tasks.length];
   while (least < most) {

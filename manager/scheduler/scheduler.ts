@@ -36,7 +36,7 @@ export function schedule(
 const pendingKey = 'pending';
 const pendingKeys: readonly string[] = [pendingKey];
 const noKeys: readonly string[] = [];
-/** The number of tasks in a batch. Deciding and applying them takes some tens of milliseconds. */
+/** The number of tasks in a batch. Scheduling and storing a batch takes some tens of milliseconds. */
 export const tasksAtATime = 2_000;
 
 /**

@@ -24,7 +24,7 @@ import {
   type TaskGroup,
 } from './task-groups.ts';
 
-/** Tasks of a group that are decided in the same way. */
+/** Tasks of one group that are scheduled in the same way. */
 interface Part {
   readonly group: TaskGroup;
   readonly tasks: readonly Task[];
@@ -53,7 +53,7 @@ export class SchedulingPass {
   readonly #index: number;
   readonly #parts: readonly Part[];
   #at = 0;
-  /** The number of decided tasks in the present part. */
+  /** The number of tasks in the current part that have been decided. */
   #decided = 0;
   /** Parts with tasks for which no node was suitable. */
   readonly #waiting: Part[] = [];

@@ -1,6 +1,6 @@
 /**
- * Chooses nodes for the tasks of one revision. It spreads them over the nested placement preferences, then by each node's tasks
- * of this service, then by each node's total tasks. Nodes where the revision recently failed often come last (SwarmKit's rule).
+ * Chooses nodes for the tasks of one revision. It balances by the nested placement preferences, then by each node's number of tasks of this service,
+ * then by each node's total number of tasks. As in SwarmKit, nodes with many recent failures of the revision come last.
  */
 import type { Placement } from '../../proto/objects/objects.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';

@@ -32,7 +32,7 @@ export interface TaskGroup {
   readonly tasks: Task[];
 }
 
-/** The ranks: `replacement` is a task for which an update stops another task, and `held` waits for its dependencies. */
+/** The group ranks. A `replacement` is a new task whose predecessor is stopped by an update. A `held` task waits for its dependencies. */
 export const ranks = { replacement: 0, other: 1, held: 2 } as const;
 
 function rankOf({ Private }: Task, isHeld: boolean): number {
@@ -70,8 +70,7 @@ export function groupByRevision(view: View, pending: readonly Task[], nodes: Nod
     if (!template || !isAddressable(task, template)) continue;
     const volumes = claimsOfSlot(view, task, template.spec);
     const before = needsResources(template) ? task.Private.TakesOver : undefined;
-    // A task that may need a particular node, or will use the resources of the task that it replaces, forms a group of
-    // its own.
+    // A task gets its own group if it may need a particular node, or if it will use the resources of the task that it replaces.
     const isAlone = volumes.length > 0 || task.Private.PreferredNode || before;
     const rank = rankOf(task, isHeld(task));
     const key = isAlone ? task.ID : rank === ranks.other ? RevisionID : `${RevisionID}/${rank}`;
@@ -110,7 +109,10 @@ function emptyGroup(
   };
 }
 
-/** Sorts groups by their number of suitable nodes, fewest first, because groups that share a network must also share a data plane. */
+/**
+ * Sorts groups by their number of suitable nodes, fewest first. Groups that share a network must share a data plane, so the most constrained group
+ * chooses first.
+ */
 export function byChoice(view: View, nodes: NodeTable, groups: readonly TaskGroup[]): readonly TaskGroup[] {
   const isBound = (group: TaskGroup) => group.attachments.length > 0;
   if (groups.filter(isBound).length < 2) return groups;

@@ -76,7 +76,7 @@ export class VolumePlacement {
   }
 }
 
-/** Keeps a task off nodes that still have the data of a removed volume with the same name as a volume that the task mounts. */
+/** If a task mounts a volume with the name of a removed volume, keeps the task off nodes that still have the removed data. */
 export function removedData({ view, task, spec }: PlacementRequest): NodeFilter | undefined {
   const mounts = volumeMountsOf(spec, task.ServiceID);
   if (mounts.length === 0 || view.count('removedVolume') === 0) return undefined;

@@ -57,7 +57,7 @@ export interface PlanOptions {
   readonly newId: NewId;
   /** The author of the deployment. */
   readonly by?: string;
-  /** The author's name. Set only if other stacks' secrets and configs are hidden from the author. */
+  /** The author's name. Set only if the author may not see the secrets and configs of other stacks. */
   readonly limitedUser?: string | undefined;
   /** Additional checks of specs. Their errors are reported with the spec's line in the file. */
   readonly check?: Partial<SpecChecks>;
@@ -104,7 +104,7 @@ class Plan {
   };
   /** The ids of the objects that this plan creates or that already belong to the stack, keyed by `kind name`. */
   readonly #ids = new Map<string, string>();
-  /** Maps the previous id of each secret or config that gets a new version to the new id. */
+  /** For each secret or config that gets a new version, maps its previous id to its new id. */
   readonly #versions = new Map<string, SecretId | ConfigId>();
   /** Revisions of the services in the files. */
   readonly #revisions: RevisionId[] = [];
@@ -327,10 +327,7 @@ class Plan {
     return (existing.Spec.Data ?? '') === (spec.Data ?? '');
   }
 
-  /**
-   * Creates a new version for changed data, with the same name. Services with the previous version are updated
-   * according to their labels.
-   */
+  /** Creates a new version of a secret or config whose data has changed. Services that use the previous version are updated according to their labels. */
   #newVersion(
     kind: 'secret' | 'config',
     existing: Secret | Config,

@@ -6,8 +6,10 @@ import type { NetworkSpec, Service, ServiceSpec } from '../../proto/objects/obje
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
 
 /**
- * Keeps the stored values that a deploy must not reset: the resolved digest and platforms of the file's image, the count of
- * forced updates unless the request raises it, and the number of replicas when the file doesn't specify it.
+ * Keeps the stored values that a deploy must not reset:
+ * - the image's resolved digest and platforms
+ * - the count of forced updates, unless the request raises it
+ * - the number of replicas, unless the file specifies it
  */
 export function withStoredValues(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
   const Mode = withReplicas(spec.Mode, existing);

@@ -69,7 +69,7 @@ export class MsgpackReader {
   }
 
   /**
-   * `short` is the type byte that includes a length up to 15. `long` is the type byte for a 16-bit length, and `long + 1` for a
+   * `short` is the type byte of the form that holds a length up to 15 in that byte. `long` is the type byte for a 16-bit length, and `long + 1` for a
    * 32-bit length.
    */
   #head(short: number, long: number): number {

@@ -3,8 +3,8 @@ import { HashIndex, hashOf } from '../event-loop/hash-index.ts';
 import { ShardedMap } from '../event-loop/sharded-map.ts';
 
 /**
- * The number of objects in a page. It is small, because a page is copied when it changes during a read, and stays in memory as
- * long as any of its objects exists.
+ * The number of objects in a page. Pages are small, because a page is copied when it changes during a read, and stays in memory as long as any of its
+ * objects exists.
  */
 export const pageObjects = 64;
 
@@ -120,12 +120,11 @@ class PageReader<T> implements PageSnapshot<T> {
 }
 
 /**
- * Objects by id, in insertion order. Each object has a row number, which it keeps when it is replaced; later objects have higher
- * numbers. Indexes refer to rows by number, because V8's collector does not visit numbers, whereas references from old to new
- * objects cost time at each collection.
+ * Stores objects by id, in insertion order. Each object has a row number, which it keeps when it is replaced. Later objects have higher numbers. Indexes
+ * hold row numbers instead of references, because references from old to new objects slow down each of V8's garbage collections.
  */
 export class ObjectTable<T> {
-  /** Row numbers by id. Managers choose the ids, so nobody can cause collisions. */
+  /** Row numbers by id. Managers choose the ids, so users can't provoke hash collisions. */
   readonly #rows = new HashIndex();
   /** Pages in order, from number #firstPage on; empty pages are removed. */
   #pages: (Page<T> | undefined)[] = [];
@@ -162,9 +161,9 @@ export class ObjectTable<T> {
   }
 
   /**
-   * Adds a batch of new objects in consecutive rows, and returns the first row number. Throws when an id already exists.
-   * `encodedBatch` is the encoded form of exactly these objects. If it is given, the objects are decoded only at the first
-   * access, because most of a starting manager's million objects would only burden the garbage collector.
+   * Adds a batch of new objects in consecutive rows, and returns the first row number. Throws when an id already exists. `encodedBatch` is the encoded
+   * form of exactly these objects. If it is given, the objects are decoded only at the first access. This saves garbage collection work when a starting
+   * manager loads a million objects.
    */
   addBatch(batch: Batch<T>, encodedBatch?: EncodedBatch<T>): number {
     const first = this.#nextPage * pageObjects;

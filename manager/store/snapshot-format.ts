@@ -1,10 +1,10 @@
 /**
- * The store's snapshot format: a sequence of MessagePack values. First a map (version, index, the last events, the
- * claims that don't follow from objects); then for each kind its name and its objects in order of creation, in JSON
- * arrays of some tens of kilobytes; last, the number of objects of each kind.
+ * The store's snapshot format is a sequence of MessagePack values. It starts with a map (version, index, the last events, and the claims that can't be
+ * derived from objects). Each kind follows with its name and its objects in order of creation, in JSON arrays of some tens of kilobytes. The number of
+ * objects of each kind comes last.
  *
- * Objects are JSON because Node reads and writes it several times as fast as anything else, into objects of half
- * the size, and a starting manager may read a million. Pure.
+ * Objects are stored as JSON, because a starting manager may read a million. Node reads and writes JSON several times as fast as other formats, and the
+ * parsed objects need half the memory. Pure.
  */
 import { isAscii } from 'node:buffer';
 import { Packr } from 'msgpackr';
@@ -22,7 +22,7 @@ const firstFormatVersion = 1;
 const latestFormatVersion = formatOf(latestFeatureVersion);
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
-/** Each feature version has its own format number, so that an older release reports an unknown format, not an unknown kind. */
+/** Each feature version has its own format number. An older release then reports an unknown format instead of an unknown object kind. */
 function formatOf(featureVersion: number): number {
   return featureVersion + 1;
 }
@@ -45,7 +45,7 @@ type Counts = Readonly<Record<string, number>>;
  * objects. Encoding a piece takes less than a millisecond.
  */
 const pieceCharacters = 32 * 2 ** 10;
-/** Shorter batches of objects share a piece with their neighbours, because encoding them again is cheap. */
+/** A batch with fewer objects than this shares a piece with its neighbours, because encoding so few objects again is cheap. */
 const minOwnPiece = pageObjects / 2;
 
 type Run = PageSnapshot<AnyObject>;
@@ -86,7 +86,7 @@ export class SnapshotChunks implements Iterable<Uint8Array> {
     }
   }
 
-  /** Call this when `whole` holds all pieces concatenated and stays in memory, so that the next snapshot can copy from it. */
+  /** Records that `whole` holds all pieces concatenated and stays in memory. The next snapshot can then copy from `whole`. */
   keptIn(whole: Uint8Array): void {
     for (const { run, from, to } of this.#positions) run.keepEncoded(whole.subarray(from, to));
   }
@@ -163,7 +163,7 @@ function encode(value: unknown): Buffer {
   return Buffer.from(packr.pack(value));
 }
 
-/** A part of a snapshot: either some objects of one kind in order of creation, or all remaining data, which comes once. */
+/** A part of a snapshot. It holds either some objects of one kind in order of creation, or all data other than objects. The second form occurs only once. */
 export type SnapshotPart =
   | {
       readonly part: 'objects';

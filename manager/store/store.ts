@@ -54,9 +54,8 @@ export class Store implements View {
   #claims = new Claims();
   readonly #listeners = new Set<(commit: Commit) => void>();
   /**
-   * The tables being restored. This field makes them reachable from an object, not only from the running generator. V8 marks data
-   * incrementally if an object refers to it, but in a single pause if only a running function does. With a million objects, that
-   * pause takes a quarter of a second.
+   * The tables being restored. This field exists so that an object refers to them, and not only the running generator. V8 marks data incrementally if an
+   * object refers to it, but in a single pause if only a running function refers to it. With a million objects, that pause takes a quarter of a second.
    */
   #restoring: RestoredTables | undefined;
 
@@ -207,8 +206,8 @@ export class Store implements View {
   }
 
   /**
-   * Decodes, in steps of less than a millisecond, all objects of the restored snapshot that are still encoded. To
-   * be called before reading every object.
+   * Decodes all objects of the restored snapshot that are still encoded, in steps of less than a millisecond. Call this before iterating over all
+   * objects.
    */
   *readSteps(): Generator<void, void> {
     for (const kind of kinds) yield* this.#data[kind].objects.readSteps();
@@ -386,7 +385,7 @@ function emptyTables(): Tables {
 class StringInterner {
   readonly #known = new Map<string, string>();
 
-  /** Replaces strings of `object`, which must not be in use yet, by known copies. */
+  /** Replaces the strings of `object` with their shared copies. The object must not be in use yet. */
   share(kind: Kind, object: AnyObject): void {
     // The two times are equal in objects that were never changed, so they can share one string.
     if (object.UpdatedAt === object.CreatedAt) object.UpdatedAt = object.CreatedAt;

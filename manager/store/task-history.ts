@@ -1,6 +1,6 @@
 /**
- * Records a task's history: each state, wait, rejection, move and order to stop, with its reason. The store extends the history
- * as entries are applied. It is part of the task, so every manager has the same history and a new leader keeps it.
+ * Records a task's history: each state, wait, rejection, move and stop request, with its reason. The store extends the history as entries are applied.
+ * The history is part of the task, so it is the same on every manager and survives a leader change.
  */
 import type { Task, TaskMoment } from '../../proto/objects/objects.ts';
 import { isActive, isTerminal } from '../../proto/objects/task-state.ts';

@@ -47,7 +47,7 @@ export class Transaction {
   #hasNewClaims = false;
   /** The holders of unique names that the entry changed; undefined for released names. */
   readonly #holders = new Map<string, string | undefined>();
-  /** The services that this entry gives a new reference, keyed by the `kind target` of that reference. */
+  /** The services that get a new reference in this entry, keyed by the `kind target` of the reference. */
   readonly #newUsers = new Map<string, ObjectOf['service']['ID'][]>();
 
   /** Starts an entry with Raft index `index`, created at `now` (ms since the epoch), on top of the state in `view`. */
@@ -86,8 +86,8 @@ export class Transaction {
   }
 
   /**
-   * Returns the refusal if two objects would have the same claim, or a revision would lack its image; to be called
-   * after all changes. `holderOf` returns a claim's holder before the entry.
+   * Returns a refusal if two objects would have the same claim, or a revision would lack its image. Call this after adding all changes. `holderOf`
+   * returns a claim's holder before the entry.
    */
   conflict(holderOf: (claim: string) => Holder | undefined): Refusal | undefined {
     const refusal = (this.#objects.image || this.#objects.revision) && imageRefusal(this.#view, this.events);
@@ -216,10 +216,7 @@ export class Transaction {
     return withMoments(change.kind, previous, replaced, this.#now);
   }
 
-  /**
-   * Checks that the objects that a service newly refers to exist. Older references need no check, because objects in use can't be
-   * removed.
-   */
+  /** Checks that the targets of a service's new references exist. Older references need no check, because objects in use can't be removed. */
   #missingReference(kind: Kind, object: AnyObject, previous: AnyObject | undefined): Refusal | undefined {
     if (kind !== 'service') return undefined;
     const service = object as ObjectOf['service'];

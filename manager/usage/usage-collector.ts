@@ -1,7 +1,7 @@
 /**
- * Collects samples of tasks' resource usage on the leader. In: agents' streams, the store's services. Out: to agents,
- * which services to measure; to the autoscaler, the newest sample of a task. It keeps one sample per task and the
- * history of the last hour, and loses both when another leader is elected.
+ * Collects samples of tasks' resource usage on the leader. In: agents' streams, the store's services. Out: the services that agents must measure, and
+ * each task's newest sample for the autoscaler. It keeps one sample per task and the history of the last hour, and loses both when another leader is
+ * elected.
  */
 import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageHistoryResponse.ts';
 import type { UsageMetric } from '../../proto/generated/shoal/v1/UsageMetric.ts';
@@ -36,7 +36,7 @@ export class UsageCollector {
   readonly #options: UsageCollectorOptions;
   readonly #streams = new NodeStreams<UsageSubscription>();
   readonly #samples = new Map<TaskId, TaskUsage>();
-  /** Maps each autoscaled service to the name (without the stack prefix) of the service whose metrics control its scaling. */
+  /** Maps each autoscaled service to the service whose metrics control its scaling. The value is a name without the stack prefix. */
   readonly #scaled = new Map<ServiceId, string | undefined>();
   #measurements: UsageSubscription = {};
   readonly #history = new UsageHistory();

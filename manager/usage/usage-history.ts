@@ -10,7 +10,7 @@ const keptMs = 3_600_000;
 const lateReportMs = 60_000;
 
 interface Series {
-  /** The present sums, and the number of reported totals in them. */
+  /** The current sums, and the number of reported totals that they include. */
   nanoCpus: number;
   memoryBytes: number;
   parts: number;
@@ -32,7 +32,7 @@ export class UsageHistory {
     this.#count(nodeId, -1);
     this.#reports.set(nodeId, { services, untilMs: nowMs + 2 * periodMs + lateReportMs });
     this.#count(nodeId, 1);
-    // The first point waits until all nodes have had time to report.
+    // Delay the first point until all nodes have had time to report.
     if (this.#recordedAtMs === Number.NEGATIVE_INFINITY) this.#recordedAtMs = nowMs;
   }
 

@@ -49,8 +49,7 @@ export class InventoryWriter {
 
   #isStored(nodeId: NodeId, copies: readonly VolumeCopy[]): boolean {
     const node = this.#options.store.get('node', nodeId);
-    // Even an empty first inventory is stored here: the scheduler waits for it, because a new node may bring back a removed
-    // volume.
+    // Store a node's first inventory even if it is empty. The scheduler waits for it, because a new node may bring back a removed volume.
     if (node && !node.Volumes && this.#options.store.count('removedVolume') > 0) return false;
     return !node || JSON.stringify(node.Volumes ?? []) === JSON.stringify(copies);
   }

@@ -47,7 +47,7 @@ export const volumeOwnership: Reconciler = {
     if (!volume) return { changes: adopt(view, name, newId) };
     if (showsFailure(view, volume, now)) return { changes: [], wakeAt: now + failureShownMs };
     const change = volume.Operation ? undefined : correct(view, volume);
-    // A removal has no version check, so an update is added that fails the entry if a user has assigned the volume meanwhile.
+    // A removal has no version check. The added update makes the entry fail if a user has assigned the volume meanwhile.
     if (change?.op === 'remove')
       return { changes: [{ op: 'update', kind: 'volume', object: volume }, change] };
     return { changes: change ? [change] : evictions(view, volume) };
@@ -93,7 +93,7 @@ function keysForServices(view: View, services: readonly Service[]): string[] {
   return [...new Set(names)];
 }
 
-/** Returns reconcile keys for the volume's services. They include slot pins, because a directory's record replaces those pins. */
+/** Returns the reconcile keys for the volume's services. The keys include slot pins, because a directory's record replaces those pins. */
 function keysForUsers(view: View, { Spec }: Volume): string[] {
   return keysForServices(
     view,
@@ -112,8 +112,8 @@ function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node
 }
 
 /**
- * Cleans up the records of removed volumes. Drops the record of a failed removal, and drops the nodes whose copy is gone or was
- * assigned again, because later data on those nodes is new.
+ * Cleans up the records of removed volumes. If the removal failed, the record is dropped. A node is dropped from the record once its copy is gone or was
+ * assigned again, because any later data on that node is new.
  */
 function settleRemovals(view: View, name: string): Change[] {
   return view.find('removedVolume', 'name', name).flatMap((removed): Change[] => {
@@ -148,7 +148,7 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
 }
 
-/** Returns the nodes on which tasks use a path and which have found a directory at that path. */
+/** Returns the nodes where tasks use a host path and the path is known to be a directory. */
 function usesOfDirectory(view: View, name: string): VolumeUse[] {
   return usersOf(view, name)
     .flatMap(({ service }) => view.find('task', 'service', service.ID))
@@ -159,7 +159,7 @@ function usesOfDirectory(view: View, name: string): VolumeUse[] {
     .map(({ NodeID }) => ({ nodeId: NodeID!, isCertain: true }));
 }
 
-/** A record that was created for an import or a restore stays after a failure, until the client has read the error. */
+/** If an import or a restore fails, the record that was created for it stays until the client has read the error. */
 function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volume, now: number): boolean {
   if (!IsReserved || Operation || Outcome?.Error === undefined) return false;
   return isRecent(Date.parse(Outcome.EndedAt), failureShownMs, now) && usersOf(view, Spec.Name).length === 0;
@@ -187,7 +187,7 @@ function correct(view: View, volume: Volume): Change | undefined {
     : undefined;
 }
 
-/** Whether all services of the volume have opted out of `sticky`. After their tasks move, a record would be outdated. */
+/** Whether all services of the volume have turned `sticky` off. Their tasks may move, which would make a record outdated. */
 function isDeclined(view: View, name: string): boolean {
   const labels = usersOf(view, name).map(({ service }) =>
     serviceOption(service.Spec.Labels, 'volume.sticky'),
@@ -225,14 +225,14 @@ function evictions(view: View, volume: Volume): Change[] {
     (task) => task.NodeID !== volume.NodeID && mayRun(task) && claimsOfTask(view, task).includes(Name),
   );
   const held = volume.Operation?.StopsUsers ? liveTasksOf(view, volume).filter(mayRun) : [];
-  // When several volumes refuse a task, only the first evicts it, because one log entry must not update a task twice.
+  // If several volumes refuse a task, only the first volume evicts it, because a log entry must not update a task twice.
   const isFirstToRefuse = (task: Task) =>
     volumesOfTask(view, task).find((one) => refusalOn(view, one, task.NodeID))?.ID === volume.ID;
   return [...elsewhere, ...held]
     .filter((task) => !task.Private.Eviction && isFirstToRefuse(task))
     .map((task) => {
       const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
-      // This is an `update`, because the store writes times into the same field and a `merge` could revert them.
+      // Use `update`, because the store also writes times into `Private` and a `merge` could revert those times.
       return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
     });
 }

@@ -1,4 +1,4 @@
-/** Decides which remedies can end the problem of a volume now, and in which order they are offered. Pure. */
+/** Decides which remedies can currently fix a volume's problem, and in which order they are offered. Pure. */
 import type { Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
 import { shortId } from '../../proto/backup/snapshot-tags.ts';
@@ -41,13 +41,13 @@ interface Scene {
   readonly table: NodeTable;
 }
 
-/** A remedy that reverts to a copy. `isContinued` means that the lost data descended from that copy only through moves. */
+/** A remedy that reverts to a copy. `isContinued` means that the volume has only been moved, never replaced, since that copy was in use. */
 interface CopyRemedy {
   readonly remedy: Remedy;
   readonly isContinued: boolean;
 }
 
-/** Returns the function that advises on a volume with a problem. */
+/** Returns a function that lists the remedies for a volume's problem. */
 export function volumeAdviser(view: View): (name: string, state: VolumeState) => Remedy[] {
   const references = new Map(namedNodes(view.list('node')).map((one) => [one.node.ID, one.reference]));
   const reference = (id: NodeId) => references.get(id) ?? id;
@@ -115,7 +115,7 @@ function directoryFlags(name: string, volumes: readonly Volume[]): string {
   return volumes.map(({ Path, Spec }) => (Path && Spec.Name !== name ? ` --with ${Spec.Name}` : '')).join('');
 }
 
-/** Returns `ways`, preceded by the remedy that keeps the recorded copy if there is such a remedy. */
+/** Returns `ways`. If a remedy can keep the recorded copy, that remedy is put first. */
 function withCopy(
   { view, volume, name, reference }: Scene,
   state: VolumeState,
@@ -211,7 +211,7 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
   const [first] = receivers;
   if (!settings || !first) return [];
   const last = volume.Backup?.LastSuccess;
-  // A cluster that was restored from its own backup doesn't know about volume backups that are newer than that backup.
+  // A cluster that was restored from a cluster backup has no record of the volume backups made after that backup.
   const knownUntil = Date.parse(last?.At ?? volume.CreatedAt);
   const mayHaveLater = view
     .find('node', 'role', 'manager')
@@ -310,7 +310,7 @@ function compareCopies(a: CopyRemedy, b: CopyRemedy): number {
   return Number(b.isContinued) - Number(a.isContinued) || timeOf(b).localeCompare(timeOf(a));
 }
 
-/** A copy that a user has replaced ranks after the backup even if it is newer, because the copy may be empty or damaged. */
+/** A copy that a user has replaced ranks after the backup even if the copy is newer, because it may be empty or damaged. */
 function bestFirst(name: string, ofBackup: readonly Remedy[], copies: readonly CopyRemedy[]): Remedy[] {
   const savedAt = ofBackup.find(({ DataFrom }) => DataFrom)?.DataFrom;
   const isNewer = ({ remedy, isContinued }: CopyRemedy) =>

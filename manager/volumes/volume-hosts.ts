@@ -33,7 +33,7 @@ const streamWaitMs = 3_000;
 export type VolumeRequestOptions<Kind extends VolumeRequestKind> = RequestOptions<VolumeProgressOf<Kind>>;
 
 interface Watcher extends NodeStream<VolumeOrder> {
-  /** The generation that the node was asked to mark for each volume. Created on demand, because most nodes have no volumes. */
+  /** For each volume, the generation that the node was asked to mark. Created on demand, because most nodes have no volumes. */
   marked?: Map<VolumeId, number>;
   /** Resolves when the latest inventory is stored; absent until the first inventory arrives. */
   stored?: Promise<void>;
@@ -168,7 +168,7 @@ export class VolumeHosts {
     for (const task of this.#options.store.find('task', 'node', nodeId)) this.#addDirectories(task);
   }
 
-  /** Only the node knows whether a task's path is a directory. If so, the node reports it as a copy, which then gets a record. */
+  /** Only the node knows whether a task's host path is a directory. The node reports each directory as a copy, which then gets a record. */
   #addDirectories(task: Task): void {
     const { store, log } = this.#options;
     for (const { path = '', nameIn } of unrecordedPaths(store, task)) {

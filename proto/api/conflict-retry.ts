@@ -1,6 +1,6 @@
 /**
- * Commands read an object, such as a service, change it and write it back. The managers write to it too (the progress of an
- * update, for example), and refuse a write that is based on an old version. The command then reads and changes it again. Pure.
+ * Retries a command that reads an object, changes it and writes it back. Managers also write to objects (the progress of an update, for example), and
+ * refuse a write that is based on an old version. Pure.
  */
 import { isShoalError } from '../runtime/errors.ts';
 

@@ -43,8 +43,8 @@ export interface ListedImage {
   readonly PushedAt: string;
   readonly IsTagged: boolean;
   /**
-   * Whether the caller's deploys resolve the plain name to this image instead of a registry's. That is true for a tagged image
-   * that the caller or an admin has pushed.
+   * Whether the caller's deploys resolve the plain name to this image instead of an image in a registry. This is true for a tagged image that the caller
+   * or an admin has pushed.
    */
   readonly IsDefault: boolean;
   /** The names of the services that run the image or have the image in their history. */

@@ -2,7 +2,7 @@
 
 /** The names of the nodes that have applied an update to their kernel, and of the live nodes that have not applied it yet. */
 export interface Programming {
-  /** The number of the update that sent the current state to the nodes, or 0 when it has not been sent. */
+  /** The number of the update that sent the current state to the nodes, or 0 if that state has not been sent yet. */
   readonly Version: number;
   readonly Programmed: readonly string[];
   readonly Missing: readonly string[];

@@ -15,7 +15,7 @@ export interface Notification {
   /** The host name of the manager that sends the notification. */
   readonly Manager: string;
   readonly Began: readonly Problem[];
-  /** The problems that have ended, as they were announced but without remedies. */
+  /** The problems that have ended. They have the same content as when they were announced, but no remedies. */
   readonly Ended: readonly Problem[];
   /** The number of problems that were left out. They are announced once other problems have ended. */
   readonly Omitted: number;

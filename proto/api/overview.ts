@@ -1,4 +1,4 @@
-/** The responses of /swarm/overview and /swarm/usage: what the dashboard's lists show of each object. */
+/** The responses of /swarm/overview and /swarm/usage, which hold the data for the dashboard's lists. */
 
 import type { NetworkId, NodeId, SecretId, ServiceId, TaskId } from '../objects/ids.ts';
 import type * as objects from '../objects/objects.ts';

@@ -43,7 +43,7 @@ export interface Remedy {
   readonly Host?: string;
   /** Set when the command only shows more information about the problem. */
   readonly IsReadOnly?: true;
-  /** When the data that the remedy restores was saved, in RFC 3339. Clients compute the age, so that the list stays stable. */
+  /** When the remedy's data was saved, in RFC 3339. Clients compute the age, so that the list doesn't change as time passes. */
   readonly DataFrom?: string;
 }
 
@@ -59,7 +59,7 @@ export interface Problem extends Advised {
   readonly ID: string;
   readonly Kind: ProblemKind;
   readonly Object: ProblemObject;
-  /** A sentence about the object that omits the object's name. It may contain text from users or their programs. */
+  /** A sentence that describes the problem without naming the object. It may contain text from users or their programs. */
   readonly Cause: string;
   /** When the problem began, in RFC 3339. */
   readonly Since: string;

@@ -7,12 +7,12 @@ import type { ListedRoute } from './routes.ts';
 
 /** One change of a service, or one deployment of a stack. Responses list the newest first. */
 export interface HistoryEntry {
-  /** The number of the revision or deployment. It is 0 for a deployment that only the stack's services have recorded. */
+  /** The number of the revision or deployment. It is 0 for a deployment that is inferred from the histories of the stack's services. */
   readonly Number: number;
   readonly At: string;
   readonly By: string;
   readonly What: string;
-  /** The structured form of `What`. Absent if the change was recorded, or the response sent, by release 0.3.0 or earlier. */
+  /** The structured form of `What`. Absent if release 0.3.0 or earlier recorded the change or sent the response. */
   readonly Updates?: readonly DescribedUpdate[] | undefined;
   /** Whether a rollback to this entry is possible. */
   readonly IsKept: boolean;
@@ -40,7 +40,7 @@ export interface TaskWhy {
 export interface ServiceWhy {
   readonly ID: string;
   readonly Name: string;
-  /** Why the whole service waits (for its update or its dependencies), and what nodes can't do for the service. */
+  /** Why the whole service waits (for its update or its dependencies), and which of its requirements nodes can't meet. */
   readonly Reasons: readonly string[];
   /** The service's entries in the list of problems. Daemons of 0.2.0 don't send them. */
   readonly Problems?: readonly Problem[];
@@ -81,7 +81,7 @@ export interface PlannedService extends ServicePreview {
 }
 
 export interface Plan {
-  /** Identifies the plan's content. The nodes are excluded, because they are chosen only when the tasks are placed. */
+  /** Identifies the plan's content, except for the nodes. Nodes are chosen only when the tasks are placed. */
   readonly Version: string;
   readonly Services: readonly PlannedService[];
 }
@@ -110,7 +110,7 @@ export interface Run {
   Outcome: CronRun['Outcome'];
 }
 
-/** The plan for removing an object other than a service or stack, or for moving or restoring a volume. */
+/** The plan for moving or restoring a volume, or for removing an object other than a service or stack. */
 export interface ActionPlan {
   /** With `?planVersion=`, the action is refused unless its plan still has this version. */
   readonly Version: string;

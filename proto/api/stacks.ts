@@ -22,7 +22,7 @@ export interface CompiledStack {
   readonly refusals: readonly string[];
   /** Maps `kind name`, such as `network app_default`, to the object's position as `file:line: path`. */
   readonly places: ReadonlyMap<string, string>;
-  /** The merged files with substituted variables and without the contents of secrets, as a compose file. */
+  /** The merged compose files, with variables substituted and the contents of secrets left out. */
   readonly source: string;
 }
 
@@ -57,7 +57,7 @@ export interface Refusal extends StackObjectName {
 
 export interface ImportSummary {
   readonly created: readonly StackObjectName[];
-  /** Objects whose names exist already. */
+  /** The objects whose names are already in use. */
   readonly existing: readonly StackObjectName[];
   readonly refused: readonly Refusal[];
   /** Hostnames of nodes that get new labels. */

@@ -1,4 +1,4 @@
-/** Requests and responses of /swarm/volumes. Docker's /volumes concerns a single engine, and that engine answers it. */
+/** Requests and responses of /swarm/volumes. Docker's /volumes is separate: a single engine answers it for its own volumes. */
 
 import type { BackupState, VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
 import { isSlotPin } from '../options/volume-mounts.ts';
@@ -76,7 +76,7 @@ export interface InspectedVolume extends Omit<ListedVolume, 'State'> {
   readonly OldCopies: readonly ListedOldCopy[];
 }
 
-/** One node's volume with this name, as the node last reported it. */
+/** A copy of the volume on one node, as the node last reported it. */
 export interface ListedCopy extends VolumeSize {
   readonly NodeID: string;
   readonly Node: string;

@@ -29,7 +29,7 @@ const backupKeyPrefix = 'SHOALBACKUP-1-';
 const cost = { N: 2 ** 15, r: 8, p: 1 };
 const costMemoryBytes = 64 * 1024 * 1024;
 
-/** The key that opens a backup: the cluster's unlock key at that time, or a key that was given or generated for the backup. */
+/** The kind of key that opens a backup: the cluster's unlock key when the backup was made, or a separate key that was given or generated. */
 export type SealedUnder = 'unlock-key' | 'backup-key';
 
 /** The head of the file, which is readable without a key. */

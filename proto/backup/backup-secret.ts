@@ -22,8 +22,8 @@ export interface RepositoryAccess {
 export interface BackupCredentials {
   readonly access: RepositoryAccess;
   /**
-   * The key that encrypts the cluster's own backup a second time. It never leaves the managers, because workers get the restic
-   * password and must not be able to read the cluster's CA key and secrets.
+   * The key that encrypts the cluster's own backup a second time. Workers get the restic password but must not be able to read the cluster's CA key and
+   * secrets, so this key never leaves the managers.
    */
   readonly clusterKey: string | undefined;
 }

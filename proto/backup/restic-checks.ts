@@ -1,4 +1,4 @@
-/** Finds damage in a repository, and removes what is damaged so that a backup can save the data again. */
+/** Finds damage in a repository, and removes the damaged data so that a backup can save it again. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -34,7 +34,7 @@ async function hasOnlyDeadLocks(program: ResticProgram): Promise<boolean> {
   return ids.length > 0 && (await list()) === listed;
 }
 
-/** restic only tests that the lock's pid exists, which is also true for a zombie or for another program after a reboot. */
+/** restic only tests that the lock's pid exists. That test also passes for a zombie, or for another program that got the pid after a reboot. */
 async function isRunningRestic(pid: number): Promise<boolean> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   return /^\d+ \(.*restic.*\) [^Z]/.test(stat);

@@ -14,7 +14,7 @@ const workingDirectory = '/proc/self/cwd';
 const inheritedVariable = /^((https?|no)_proxy|ssl_cert_(file|dir)|tmpdir)$/i;
 /** The stall timeout is longer than the time after which restic 0.17 and later retries a stuck request. */
 const stallMinutes = 10;
-/** The I/O that counts as progress. It is more than restic's status lines and lock renewals cause within `stallMinutes`. */
+/** The number of I/O bytes that counts as progress. restic's status lines and lock renewals stay below it within `stallMinutes`. */
 const progressBytes = 256 * 1024;
 /** Matches a line of a Go stack trace: a function's name, or the file and line number below it. */
 const stackLine = /^(\t.*\.(go|s):\d+.*|[\w./-]+\.[\w.()*[\]]+)$/;

@@ -32,15 +32,15 @@ const outputLength = 4_000;
 const vanished =
   /(no such file or directory|not a directory|too many levels of symbolic links|changed type, refusing to archive|readlink .*: invalid argument)$/i;
 /**
- * restic must write a lock and an index before it can delete anything. So a repository in a directory has a reserve file, which
- * is deleted when the target is full. Its content is random, because the file system may compress.
+ * restic must write a lock and an index before it can delete anything. So a repository in a directory has a reserve file, which is deleted when the
+ * target is full. Its content is random, so that a compressing file system can't shrink it.
  */
 const reserveFile = '"$0/shoal-reserve"';
 const makeReserve = `[ -e ${reserveFile} ] || head -c 524288 /dev/urandom >${reserveFile} || rm -f ${reserveFile}`;
 const unconfinedStatus = 99;
 /**
- * restic opens files by their paths, so a task could replace a directory with a link to the host's files while restic is
- * in it. On this mount, which only restic sees, the kernel follows no links. Older kernels ignore the option silently.
+ * restic opens files by path, so a task could replace a directory with a symlink to the host's files while restic reads that directory. The kernel
+ * follows no symlinks on this mount, which only restic sees. Older kernels silently ignore the option.
  */
 const withoutLinks = `mount -n --bind -o ro,nosymfollow "./$0" "./$0" && findmnt -no VFS-OPTIONS -M "./$0" | grep -q nosymfollow || exit ${unconfinedStatus}; exec "$@"`;
 

@@ -6,8 +6,8 @@ export interface SnapshotFacts {
   /** The volume's stack. Empty when the volume belongs to no stack. */
   readonly stack: string;
   /**
-   * Identifies one continuous history of a volume's data. Retention ignores other series, so the backups of a volume that
-   * restarted empty never displace the backups of its former data.
+   * Identifies one continuous history of a volume's data. Retention ignores other series. So if a volume starts again empty, its new backups never
+   * displace the backups of its former data.
    */
   readonly series: string;
   /** Identifies one backup run. Volumes that are backed up together share this id, and a new leader's retry reuses it. */

@@ -9,7 +9,7 @@ import { type SnapshotFacts, shortId } from './snapshot-tags.ts';
 
 /** A scheduled check reads about this many bytes, so that it neither delays other backups nor causes much traffic. */
 const checkedBytes = 2 ** 30;
-/** After this many checks, even the largest repository has been read completely. */
+/** A large repository is checked in at most this many parts, so this many checks read it completely. */
 const maximumParts = 30;
 
 export interface Upkeep {
@@ -18,7 +18,7 @@ export interface Upkeep {
   readonly lastGood?: string | undefined;
   /** Whether the last check found damage, in which case an old snapshot may be the only restorable snapshot. */
   readonly isDamaged?: boolean;
-  /** `all` reads all data, and `repair` repairs first. A number is the count of checks, which selects the part to read. */
+  /** `all` reads all data, and `repair` repairs the repository first. A number counts the checks so far, and selects which part of the data is read. */
   readonly check?: 'all' | 'repair' | number | undefined;
 }
 
@@ -145,7 +145,10 @@ export function partOf(count: number, bytes: number): string {
   return `${(count % parts) + 1}/${parts}`;
 }
 
-/** Removes incomplete snapshots of this series. Other series are kept: they are the only copy of their mostly readable data. */
+/**
+ * Removes the incomplete snapshots of this series. Snapshots of other series are kept, because they are the only copy of their data and most of it is
+ * readable.
+ */
 async function removeIncomplete(restic: Restic, newId: string, facts: SnapshotFacts) {
   const removed: string[] = [];
   const kept: string[] = [];

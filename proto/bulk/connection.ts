@@ -125,7 +125,7 @@ export function answerAndClose(socket: Duplex, clock: Clock, answer: object): vo
 }
 
 function prepare(socket: Socket): void {
-  // Errors can be ignored here, because an error also closes the socket, which the code that uses the socket detects.
+  // Errors can be ignored here, because an error closes the socket and the socket's user detects that.
   socket.on('error', () => {});
   socket.setNoDelay(true).setKeepAlive(true, keepaliveMs);
 }

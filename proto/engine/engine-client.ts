@@ -63,7 +63,7 @@ export class EngineClient {
     return this.#host.connectEngine();
   }
 
-  /** The newest minor version of API 1.x that this API and the engine both support, as far as is known. */
+  /** The newest minor version of API 1.x that both Shoal and the engine are known to support. */
   get minor(): number {
     return this.#minor;
   }

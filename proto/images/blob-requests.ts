@@ -1,4 +1,4 @@
-/** The requests about the cluster's images that agents and managers send to a manager, over bulk data connections. */
+/** The image requests that agents and managers send to a manager over bulk data connections. */
 
 import { type ConnectionOptions, openConnection } from '../bulk/connection.ts';
 import { readPieces } from '../bulk/pieces.ts';

@@ -47,8 +47,8 @@ export function storedReferenceOf(image: string): string | undefined {
 }
 
 /**
- * Returns the name of a service's image in a node's engine. An engine knows a digest only under the host that it was pulled from,
- * so the digest becomes the tag.
+ * Returns the name of a service's image in a node's engine. The digest is used as the tag, because an engine finds a digest only under the host that the
+ * image was pulled from.
  */
 export function engineImageName(image: string): string {
   const digest = clusterDigestOf(image);

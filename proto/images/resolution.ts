@@ -97,7 +97,7 @@ export async function resolveImage(
   return { spec: specs[0]!, ...messages };
 }
 
-/** Whether `stored` is the tag `requested` pinned to a digest. The digest may be from a registry or from a cluster image. */
+/** Whether `stored` is the same tag as `requested`, pinned to a digest. The digest may be from a registry or from a cluster image. */
 export function isPinnedFrom(stored: string, requested: string): boolean {
   const [name = '', digest] = stored.split('@');
   if (digest === undefined) return false;
@@ -148,7 +148,7 @@ export function imageOf(spec: ServiceSpec): string {
   return spec.TaskTemplate.ContainerSpec.Image;
 }
 
-/** The result of a look-up. With neither field set, no look-up was needed and no warning is due. */
+/** The result of a look-up. If neither field is set, no look-up was needed and there is no warning. */
 interface Answer {
   readonly found?: Distribution;
   readonly reason?: string;

@@ -13,10 +13,10 @@ export interface ReachedNode {
 }
 
 /**
- * - `cuts-off`: the host loses its own LAN, its default gateway or a manager.
- * - `conflicts`: the host loses a resolver, a router, a peer or a part of its LAN, shares an address with the subnet, or its
- *   engine would reject the subnet.
- * - `hides`: the host loses a part of a routed network, or of a LAN that is too wide to be full.
+ * - `cuts-off`: the host can't reach its own LAN, its default gateway or a manager.
+ * - `conflicts`: the host can't reach a resolver, a router, a peer or a part of its LAN. This also applies if the host has an address in the subnet, or
+ *   if its engine would reject the subnet.
+ * - `hides`: the host can't reach a part of a routed network, or of a very large LAN in which few addresses are used.
  */
 const harms = ['cuts-off', 'conflicts', 'hides'] as const;
 

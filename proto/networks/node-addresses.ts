@@ -1,4 +1,4 @@
-/** Which nodes can publish a port on a given host address. Pure. */
+/** Determines which nodes can publish a port on a given host address. Pure. */
 import { engineBridge } from '../objects/host-networks.ts';
 import type { ClusterNode } from '../objects/objects.ts';
 import { hasCapability } from '../options/agent-capabilities.ts';

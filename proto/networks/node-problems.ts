@@ -20,8 +20,8 @@ export function blockingProblem(
 }
 
 /**
- * Returns why no node can publish one of a service's ports, or undefined when some node can or has not reported yet. `ingress`
- * holds the id of the ingress network, and is empty when that network doesn't exist.
+ * Returns why no node can publish one of a service's ports. Returns undefined if any node can publish the port or has not reported yet. `ingress` holds
+ * the id of the ingress network, and is empty when that network doesn't exist.
  */
 export function whyUnpublished(
   nodes: readonly ClusterNode[],

@@ -72,8 +72,8 @@ export function hasPortAddresses({ Labels }: Spec): boolean {
 }
 
 /**
- * Returns the ports of `spec`, once for each of their addresses. `ports` may supply the same ports with the numbers that the
- * allocator or an engine has chosen.
+ * Returns the ports of `spec`, with one entry for each address of a port. The optional `ports` are the same ports with the numbers that the allocator or
+ * an engine has chosen.
  */
 export function withAddresses(
   spec: Spec,
@@ -88,7 +88,7 @@ export function withAddresses(
   });
 }
 
-/** The published ports of a service, once for each of their addresses. */
+/** Returns the published ports of a service, with one entry for each address of a port. */
 export function addressedPorts({ Spec, Endpoint }: Pick<Service, 'Spec' | 'Endpoint'>): AddressedPort[] {
   return withAddresses(Spec, Endpoint.Ports ?? []);
 }

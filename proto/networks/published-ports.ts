@@ -14,8 +14,8 @@ export const openPorts = { first: 30_000, last: 32_767 };
 export const mostPorts = 20_000;
 
 /**
- * The endpoint of a service as far as its spec determines it. Virtual addresses and assigned ports are kept; the
- * allocator assigns missing ones.
+ * Returns the part of a service's endpoint that its spec determines. Existing virtual addresses and assigned ports are kept, and the allocator assigns
+ * the rest.
  */
 export function endpointOf(service: Pick<Service, 'Spec' | 'Endpoint'>): Service['Endpoint'] {
   const asked = service.Spec.EndpointSpec;

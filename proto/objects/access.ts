@@ -18,7 +18,7 @@ export interface Caller {
 
 export interface User extends Caller {
   readonly CreatedAt: string;
-  /** HOST:PORT at which the user reaches a manager. The managers' certificates name this host. */
+  /** The HOST:PORT at which the user reaches a manager. The managers' certificates include this host. */
   readonly Endpoint: string;
   /** The only certificate that is accepted for the user. */
   readonly Certificate: {
@@ -38,7 +38,7 @@ export interface StoredUser extends Meta<UserId> {
 /** The result `failed` means that the change was not confirmed, so it may or may not have been applied. */
 export const auditResults = ['done', 'refused', 'failed'] as const;
 
-/** One request that changed something or was refused. It has no secrets. */
+/** The record of a request that changed something or was refused. It contains no secrets. */
 export interface AuditRecord {
   readonly ID: string;
   readonly Time: string;

@@ -8,7 +8,7 @@ export interface HostChecks {
   readonly HasCleanupPolicy: boolean;
   readonly Hosts: readonly HostCheck[];
   readonly BlockedPorts: readonly PortPath[];
-  /** This field and the next are absent when the leader runs release 0.2.0. */
+  /** This field and the next field are absent when the leader runs release 0.2.0. */
   readonly DataPathPort?: number;
   readonly FailedProbes?: readonly FailedProbe[];
 }
@@ -20,11 +20,11 @@ export interface HostCheck {
   /** The node's clock compared with the leader's. WithinMs is the largest possible measurement error. */
   readonly Clock?: { readonly AheadMs: number; readonly WithinMs: number };
   readonly Disks?: readonly CheckedDisk[];
-  /** The directory of the engine's images, if `--cleanup-min-free` is set and the node can't measure its disk. */
+  /** The directory of the engine's images. Present only if `--cleanup-min-free` is set and the node can't measure that directory's disk. */
   readonly UnmeasuredDisk?: string | undefined;
   readonly Certificate?: { readonly IssuedMs: number; readonly ExpiresMs: number } | undefined;
   readonly Firewall?: HostFirewall | undefined;
-  /** The networks with tasks on this node whose outgoing connections are not masqueraded with the host's address. */
+  /** The networks that have tasks on this node but don't masquerade outgoing connections with the host's address. */
   readonly NetworksWithoutNat?: readonly string[] | undefined;
   /** The route ports (80, 443) that clients can't reach, if the node serves routes. They are not listed in BlockedPorts. */
   readonly ClosedRoutePorts?: readonly number[] | undefined;
@@ -52,7 +52,7 @@ export interface PortPath {
   readonly Use: 'cluster' | 'gossip' | 'vxlan' | 'wireguard' | 'routes';
 }
 
-/** A DNS query or a connection from a task that failed twice in a row. */
+/** A probe from a task (a DNS query or a connection) that failed twice in a row. */
 export interface FailedProbe {
   readonly Kind: 'dns' | 'virtual-address' | 'task';
   readonly From: NodeId;
@@ -67,7 +67,7 @@ export interface FailedProbe {
 /** The parts of a host's firewall that can stop the traffic of tasks. */
 export interface HostFirewall {
   readonly HasUfw: boolean;
-  /** The route ports (80, 443) that the firewall closes and that no rule opens for other networks. */
+  /** The route ports (80, 443) that the firewall blocks, with no rule that opens them to other networks. */
   readonly PortsWithoutRule?: readonly number[];
   /**
    * Present while firewalld runs. `Bridges` lists the cluster's bridges that are in a firewalld zone. `HasTunnels` says whether
@@ -77,7 +77,7 @@ export interface HostFirewall {
   readonly DroppingChains: readonly DroppingChain[];
   /** Rules of DOCKER-USER that may drop packets, as `iptables -S` prints them, and how many packets they have matched. */
   readonly UserRules: readonly { readonly Rule: string; readonly Packets: number }[];
-  /** The source subnets that the engine's rules masquerade; absent when other rules may do that. */
+  /** The source subnets that the engine's rules masquerade. Absent when other rules may also masquerade traffic. */
   readonly MasqueradedSubnets?: readonly string[] | undefined;
 }
 

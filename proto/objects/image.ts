@@ -20,7 +20,7 @@ export interface Image extends Meta<ImageId> {
   Platform: { OS: string; Architecture: string };
   /** The paths that the image declares as volumes. */
   Volumes: string[];
-  /** Whether the name refers to this image. Tagged images are always kept, and untagged ones while a revision needs them. */
+  /** Whether the name refers to this image. A tagged image is always kept. An untagged image is kept while a revision needs it. */
   IsTagged: boolean;
   PushedAt: string;
   /** The name of the user who pushed the image. Empty for an admin. */

@@ -35,7 +35,7 @@ export type NetworkCause =
 
 export type NetworkCauses = Partial<Record<'dataPlane' | 'encryption', NetworkCause | undefined>>;
 
-/** The labels that give the reasons above as a machine-readable NetworkCause. Agents up to 0.2.0 don't set them. */
+/** The labels that give the same reasons as machine-readable NetworkCause values. Agents up to 0.2.0 don't set them. */
 export const dataPlaneCauseLabel = 'shoal.dataplane.cause';
 export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
 

@@ -1,4 +1,4 @@
-/** A node as it is stored: its spec, what it reports, and what the managers keep about it. */
+/** A stored node: its spec, the data that the node reports, and the data that the managers keep about it. */
 import type { HostNetwork } from './host-networks.ts';
 import type { NetworkId, NodeId, ServiceId } from './ids.ts';
 import type { Meta } from './meta.ts';
@@ -65,7 +65,7 @@ export interface RouteServerStatus {
     Remedy?: string;
     /** A RouteCause, or an unknown value from a later release. */
     Cause?: string;
-    /** The arguments of the `shoal service update` that resolves the problem, if it is a conflict. */
+    /** If the problem is a conflict, the arguments for `shoal service update` that resolve it. */
     UpdateFlags?: string;
     Host?: string;
     Service?: string;
@@ -116,8 +116,8 @@ export interface ClusterNode extends Meta<NodeId> {
    */
   Attachments?: NetworkAttachment[];
   /**
-   * Addresses that the node released recently, and gets back if it needs an address again. The agent may not have received the
-   * release yet, and a container that was attached meanwhile would keep the network from ever changing its gateway.
+   * Addresses that the node released recently. It gets them back if it needs an address again, because the agent may not have learned of the release
+   * yet. A container that was attached meanwhile would keep the network from ever changing its gateway.
    */
   FormerAttachments?: NetworkAttachment[];
   /** The attachments of standalone containers, as the node's agent last requested them. */
@@ -149,7 +149,7 @@ export interface ClusterNode extends Meta<NodeId> {
     DownSince?: number;
     /** When the agent reported that its engine does not answer, in ms since the epoch. The store maintains this field. */
     EngineDownSince?: number;
-    /** The manager that this node replaces. It leaves the Raft group in the same change that makes this node a voter. */
+    /** The manager that this node replaces. That manager leaves the Raft group in the same change that makes this node a voter. */
     Replaces?: NodeId;
     Certificate?: {
       State: 'pending' | 'issued' | 'rotate';
@@ -157,8 +157,8 @@ export interface ClusterNode extends Meta<NodeId> {
       Csr: string;
       Pem: string;
       /**
-       * The SHA-256 digests (hex) of the certificate that the node had when it made this request, followed by all certificates
-       * issued since. Each allows re-enrolment, because the node may not have received the later certificates.
+       * SHA-256 digests (hex): first of the certificate that the node had when it made this request, then of all certificates issued since. The node may
+       * re-enrol with any of them, because it may not have received the later certificates.
        */
       FormerDigests?: readonly string[];
       /** A lower bound for when the certificate was issued, in ms since the epoch. Set when the issuer's clock was behind. */

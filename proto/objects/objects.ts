@@ -64,7 +64,7 @@ export interface Cluster extends Meta<ClusterId> {
   FeatureVersion?: number;
   /** Status of the cluster's own backups in the backup target. */
   Backup?: BackupState;
-  /** The times (ms since the epoch) of the last user request for a cluster backup, and of the last request that the leader served. */
+  /** When a user last requested a cluster backup, and the time of the last request that the leader served. Both are in ms since the epoch. */
   BackupRequested?: number;
   BackupServed?: number;
   /** The repository check that was requested together with the backup at the time `Requested`. */
@@ -94,7 +94,7 @@ export interface Cluster extends Meta<ClusterId> {
 
 // ---------------------------------------------------------------- stack, network, secret, config
 
-/** Label of an engine's network with the id of the cluster network that it implements. */
+/** The label on an engine's network that holds the id of the corresponding cluster network. */
 export const networkIdLabel = 'shoal.network.id';
 
 /** Label with the name of the stack that a service, network, secret or config belongs to. */
@@ -118,7 +118,7 @@ export interface Stack extends Meta<StackId> {
   Source: string;
   /** Earlier deployments, newest first, at most 10. */
   History: StackDeployment[];
-  /** The current deployment. Absent until the stack is deployed by a release that stores this field. */
+  /** The current deployment. Absent if only older releases, which don't store this field, have deployed the stack. */
   Deployment?: Omit<StackDeployment, 'Source'>;
 }
 

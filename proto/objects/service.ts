@@ -87,7 +87,7 @@ export interface AutoscaleState {
   Change?: string;
   /** The replica count that a user last specified. */
   Asked: number;
-  /** The category of Reason. It distinguishes a new reason from the same reason with different values. */
+  /** The category of Reason. It stays the same when only the values in Reason change. */
   Kind: string;
   /** Explains to users why the service has this number of tasks. */
   Reason: string;

@@ -35,8 +35,8 @@ const defaultUpdateConfig = { Parallelism: 1, FailureAction: 'pause', Monitor: 5
 const defaultRestartPolicy = { Condition: 'any', Delay: 5e9 };
 
 /**
- * The spec as it is stored. Networks in the field that Docker deprecated are moved to the task template, where all
- * code reads them; if the template has its own, the deprecated field is ignored.
+ * Returns the spec in its stored form. Networks in Docker's deprecated field are moved to the task template, where all code reads them. If the template
+ * already has networks, the deprecated field is ignored.
  */
 export function storedSpec(spec: ServiceSpec): ServiceSpec {
   const { Networks, ...rest } = spec;

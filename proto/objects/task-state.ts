@@ -67,9 +67,9 @@ export function isLive(
 }
 
 /**
- * The task that decides the state of a slot, from its `tasks` in order of creation: the newest active task, or else the
- * task that was active last. That is not always the newest task, because an old task outlasts a replacement that fails
- * to start. Clients don't know when a task was retired, and get the newest. Tasks that are to be removed don't count.
+ * Returns the task that determines a slot's state. `tasks` must be in order of creation. The result is the newest active task, or else the task that was
+ * active last. That is not always the newest task, because an old task outlasts a replacement that fails to start. Clients don't know when a task was
+ * retired, so they get the newest task. Tasks that are to be removed don't count.
  */
 export function currentTask<Task extends SlotTask>(tasks: readonly Task[]): Task | undefined {
   const retiredAtMs = (task: Task) => task.Private?.RetiredAt ?? Number.POSITIVE_INFINITY;

@@ -12,8 +12,8 @@ export interface TaskStatus {
   /** A message that says why the task waits, was rejected or failed. */
   Err?: string;
   /**
-   * The Timestamp of the status in which the scheduler found this task blocked only by the task that it replaces. The field is
-   * valid only while it equals Timestamp, because other writers copy it into later statuses. The API does not return it.
+   * Set to the status's Timestamp when the scheduler finds that only the task's predecessor blocks it. The field is valid only while it equals
+   * Timestamp, because other writers copy it into later statuses. The API does not return it.
    */
   BlockedAt?: string;
   ContainerStatus?: { ContainerID: string; PID: number; ExitCode: number };
@@ -27,7 +27,7 @@ export interface TaskStatus {
   PullWarning?: string;
   /** Set when the task failed before its program was executed, and so wrote nothing. The API does not return this field. */
   IsStartFailure?: true;
-  /** The volume whose move, restore or other operation keeps this task pending, according to the scheduler. */
+  /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
 }
 
@@ -75,20 +75,20 @@ export interface Task extends Meta<TaskId> {
   Private: {
     /** The earliest time at which the task may start after the restart delay, in ms since the epoch. */
     StartAt?: number;
-    /** The node on which the slot last used its volumes. Unless the volumes have a record, the task runs there or waits. */
+    /** The node on which the slot last used its volumes. If the volumes have no record, the task can run only on this node. */
     Home?: NodeId;
     /** The node on which the slot last wrote to a bind mount. The task runs there if it can. */
     PreferredNode?: NodeId;
     /** The task of the same slot that this one replaces. */
     Replaces?: TaskId;
     /**
-     * In a stop-first update, the old task that keeps running until this task is prepared. Until this task starts, it needs no
-     * resources beyond what the old task has reserved on its node.
+     * In a stop-first update, the old task that keeps running until this new task is prepared. Until the new task starts, it needs no resources beyond
+     * what the old task has reserved on its node.
      */
     TakesOver?: TaskId;
     /** Why the earlier task is replaced: it exited, its node was lost, it had another revision, or it is being moved. */
     Cause?: 'failure' | 'node' | 'update' | 'move';
-    /** When the slot lost its last running task, in ms since the epoch. Set only if none was running when this task was created. */
+    /** When the slot lost its last running task, in ms since the epoch. Set only if the slot had no running task when this task was created. */
     EmptySince?: number;
     /** The failures that led to this task. */
     Failures?: Failures;
@@ -102,7 +102,7 @@ export interface Task extends Meta<TaskId> {
     Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true; isPreemption?: true };
     /** Set when the task replaces a preempted task. It gets a node only when its dependencies are met. */
     IsDeferred?: true;
-    /** Set if the slot had no assigned task when the update created this task. The update doesn't wait for it to get a node. */
+    /** Set if the slot had no assigned task when the update created this task. The update doesn't wait for this task to get a node. */
     WasSlotWaiting?: true;
     /** Set when the update has stopped this task because no node was suitable. The update retries the slot later. */
     IsWithdrawn?: true;

@@ -22,15 +22,15 @@ export interface Volume extends Meta<VolumeId> {
   Ended?: EndedGeneration[];
   /** Set while no task has started on the volume. If no task ever starts, the record is removed. */
   IsReserved?: true;
-  /** How the owner has shown that it has this generation. Once this is set, tasks start only while that evidence exists. */
+  /** The evidence that the owner has this generation. Once this field is set, tasks start only while that evidence exists. */
   Seen?: VolumeEvidence;
   /** The operation in progress. A volume has at most one, and only the operation's runner removes it. */
   Operation?: VolumeOperation;
   /** How the last operation ended. */
   Outcome?: VolumeOutcome;
   /**
-   * Former owners whose data has yet to be turned into an old copy. The list applies only to the generation that it names,
-   * because after `shoal volume assign` such a node may have the only complete data.
+   * Former owners whose data has not been turned into an old copy yet. The list is valid only for `Generation`, because after `shoal volume assign` a
+   * former owner may have the only complete data.
    */
   FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
@@ -69,7 +69,7 @@ export interface BackupState {
    * have left a lock.
    */
   LastError?: { At: string; Message: string; Attempts: number; DueSince?: string; LostHost?: string };
-  /** `DueAt` is the time of the first scheduled run that has neither succeeded nor been abandoned. */
+  /** `DueAt` is the time of the earliest scheduled run that has not succeeded and has not been abandoned. */
   Schedule?: { Text: string; Timezone: string; DueAt: string };
   /**
    * The last check of the repository. `At` is when the check or its backup started, and `Count` is the number of checks so far.
@@ -133,7 +133,7 @@ export interface VolumeCopy {
   IsExternal?: true;
   /** The host directory that the volume's name refers to. */
   Path?: string;
-  /** The stack in the volume's label, provided that the volume's name begins with that stack's name. */
+  /** The stack named in the volume's label. Set only if the volume's name begins with that stack's name. */
   Stack?: string;
   /** The volume's marker. Absent if the cluster has not marked the volume, or the agent can't see the engine's directories. */
   Marker?: VolumeMarker;

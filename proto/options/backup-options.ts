@@ -1,4 +1,4 @@
-/** The values of the labels for backups, and the cluster's settings for them. Pure. */
+/** Parses the values of the backup labels, and the cluster's backup settings. Pure. */
 import type { Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { isTimezone, scheduleFault } from './cron-schedule.ts';

@@ -15,7 +15,7 @@ export const maxReplicasLabel = 'shoal.max-replicas';
 export const restartGraceLabel = 'shoal.restart-grace';
 /** The label for how long unused images and stopped containers stay on nodes, e.g. 168h. With 0s, they stay forever. */
 export const cleanupAfterLabel = 'shoal.cleanup.after';
-/** The label for the free disk space below which unused images and containers are removed early, e.g. 20%. 0% turns this off. */
+/** The label for the minimum free disk space, e.g. 20%. Below it, unused images and containers are removed early. 0% turns this off. */
 export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
 
 export const defaultMaxReplicas = 100_000;
@@ -88,5 +88,5 @@ function invalid(label: string, wanted: string, value: string): ShoalError {
   );
 }
 
-/** The cluster label for how long after its certificate's expiry a node may re-enrol, e.g. 720h. 0s forbids re-enrolment. */
+/** The cluster label for how long a node may still re-enrol after its certificate has expired, e.g. 720h. 0s forbids re-enrolment. */
 export const returnWithinLabel = 'shoal.return-within';

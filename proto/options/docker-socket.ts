@@ -1,6 +1,6 @@
 /**
- * The option that chooses which program answers on the Docker socket that a service mounts. Managers validate the option, and
- * agents apply it when they create a container.
+ * The option that chooses which program serves a Docker socket that a service mounts. Managers validate the option, and agents apply it when they create
+ * a container.
  */
 
 /** The label of the service option. Its value is one of dockerSocketTargets. */

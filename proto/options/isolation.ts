@@ -16,11 +16,11 @@ const defaultIsolationMs = 10_000;
 const shortestIsolationMs = 5_000;
 /** How long the managers wait in addition to the isolation limit and the task's grace period. */
 const isolationMarginMs = 5_000;
-/** The least number of heartbeat periods without contact before an agent is isolated. */
+/** The minimum number of heartbeat periods without contact before an agent counts as isolated. */
 export const silentPeriods = 3;
 /** How long a restarted agent may take to reach its managers, unless its isolation limit expires first. */
 export const restartedIsolationMs = isolationMarginMs;
-/** How much of the managers' margin a restarted agent may use; the rest is for clocks and scheduling. */
+/** How much of the managers' margin a restarted agent may use. The rest covers clock differences and scheduling. */
 export const restartedMarginMs = isolationMarginMs - 1_000;
 /** The engine's stop grace period when a service sets none. */
 export const defaultGraceMs = 10_000;

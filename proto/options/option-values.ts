@@ -174,7 +174,7 @@ export function shellCommand(purpose: string): Parser<string> {
 /** Waits are limited to 100 years, because much later dates can't be represented. */
 const longestWaitMs = 100 * 365 * 24 * 3_600_000;
 
-/** Parses when a lost node's tasks are replaced. `afterMs` is 0 for at once, and infinite for never. */
+/** Parses the option that says when a lost node's tasks are replaced. An `afterMs` of 0 means immediately, and Infinity means never. */
 export function parsePartition(value: string): { readonly afterMs: number } {
   if (value === 'replace') return { afterMs: 0 };
   if (value === 'never') return { afterMs: Number.POSITIVE_INFINITY };

@@ -1,7 +1,7 @@
 /**
- * Host privileges of a service's containers, for which Docker's service API has no fields. Managers read them from the service's
- * labels and check them against what the cluster allows. They then send them to the agent in a task label, which no client can
- * write. A service label alone grants nothing.
+ * Describes the host privileges of a service's containers, for which Docker's service API has no fields. Managers read the privileges from the service's
+ * labels and check that the cluster allows them. The agent receives them in a task label, which no client can write. A service label alone grants
+ * nothing.
  */
 
 /** Label of a task with its Privileges as JSON. */

@@ -7,9 +7,9 @@
 export const rotateLabel = 'shoal.rotate';
 
 /**
- * - `restart`: its tasks are replaced in a rolling update by the service's update settings.
+ * - `restart`: the tasks are replaced in a rolling update that follows the service's update settings.
  * - `signal`: the file is changed in the running container, which then gets the signal.
- * - `none`: the service keeps its version until it is changed itself.
+ * - `none`: the service keeps the old version until the service itself is updated.
  */
 export type Rotation =
   | { readonly kind: 'restart' }

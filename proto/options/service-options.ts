@@ -1,11 +1,9 @@
 /**
- * Service options: settings that Docker's API has no field for. They are labels `shoal.*` of the service (in a
- * compose file `deploy.labels`), which every client preserves when it updates a service. This file has the only
- * table of them, from which their types, labels, flags and help follow. A spec with an unknown label or an invalid
- * value is refused.
+ * Service options are settings that Docker's API has no field for. They are stored as `shoal.*` service labels (`deploy.labels` in a compose file),
+ * which every client preserves when it updates a service. Their types, labels, flags and help are all derived from the table in this file. A spec with
+ * an unknown label or an invalid value is refused.
  *
- * Changing such a label restarts no task, as a service's labels are not a property of its containers
- * (dirty-task.ts).
+ * Changing such a label restarts no task, as a service's labels are not a property of its containers (dirty-task.ts).
  */
 
 import { type Labels, stackLabel } from '../objects/objects.ts';

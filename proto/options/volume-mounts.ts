@@ -14,7 +14,7 @@ import {
 import { expand } from '../syntax/template.ts';
 import { serviceOption } from './service-options.ts';
 
-/** A named volume in the tasks of a service, or a path of the host that a Compose project uses in place. */
+/** A named volume that a service's tasks mount, or a host path that a Compose project mounts directly. */
 export interface VolumeMount {
   /**
    * What the volume's name depends on. With `service`, all tasks use the same name. With `node` and `task`, the name is not known
@@ -91,7 +91,7 @@ export function hostPathOf({ Type, Source, VolumeOptions }: Mount): string | und
   return VolumeOptions?.DriverConfig?.Options?.device && VolumeOptions.Labels?.[hostPathLabel];
 }
 
-/** Whether a volume's data is in the engine's directory. Any `local` driver option except a quota mounts other storage. */
+/** Whether a volume's data is in the engine's directory. With any `local` driver option other than a quota, the data is stored elsewhere. */
 export function isLocalVolume(driver: string | undefined, options: Labels): boolean {
   return (!driver || driver === 'local') && Object.keys(options).every((option) => option === 'size');
 }
@@ -106,13 +106,13 @@ export function writableBinds(spec: ServiceSpec): string[] {
   );
 }
 
-/** Whether the service's backups are to leave out the mount at `target`. */
+/** Whether the mount at `target` is excluded from the service's backups. */
 export function isExcluded({ Labels }: ServiceSpec, target: string): boolean {
   const plain = (path: string) => path.replace(/\/+$/, '');
   return serviceOption(Labels, 'backup.exclude').some((one) => plain(one) === plain(target));
 }
 
-/** Whether a service with these labels lets the old and the new container of a slot write one volume together. */
+/** Whether a service with these labels lets a slot's old and new containers write to the same volume at the same time. */
 export function allowsOverlap(labels: Labels): boolean {
   return serviceOption(labels, 'volume.overlap') || serviceOption(labels, 'volume.sticky') === false;
 }
@@ -125,7 +125,7 @@ export function exclusiveVolume(spec: ServiceSpec, serviceId = ''): string | und
   return mount && !allowsOverlap(spec.Labels) ? mount.nameIn(1) : undefined;
 }
 
-/** Returns the name of the record that pins a slot without a volume to its node. No real volume can have such a name. */
+/** Returns the name of the record that pins a slot to its node when the slot has no volume. No real volume can have such a name. */
 export function slotPinName(service: string, slot: number): string {
   return `slot:${service}.${slot}`;
 }

@@ -43,7 +43,7 @@ export function readCertificates(pem: string): X509Certificate[] {
   });
 }
 
-/** The contents of the first certificate of `pem`. Throws `invalid-argument` when it is not a node's. */
+/** Reads the first certificate of `pem`. Throws `invalid-argument` when it is not a node certificate. */
 export function readNodeCertificate(pem: string): NodeCertificate {
   const leaf = readCertificates(pem)[0]!;
   const subject = leaf.toLegacyObject().subject as unknown as Readonly<Record<string, unknown>>;
@@ -65,8 +65,8 @@ export function readNodeCertificate(pem: string): NodeCertificate {
 }
 
 /**
- * The contents of an identity's certificate, after checking that the identity's roots issued it and that it
- * matches the key. Expiry is not checked (see refuseExpired). Throws `invalid-argument`.
+ * Checks that an identity's certificate was issued by its roots and matches its key, and returns the certificate's contents. Expiry is not checked (see
+ * refuseExpired). Throws `invalid-argument`.
  */
 export function verifyIdentity(identity: IdentityPem): NodeCertificate {
   const facts = readNodeCertificate(identity.certificatePem);
@@ -103,7 +103,7 @@ function issued(issuer: X509Certificate, certificate: X509Certificate): boolean 
   return issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }
 
-/** Whether the first certificate of `certificatePem` is for the public half of `keyPem`. */
+/** Whether the first certificate of `certificatePem` matches the private key `keyPem`. */
 export function fitsKey(certificatePem: string, keyPem: string): boolean {
   try {
     return readCertificates(certificatePem)[0]!.checkPrivateKey(createPrivateKey(keyPem));

@@ -6,7 +6,7 @@ import type { NodeRole } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import type { Random } from '../runtime/runtime.ts';
 
-/** gRPC metadata key for the version of our own nodes; a stock Docker Engine does not send it. */
+/** The gRPC metadata key in which Shoal's nodes send their version. A stock Docker Engine does not send it. */
 export const versionMetadataKey = 'shoal-version';
 
 /**
@@ -20,7 +20,7 @@ export function reEnrolmentStatement(certificatePem: string, requestPem: string)
 export const lockedMessage =
   'Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it.';
 
-/** Common name of the cluster's certificate authority, and the server name of calls to it. */
+/** The common name of the cluster's certificate authority. Clients also use it as the TLS server name when they call the authority. */
 export const authorityName = 'swarm-ca';
 
 /** The organizational unit of certificates for a role. */

@@ -73,8 +73,8 @@ export async function makeRequest(): Promise<{ requestPem: string; keyPem: strin
 }
 
 /**
- * A certificate for the key of a request, signed by `issuer`. Only the key is taken from the request. Throws
- * `invalid-argument` when the request can't be read, is not signed by its own key, or its key is weak.
+ * Creates a certificate for the key in a request, signed by `issuer`. Only the key is taken from the request. Throws `invalid-argument` when the request
+ * can't be read, is not signed by its own key, or has a weak key.
  */
 export async function signRequest(
   requestPem: string,
@@ -167,8 +167,8 @@ function keyIdOf({ subjectPublicKey }: asn.SubjectPublicKeyInfo): asn.KeyIdentif
 }
 
 /**
- * Returns, in PEM, a copy of an authority's certificate with the same key, name and validity, but signed by `issuer`. Nodes that
- * trust only `issuer` then accept the certificates that the authority signs.
+ * Returns a copy of an authority's certificate in PEM, with the same key, name and validity, but signed by `issuer`. Nodes that trust only `issuer` then
+ * accept the certificates that the authority signs.
  */
 export async function crossSign(subjectPem: string, issuer: Authority, serial: Uint8Array): Promise<string> {
   const subject = new x509.X509Certificate(subjectPem);

@@ -17,9 +17,9 @@ export const servesRoutesLabel = 'shoal.routes';
 export const acmeEmailLabel = 'shoal.acme.email';
 /** The URL of the authority's ACME directory. */
 export const acmeDirectoryLabel = 'shoal.acme.directory';
-/** The label with the ACME directory whose terms the user has accepted. Switching to another authority needs a new agreement. */
+/** The label with the ACME directory whose terms the user has accepted. The user must agree again after switching to another authority. */
 export const acmeAgreedLabel = 'shoal.acme.agreed';
-/** The label with the CA certificates (PEM) that verify the ACME directory's HTTPS instead of the default roots. */
+/** The label with the CA certificates (PEM) that replace the default roots for HTTPS connections to the ACME directory. */
 export const acmeCaLabel = 'shoal.acme.ca';
 /** The label with the comma-separated addresses and subnets of proxies whose forwarding headers are trusted. */
 export const trustedProxiesLabel = 'shoal.routes.trusted-proxies';

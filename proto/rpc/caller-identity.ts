@@ -40,8 +40,8 @@ export function peerCertificateDigest(call: Pick<AuthenticatedCall, 'getAuthCont
 export const noCertificate = 'no-certificate';
 
 /**
- * The caller's identity if its role is one of `roles`; otherwise throws `permission-denied` (details.reason
- * is noCertificate where TLS verified none).
+ * Returns the caller's identity if its role is one of `roles`. Otherwise throws `permission-denied`. If TLS verified no certificate, details.reason is
+ * noCertificate.
  */
 export function requireRole(call: AuthenticatedCall, ...roles: Role[]): PeerIdentity {
   const identity = peerIdentity(call);

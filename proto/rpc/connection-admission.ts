@@ -10,7 +10,7 @@ import type { Server, Socket } from 'node:net';
 import type { Clock } from '../runtime/runtime.ts';
 
 const maxPerTurn = 4;
-/** After an event loop turn of this length, the loop counts as busy for a while. */
+/** If an event loop turn takes this long, the loop counts as busy for a while. */
 const busyTurnMs = 50;
 const busyForMs = 1_000;
 const maxWhenBusy = 2;
@@ -105,10 +105,7 @@ export class Admission {
 
 function dropError(): void {}
 
-/**
- * Whether the other side has closed the socket. Node reports that only after all data was read, which TLS
- * does later.
- */
+/** Whether the peer has closed the socket. Node reports a close only after all data has been read, and TLS has not read the data yet. */
 export function isClosedByPeer(socket: Socket): boolean {
   const { _readableState: state } = socket as unknown as { _readableState?: { ended?: boolean } };
   return socket.destroyed || state?.ended === true;

@@ -57,7 +57,7 @@ export interface RpcServer {
   acceptBulk(protocol: BulkProtocol, accept: (socket: TLSSocket, call: AuthenticatedCall) => void): void;
   /** Listens on `host:port` (port 0: any); returns the port. */
   listen(address: string): Promise<number>;
-  /** Uses this certificate, and verifies clients by these roots, for new connections from now on. */
+  /** Sets the certificate for new connections, and the roots that verify their clients. */
   setIdentity(identity: NodeIdentity): void;
   /** Closes all connections and the port. */
   close(): Promise<void>;
@@ -163,9 +163,9 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
 }
 
 /**
- * Serves links, bulk data and gRPC on one port. Connections without an application protocol count as HTTP/2: a stock
- * Docker Engine offers none in its TLS handshakes after it has renewed its certificate (seen with 20.10.24).
- * Go's HTTP/2 server, which such engines expect, accepts that; Node's would close the connection.
+ * Serves links, bulk data and gRPC on one port. Connections without an application protocol count as HTTP/2, because a stock Docker Engine offers no
+ * protocol after it has renewed its certificate (seen with 20.10.24). Such engines expect Go's HTTP/2 server, which accepts these connections. Node's
+ * server would close them.
  */
 function routeProtocols(http2Server: Http2SecureServer, acceptOther: (socket: TLSSocket) => void): void {
   const http2Listeners = http2Server.listeners('secureConnection');

@@ -1,16 +1,15 @@
 /**
- * Converts between ShoalError and gRPC status, and wraps functions that return or throw as gRPC handlers. Our
- * own code is sent in the metadata `shoal-code`, each detail in `shoal-<name>` (the leader's address in
- * `shoal-leader`); a stock engine reads only the status.
+ * Converts between ShoalError and gRPC status, and wraps ordinary functions as gRPC handlers. Shoal's error code is sent in the metadata `shoal-code`,
+ * and each detail in `shoal-<name>` (the leader's address in `shoal-leader`). A stock engine reads only the status.
  */
 import * as grpc from '@grpc/grpc-js';
 import { type ErrorCode, errorTable, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 
 /** The header in which Shoal's managers send their version at the start of a session. A Docker Engine does not send it. */
 export const managerHeader = 'shoal-manager';
-/** Header at the start of a session by which a manager offers shoal.v1.Heartbeats. */
+/** A manager sends this header at the start of a session to offer shoal.v1.Heartbeats. */
 export const heartbeatStreamHeader = 'shoal-heartbeat-stream';
-/** The header at the start of a session that names the manager to try first when the current manager is gone. */
+/** This header is sent at the start of a session. It names the manager to try first when the current manager is gone. */
 export const successorHeader = 'shoal-successor-bin';
 const metadataPrefix = 'shoal-';
 const codeKey = 'shoal-code';

@@ -5,7 +5,7 @@ import type { ShoalError } from '../runtime/errors.ts';
 import { waitForDrain } from './backpressure.ts';
 import { failStream } from './grpc-status.ts';
 
-/** The server's side of a stream to the client, whether or not the client streams too. */
+/** The server's side of a server-streaming or bidirectional call. */
 type Writable<Message> = EventEmitter & {
   readonly cancelled: boolean;
   readonly closed: boolean;
@@ -47,9 +47,7 @@ export function duplexHandler<Request, Response>(
   };
 }
 
-/**
- * A gRPC server stream as a Sink. It waits while the buffer is full, so that a slow reader costs no memory.
- */
+/** Wraps a gRPC server stream as a Sink. The Sink waits while the buffer is full, so that messages for a slow reader don't pile up in memory. */
 export function streamSink<Message>(call: Writable<Message>): Sink<Message> {
   let hasEnded = false;
   call.once('close', () => {

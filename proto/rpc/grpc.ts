@@ -115,7 +115,7 @@ export interface ChannelOptions {
 }
 
 export interface CallOptions {
-  /** Milliseconds since the epoch after which the call fails with `timeout`. */
+  /** The time at which the call fails with `timeout`, in ms since the epoch. */
   readonly deadline?: number | undefined;
   readonly metadata?: Readonly<Record<string, string>> | undefined;
 }
@@ -137,7 +137,7 @@ export interface RpcChannel {
   close(): void;
 }
 
-/** A channel to a manager's port at `address` (host:port), verified by `roots` and `serverName`. */
+/** Creates a channel to a manager's port at `address` (host:port). The manager's certificate is verified against `roots` and `serverName`. */
 export function createChannel(address: string, options: ChannelOptions): RpcChannel {
   const context = clientContext(options.roots, options.identity);
   return openChannel(
@@ -173,8 +173,8 @@ export function openLink(address: string, options: LinkOptions): Link {
 }
 
 /**
- * The root certificate from the manager at `address`, WITHOUT verifying that manager: the caller must check
- * the exact bytes against the digest in the join token. Nothing else is sent over this connection.
+ * Fetches the root certificate from the manager at `address` WITHOUT verifying that manager. The caller must check the exact bytes against the digest in
+ * the join token. Nothing else is sent over this connection.
  */
 export async function fetchUnverifiedRoot(address: string, options: CallOptions = {}): Promise<Buffer> {
   const context = createSecureContext(clientSettings);
@@ -249,9 +249,8 @@ function openChannel(
 }
 
 /**
- * Returns a function that tells whether a channel with `credentials` has had a TCP connection. grpc-js only reports a completed
- * TLS handshake, which takes long on a busy server. It does call the credentials for each new TCP connection, so this function
- * hooks into them.
+ * Returns a function that tells whether a channel with `credentials` has had a TCP connection. grpc-js only reports a completed TLS handshake, which
+ * takes long on a busy server. But grpc-js calls the credentials for each new TCP connection, so this function intercepts those calls.
  */
 function watchReachability(credentials: ChannelCredentials): () => boolean {
   let isReached = false;

@@ -1,7 +1,7 @@
 import type { Http2Session } from 'node:http2';
 import type { Clock, Timer } from '../runtime/runtime.ts';
 
-/** The timing with which a connection detects that its peer is gone. */
+/** The keepalive times that a connection uses to detect that its peer is gone. */
 export interface Keepalive {
   /** After this time without data a ping is sent. */
   readonly timeMs: number;
@@ -9,7 +9,7 @@ export interface Keepalive {
   readonly timeoutMs: number;
 }
 
-/** Detects a peer without power within 2 s. */
+/** These times detect within 2 s that a peer has lost power. */
 export const defaultKeepalive: Keepalive = { timeMs: 1_000, timeoutMs: 1_000 };
 
 /**
@@ -29,9 +29,8 @@ export const acceptedKeepalive: Keepalive = { timeMs: 10_000, timeoutMs: 5_000 }
 const stepMs = 1_000;
 
 /**
- * Returns a listener for accepted HTTP/2 connections, which closes a connection when its client doesn't even answer a ping.
- * grpc-js's own pings would also close connections when this process is too busy to read the answers, and the reconnections would
- * add to its load.
+ * Returns a listener for accepted HTTP/2 connections, which closes a connection when its silent client doesn't answer a ping. grpc-js's own pings are
+ * not used. They would also close connections when this process is too busy to read the answers, and the reconnections would add to its load.
  */
 export function pingSilentClients(
   clock: Pick<Clock, 'after'>,

@@ -1,9 +1,9 @@
 /**
- * Negotiates the protocol version of a link between two managers. The opening side offers its versions as
- * application protocols of TLS (ALPN); the accepting side chooses the highest one that it supports. Pure.
+ * Negotiates the protocol version of a link between two managers. The opening side offers its versions as TLS application protocols (ALPN), and the
+ * accepting side chooses the highest version that it supports. Pure.
  *
- * A release that changes the protocol or adds a stored kind adds a version, and still supports those of the release
- * before it. The numbers are also the cluster's feature versions (manager/model/feature-version.ts).
+ * A release adds a version when it changes the protocol or adds a kind of stored object. It still supports the versions of the previous release. The
+ * numbers are also the cluster's feature versions (manager/model/feature-version.ts).
  */
 
 /** The versions that this release supports. */

@@ -1,12 +1,11 @@
 /**
- * A link carries frames of bytes in both directions over a TLS connection of its own to the cluster's port.
- * Its application protocol (ALPN) distinguishes it from gRPC and contains the protocol's version. Managers
- * use links for their frequent messages, because a message on a gRPC stream costs several times as much
- * CPU time.
+ * A link carries frames of bytes in both directions over a separate TLS connection to the cluster's port. Its application protocol (ALPN) distinguishes
+ * it from gRPC and contains the protocol's version. Managers use links for their frequent messages, because a message on a gRPC stream costs several
+ * times as much CPU time.
  *
- * In: frames, a connected socket. Out: frames in order, once each, until the link closes, and the reason. On
- * the wire a frame is its length (4 bytes, little-endian) and its bytes. An empty frame is a keepalive, which
- * the accepting side answers with another. The link has no notion of identities.
+ * In: frames, a connected socket. Out: each frame once and in order, and finally the reason why the link closed. On the wire a frame is its length (4
+ * bytes, little-endian) and its bytes. An empty frame is a keepalive, which the accepting side answers with a keepalive. The link has no notion of
+ * identities.
  */
 import type { TLSSocket } from 'node:tls';
 import { messageOf } from '../runtime/errors.ts';
@@ -39,7 +38,7 @@ export interface LinkHandlers {
 
 export interface LinkTiming {
   readonly clock: Clock;
-  /** After this time without data a keepalive is sent; the link is closed after `timeoutMs` more. */
+  /** A keepalive is sent after this time without data. The link is closed if no data arrives for another `timeoutMs`. */
   readonly timeMs: number;
   readonly timeoutMs: number;
   /** Returns the current multiplier for how long the other side may be silent. Defaults to 1. */

@@ -17,8 +17,8 @@ export function wireTimestamp(time: string | undefined): WireTimestamp | undefin
 }
 
 /**
- * Converts a protobuf time to RFC 3339 in UTC, with milliseconds, or nine digits when it is more precise. Undefined
- * for years outside of 1000 to 9999 and invalid nanoseconds.
+ * Converts a protobuf time to RFC 3339 in UTC. The fraction has three digits, or nine if the time is more precise. Returns undefined for years outside
+ * of 1000 to 9999 and for invalid nanoseconds.
  */
 export function dockerTime(time: WireTimestamp): string | undefined {
   const nanos = time.nanos ?? 0;

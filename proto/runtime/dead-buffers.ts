@@ -1,7 +1,6 @@
 /**
- * Frees the buffers of bulk data early. Sockets and pipes allocate a buffer for each read, outside of V8's heap, so V8
- * lets about 100 MB of them pile up and then collects the whole heap. Collecting the young generation takes about a
- * millisecond and frees them too.
+ * Frees the buffers of bulk data early. Sockets and pipes allocate a buffer outside of V8's heap for each read. V8 lets about 100 MB of these buffers
+ * pile up and then collects the whole heap. Collecting only the young generation also frees them, and takes about a millisecond.
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

@@ -54,8 +54,8 @@ export function connected(path: string): Promise<Socket | undefined> {
 }
 
 /**
- * Moves processes from shoald.service into the unit NAME-PID.scope. They are meant to outlive the daemon, and systemd warns
- * at each start about processes that are left in a service. If the move fails, for example without D-Bus, only that warning remains.
+ * Moves processes from shoald.service into the unit NAME-PID.scope. They are meant to outlive the daemon, and systemd warns at each start about
+ * processes that are left in a service. If the move fails, for example without D-Bus, that warning is the only consequence.
  */
 export async function moveToOwnScope(name: string, description: string, pids = [process.pid]): Promise<void> {
   const properties = [

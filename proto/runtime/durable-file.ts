@@ -1,13 +1,13 @@
 /**
- * Writes files atomically, and must be used for all of them. A temporary file is written, flushed and renamed, and then the
- * directory is flushed. After a power failure, the file has either its complete old or its complete new content.
+ * Writes files atomically; all files must be written through this module. A temporary file is written, flushed and renamed, and then the directory is
+ * flushed. After a power failure, the file has either its complete old or its complete new content.
  */
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 
 /** The names of temporary files end with this. */
 export const temporarySuffix = '.tmp';
-/** Windows and some network file systems can't flush a directory, and nobody can open one without read permission. */
+/** Windows and some network file systems can't flush a directory. A directory without read permission can't be opened for flushing. */
 const unflushableCodes = new Set(['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP', 'EACCES']);
 
 export interface ReplaceOptions {
@@ -75,7 +75,7 @@ async function writePieces(
   }
 }
 
-/** Renames a file or directory that is complete, so that the new name survives a power failure. */
+/** Renames a completely written file or directory in such a way that the new name survives a power failure. */
 export async function renameDurably(from: string, to: string): Promise<void> {
   await rename(from, to);
   for (const changed of new Set([dirname(to), dirname(from)])) await flushDirectory(changed);

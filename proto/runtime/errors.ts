@@ -1,6 +1,6 @@
 /**
- * The error class, and the table with each code's HTTP and gRPC status and whether a retry may help. Messages
- * are for users: what is wrong, where, what to do.
+ * Defines the error class, and a table with each error code's HTTP status, gRPC status and whether a retry may help. Messages tell users what is wrong,
+ * where, and what to do.
  */
 
 interface CodeRow {
@@ -82,7 +82,7 @@ export function isShoalError(error: unknown, code?: ErrorCode): error is ShoalEr
   return error instanceof ShoalError && (code === undefined || error.code === code);
 }
 
-/** A handler for a promise's `catch`: an error with `code` becomes the result undefined, and others are thrown again. */
+/** Returns a handler for a promise's `catch`. The handler returns undefined for an error with `code`, and rethrows all other errors. */
 export function ignoring(code: ErrorCode): (error: unknown) => undefined {
   return (error) => {
     if (!isShoalError(error, code)) throw error;

@@ -9,8 +9,8 @@ import type { Log } from './runtime.ts';
 type Parse<T> = (text: string) => T;
 
 /**
- * Reads a file that can't be rebuilt; undefined when there is none. Throws 'corrupted' with the path and `remedy` when
- * it is damaged. A 'not-supported' error of `parse` is passed on.
+ * Reads a file that can't be rebuilt. Returns undefined if the file is missing. Throws 'corrupted' with the path and `remedy` if it is damaged. A
+ * 'not-supported' error from `parse` is passed on.
  */
 export async function readJsonFile<T>(
   path: string,
@@ -27,8 +27,8 @@ export async function readJsonFile<T>(
 }
 
 /**
- * Reads a file that its owner can rebuild; undefined when there is none or it is damaged. Damage is logged with its
- * `consequence`, and only once, because a file that is not JSON is removed.
+ * Reads a file that its owner can rebuild. Returns undefined if the file is missing or damaged. Damage is logged with its `consequence`. A file that is
+ * not JSON is removed, so that its damage is logged only once.
  */
 export async function readRebuildableJsonFile<T>(
   path: string,

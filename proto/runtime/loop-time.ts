@@ -1,10 +1,9 @@
 /**
- * Measures only the time in which this process could receive data, for deciding that another process does not answer. While the
- * event loop is busy, data stays unread, so each such pause counts as half a second at most. The loop has therefore read its
- * sockets several times before a timeout.
+ * Measures the time in which this process could receive data, so that timeouts don't blame a peer for this process's own pauses. While the event loop is
+ * busy, data stays unread, so each such pause counts as half a second at most. The loop has therefore read its sockets several times before a timeout.
  *
- * In: the clock, and whether connections wait to be accepted. Out: a time in milliseconds, which runs at normal speed while the
- * loop is on time, and the loop's lateness.
+ * In: the clock, and whether connections wait to be accepted. Out: the loop's lateness, and a time in milliseconds that runs at normal speed while the
+ * loop is on time.
  */
 import type { Clock, Timer } from './runtime.ts';
 

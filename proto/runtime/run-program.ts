@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import { messageOf, ShoalError } from './errors.ts';
 import type { Clock, Timer } from './runtime.ts';
 
-/** The subshell kills the process group when the pipe closes, whether this process closes it or dies. */
+/** The subshell kills the process group when the pipe closes. That happens when this process closes the pipe or dies. */
 const supervised = '(read -r _ <&3; kill -s KILL 0) >/dev/null 2>&1 & exec "$@" 3<&-';
 const notFoundStatus = 127;
 const stderrLength = 4_000;

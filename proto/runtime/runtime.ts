@@ -1,6 +1,6 @@
 /**
- * Interfaces for time, random numbers and logging, which all code gets as parameters instead of using the
- * machine's. The real implementations are in cli/runtime.ts, the virtual ones in the simulator.
+ * Interfaces for time, random numbers and logging. All code receives them as parameters instead of using the system directly. The real implementations
+ * are in cli/runtime.ts, and the simulator has virtual implementations.
  */
 import { ShoalError } from './errors.ts';
 

@@ -16,7 +16,7 @@ export class SharedRequest<T> {
     return this.#next;
   }
 
-  /** Resolves when the requests that callers have asked for so far are done. */
+  /** Resolves when all requests made so far have finished. */
   async idle(): Promise<void> {
     await Promise.allSettled([this.#next ?? this.#current]);
   }

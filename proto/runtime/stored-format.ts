@@ -1,7 +1,7 @@
 /** Format numbers of stored files. Files of a newer version are rejected before anything is written. Pure. */
 import { ShoalError } from './errors.ts';
 
-/** Throws 'not-supported' when `file` has a newer format than `known`, the newest that can be read. */
+/** Throws 'not-supported' when `file` has a newer format than `known`, which is the newest format that this release can read. */
 export function refuseNewerFormat(file: string, format: unknown, known = 1): void {
   if (typeof format !== 'number' || format <= known) return;
   throw new ShoalError(

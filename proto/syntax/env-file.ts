@@ -11,7 +11,7 @@ export type Variable = readonly [name: string, value: string | undefined];
  */
 export function parseEnvFile(name: string, content: Uint8Array): Variable[] {
   const text = decodeTextFile(name, content);
-  // Old programs end lines with a carriage return alone.
+  // Some old programs end lines with only a carriage return.
   const lines = text.split(text.includes('\n') ? /\r?\n/ : '\r');
   return lines.flatMap((raw, index): Variable[] => {
     const line = raw.trimStart();

@@ -1,6 +1,6 @@
 /**
- * Names the host directories that Compose projects use in place. Such a directory is recorded like a volume. Its name marks it as
- * a directory, even when only its snapshots are left. Pure.
+ * Names the host directories that Compose projects mount directly. Such a directory is recorded like a volume. The name shows that it is a directory,
+ * even when only its snapshots are left. Pure.
  */
 
 /** The service label that holds the service's name in its project. */
@@ -16,7 +16,7 @@ export function hashOf(text: string): string {
   return (hash >>> 0).toString(16).padStart(8, '0');
 }
 
-/** Returns the name for an absolute bind mount, such as `shop_srv-data.at-5f0e12ab`. A relative bind mount uses its volume's name. */
+/** Returns the name for a bind mount with an absolute path, such as `shop_srv-data.at-5f0e12ab`. A relative path uses its volume's name. */
 export function directoryName(stack: string, path: string): string {
   return `${stack}_${path
     .slice(1)
@@ -33,7 +33,7 @@ export function isWithin(directory: string, path: string): boolean {
   return `${path}/`.startsWith(directory.endsWith('/') ? directory : `${directory}/`);
 }
 
-/** System paths, of which every host has its own version. A task that mounts such a path can use it on any node. */
+/** System paths. Every host has its own version of these paths, so a task that mounts them can run on any node. */
 const systemPaths = [
   /^\/(etc|home|mnt|media|tmp|usr|var|var\/log|(var\/)?run)?$/,
   /^\/(dev|proc|sys|boot|bin|sbin|lib|lib64|usr\/(bin|sbin|lib|lib64|include|share\/(zoneinfo|ca-certificates)))(\/|$)/,

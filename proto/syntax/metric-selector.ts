@@ -1,6 +1,6 @@
 /**
- * A selector of a task's metric in a service option, checked by managers and used by agents. `NAME`, or
- * `NAME{label="value",…}`: the sum of all series that have these labels.
+ * Selects a task's metric in a service option, as `NAME` or `NAME{label="value",…}`. Its value is the sum of all series that have these labels. Managers
+ * validate selectors, and agents use them.
  */
 export interface MetricSelector {
   readonly name: string;

@@ -1,6 +1,6 @@
 /**
- * Fills a parsed Go template (template-syntax.ts) with values. Pure. The templates of services and those of `--format`
- * have the same actions and variables; a Dialect says what values and functions mean in each.
+ * Fills a parsed Go template (template-syntax.ts) with values. Pure. Service templates and `--format` templates have the same actions and variables. A
+ * Dialect defines the values and functions for each kind of template.
  */
 import { assertNever } from '../runtime/errors.ts';
 import type { Node, Operand, Pipe } from './template-syntax.ts';

@@ -1,8 +1,7 @@
 /**
- * Parses the templates of Swarm's users, which have the syntax of Go's text/template: actions in {{ }} with
- * trim markers, fields, variables, pipes, parentheses, functions, if, with, range, else and end. Pure. In:
- * text. Out: a tree, or an error that names the action. Go's other keywords (define, template, block, break,
- * continue) are rejected by name.
+ * Parses Swarm templates, which have the syntax of Go's text/template: actions in {{ }} with trim markers, fields, variables, pipes, parentheses,
+ * functions, if, with, range, else and end. Pure. In: text. Out: a tree, or an error that names the action. Go's other keywords (define, template,
+ * block, break, continue) are rejected by name.
  */
 import { ShoalError } from '../runtime/errors.ts';
 

@@ -43,8 +43,8 @@ export function expand(text: string, values: TemplateValues, functions: Template
 }
 
 /**
- * Throws any error that `expand` could throw for some task, whatever its node, slot or labels. To find them, it tries both
- * branches of each condition, and the body of a range even without elements.
+ * Throws any error that `expand` could throw for some task, regardless of its node, slot or labels. To find these errors, it tries both branches of each
+ * condition, and the body of a range even without elements.
  */
 export function checkTemplate(text: string, values: TemplateValues, functions: TemplateFunctions = {}): void {
   if (text.includes('{{'))

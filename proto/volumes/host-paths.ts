@@ -1,4 +1,4 @@
-/** The request and response of POST /swarm/volumes/host-paths: what the nodes have of a compose project's data. */
+/** The request and response of POST /swarm/volumes/host-paths, which reports the data that nodes have for a compose project. */
 import type { VolumeCopy } from '../objects/volume.ts';
 
 export interface HostPathsRequest {
@@ -15,8 +15,8 @@ export const maxHostPaths = 2_000;
 export { hostPathLabel } from '../syntax/host-directory.ts';
 
 /**
- * The label of a volume that replaces a relative path. Its value is `IDENTITY-PATH`, two hashes of the project's directory on the
- * client that created the volume. Only the second hash changes when the directory is renamed.
+ * The label of a volume that replaces a relative path. Its value is `IDENTITY-PATH`. Both parts are hashes for the project's directory on the client
+ * that created the volume. Only the second hash changes when the directory is renamed.
  */
 export const originLabel = 'shoal.project-directory';
 

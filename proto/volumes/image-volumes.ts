@@ -1,6 +1,6 @@
 /**
- * The request and response of POST /swarm/volumes/of-images, which returns the paths that images declare with `VOLUME`. With
- * `/pull` appended, a node pulls any image that none of the queried nodes has.
+ * The request and response of POST /swarm/volumes/of-images, which returns the paths that images declare with `VOLUME`. With `/pull` appended, a node
+ * pulls the image if none of the queried nodes has it.
  */
 import type { Platform } from '../objects/objects.ts';
 

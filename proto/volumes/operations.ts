@@ -1,4 +1,4 @@
-/** The operations that copy the data of volumes, as their records store them and the API starts them. */
+/** The operations that copy volume data, in the form that volume records store, and the API requests that start them. */
 import type { NodeId } from '../objects/ids.ts';
 import type { VolumeOperation } from '../objects/volume.ts';
 
@@ -12,7 +12,7 @@ export interface ReplaceOperation extends VolumeOperation {
   Source: NodeId;
   Target: NodeId;
   Step: ReplaceStep;
-  /** If set, unknown data of the same name on the target becomes an old copy instead of failing the operation. */
+  /** If set, unknown data of the same name on the target becomes an old copy. Otherwise such data fails the operation. */
   Force?: true;
 }
 

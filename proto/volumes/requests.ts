@@ -25,8 +25,8 @@ export interface HostRequests {
     response: { readonly sizes: readonly (VolumeSize & { readonly name: string })[] };
   };
   /**
-   * Writes a marker for a volume that may hold data. `isMarked` is false if the volume is missing, was never used or has a later
-   * generation of the same record, or if the agent can't write to the engine's directories.
+   * Writes a marker for a volume that may hold data. `isMarked` is false if the volume is missing, was never used, or has a later generation of the same
+   * record. It is also false if the agent can't write to the engine's directories.
    */
   mark: {
     request: { readonly name: string; readonly marker: VolumeMarker };
@@ -38,8 +38,8 @@ export interface HostRequests {
     response: { readonly existed: boolean };
   };
   /**
-   * Makes the node report a host directory under a volume's name from now on. Fails unless `path` is a directory. `contents` can
-   * require that the directory holds data, or that it is empty, in which case a missing directory is created.
+   * Makes the node report a host directory under a volume's name from now on. Fails unless `path` is a directory. `contents` can require that the
+   * directory holds data or that it is empty. If it must be empty, a missing directory is created.
    */
   'add-directory': {
     request: {

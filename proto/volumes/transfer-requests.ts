@@ -41,7 +41,7 @@ export interface StagingNeeds {
 interface CopyPass {
   readonly channel: TransferChannel;
   readonly isFinal: boolean;
-  /** Set when the leader will compare digests after the final pass. Leaders of 0.3.0 don't, so agents refuse their copies. */
+  /** Set when the leader will compare digests after the final pass. Leaders of 0.3.0 don't compare digests, so agents refuse to copy for them. */
   readonly isCompared?: true;
 }
 
@@ -74,7 +74,7 @@ export interface TransferRequests {
   'pull-image': {
     request: { readonly image: string; readonly registryAuth?: string | undefined };
     response: Nothing;
-    /** Why no manager can send an image that the cluster keeps. */
+    /** Why the pull is waiting: the image is stored in the cluster, and no manager can send it at the moment. */
     progress: { readonly waitsFor: string };
   };
   /** Creates the volume `staging`, which is to replace the data of `name`. */

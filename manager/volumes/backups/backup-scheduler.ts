@@ -1,6 +1,6 @@
 /**
- * Starts the scheduled backups of volumes. In: the labels of their services, their records and the time. Out: the time of
- * the next run in each record, and an operation when that time has come. Pure.
+ * Starts the scheduled backups of volumes. In: service labels, volume records and the current time. Out: the time of the next run in each record, and a
+ * backup operation when a run is due. Pure.
  */
 import type { Service, Volume } from '../../../proto/objects/objects.ts';
 import { backupSettingLabels, backupSettingsOf } from '../../../proto/options/backup-options.ts';

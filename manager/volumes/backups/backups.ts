@@ -1,6 +1,6 @@
 /**
- * Runs backups of volumes. In: their operations in the records. Out: requests with the credentials to the
- * one node that does the work, and the state of the backups in the records.
+ * Runs backups of volumes. In: the backup operations in the volume records. Out: the backup state in those records, and requests with the credentials,
+ * which go only to the node that makes the backup.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Labels, type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';

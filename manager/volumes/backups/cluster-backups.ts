@@ -34,7 +34,7 @@ import { lostHosts } from '../../model/volumes/backup-status.ts';
 
 const uploadTimeoutMinutes = 30;
 const proposalRetryMs = 5_000;
-/** Waits are limited to this time, because the clock may be corrected while the leader waits. */
+/** The leader waits at most this long at a time, because the clock may be corrected meanwhile. */
 const longestWaitMs = 600_000;
 
 type Success = NonNullable<BackupState['LastSuccess']> & { readonly check?: CheckResult | undefined };

@@ -1,4 +1,4 @@
-/** Builds the task in which a node loads a dump. The task is never stored or scheduled. Pure. */
+/** Builds the task that a node runs to load a dump. The task is never stored or scheduled. Pure. */
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';

@@ -1,10 +1,9 @@
 /**
- * Checks backup repositories one at a time, when their check is due and no backup will perform it in time. In: the schedule of
- * the checks, and the backup state. Out: the results, stored in that state. The leader has a timer only while there is a backup
- * target.
+ * Checks backup repositories one at a time, when a check is due and no upcoming backup will run it in time. In: the schedule of the checks, and the
+ * backup state. Out: the results, stored in that state. The leader has a timer only while there is a backup target.
  *
- * These checks only read and take no lock, so they don't delay backups or other operations. A backup that removes data at the
- * same time would look like damage, so a result counts only if no backup has run meanwhile.
+ * These checks only read and take no lock, so they don't delay backups or other operations. A backup that removes data at the same time would look like
+ * damage, so a result counts only if no backup has run meanwhile.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { clusterRepository, Restic } from '../../../proto/backup/restic.ts';

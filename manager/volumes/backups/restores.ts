@@ -1,6 +1,6 @@
 /**
- * Runs restores of volumes. In: their operations in the records. Out: requests to the node that gets the data. A dump is
- * loaded into the staging volumes while the tasks are stopped, so no task ever runs on a database that is half loaded.
+ * Runs restores of volumes. In: the restore operations in the volume records. Out: requests to the node that gets the data. A dump is loaded into the
+ * staging volumes while the tasks are stopped, so no task ever runs on a database that is half loaded.
  */
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
@@ -56,7 +56,7 @@ async function download(run: Run, volume: Volume, staging: string): Promise<void
   }
 }
 
-/** Stores the damage as the same problem that a check would report. `name` need not be a volume of the operation. */
+/** Stores the damage in the same form as a repository check would. The volume `name` need not be part of the operation. */
 async function storeDamage({ view, context }: Run, name: string, damage: string): Promise<void> {
   const volume = volumeNamed(view, name);
   // A backup may have removed the snapshot during the download.

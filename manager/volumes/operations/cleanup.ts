@@ -11,7 +11,7 @@ import type { OperationContext } from './operation-run.ts';
 
 const unreachableRetryMs = 5_000;
 const refusedRetryMs = 60_000;
-/** Waits are limited to this time, because the wall clock may be corrected meanwhile. */
+/** A timer waits at most this long, because the wall clock may be corrected meanwhile. */
 const longestWaitMs = 3_600_000;
 
 type CleanupContext = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'>;
@@ -19,7 +19,7 @@ type CleanupContext = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'
 export class VolumeCleanup {
   readonly #context: CleanupContext;
   readonly #timers = new Map<NodeId, Timer>();
-  /** Maps each node that is being cleaned up to whether something has changed since its cleanup began. */
+  /** The nodes that are being cleaned up. The value says whether anything has changed since the node's cleanup began. */
   readonly #running = new Map<NodeId, boolean>();
   /** The volumes (as NODE/NAME) whose last request was refused, so that each refusal is logged only once. */
   readonly #refused = new Set<string>();

@@ -44,7 +44,7 @@ export function moveTargets(
     }));
 }
 
-/** The nodes, the owner included, on which the services of the volumes could start now. */
+/** Returns the nodes on which the volumes' services could start now, including the owner. */
 export function nodesForServices(view: View, volumes: readonly Volume[], table: NodeTable): ClusterNode[] {
   const filters = filtersOf(view, table, volumes);
   return [...table.nodes.values()].filter((entry) => !refusalOfEntry(entry, filters)).map(({ node }) => node);
@@ -67,8 +67,8 @@ export function refusalOfVerification(
 }
 
 /**
- * Returns why the services of a move in progress could not start on its target. A target that is merely not ready is accepted,
- * because the move's requests wait for that node for a while.
+ * Returns why the services of a running move could not start on the target node. A target that is only not ready is accepted, because the move's
+ * requests wait a while for that node.
  */
 export function refusalOfPlacement(
   view: View,
@@ -82,8 +82,8 @@ export function refusalOfPlacement(
 }
 
 /**
- * Returns why new data on `target` would stop a running service that then couldn't start again. If no service is running, nothing
- * is refused, so that users can restore data before they adapt the constraints to other nodes.
+ * Returns a refusal if putting the new data on `target` would stop a running service that then couldn't start again. Nothing is refused while no service
+ * is running, so that users can restore data before they adapt the constraints to other nodes.
  */
 export function refusalOfNewOwner(view: View, volume: Volume, target: NodeId): string | undefined {
   const isOwnerUp = view.get('node', volume.NodeID)?.Status.State === 'ready';

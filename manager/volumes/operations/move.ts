@@ -33,7 +33,7 @@ interface Pass {
 }
 
 export async function runMove(run: Run): Promise<void> {
-  /** The volumes' sizes by name. A new leader lacks them, and shows progress without a total. */
+  /** The volumes' sizes by name. After a leader change the sizes are unknown, and progress is shown without a total. */
   const sizes = new Map<string, number>();
   await replaceData(run, {
     check: () => check(run),
@@ -106,7 +106,7 @@ async function copyRest(run: Run, volume: Volume, staging: string): Promise<void
   await copy(run, volume, staging, { isFinal: true, text: `copying the rest of ${Name}` });
   const repair = await differenceOf(run, volume, staging);
   if (!repair) return;
-  // A normal pass skips files with unchanged size and time, and keeps hard links that the source has lost, so a repair is needed.
+  // Run a repair pass. A normal pass skips files with unchanged size and time, and keeps hard links that the source no longer has.
   await copy(run, volume, staging, { isFinal: true, repair, text: `correcting the copy of ${Name}` });
   if (!(await differenceOf(run, volume, staging))) return;
   const [source, target] = [run.operation.Source, run.operation.Target].map((id) => run.nodeName(id));
@@ -116,7 +116,7 @@ async function copyRest(run: Run, volume: Volume, staging: string): Promise<void
   );
 }
 
-/** Both nodes read all of their data, because rsync has reported success for wrong copies. */
+/** Both nodes read all of their data, because rsync has been seen to report success for an incorrect copy. */
 async function differenceOf(run: Run, volume: Volume, staging: string): Promise<Pass['repair']> {
   run.report({ Text: `verifying ${volume.Spec.Name}` });
   const [source, staged] = await Promise.all([

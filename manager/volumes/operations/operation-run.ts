@@ -1,6 +1,6 @@
 /**
- * Runs one operation on volumes while this manager is the leader. In: the store, and the connections to the nodes. Out: methods
- * with which a runner stores its steps, waits for conditions and makes requests. All of them reject once `signal` has aborted.
+ * Runs one operation on volumes while this manager is the leader. In: the store, and the connections to the nodes. Out: methods that a runner calls to
+ * store its steps, wait for conditions and make requests. These methods reject once `signal` has aborted.
  */
 import pLimit from 'p-limit';
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -31,7 +31,7 @@ const progressIntervalMs = 1_000;
 export interface OperationContext extends ComponentOptions {
   readonly hosts: Pick<VolumeHosts, 'request'>;
   readonly selfNodeId: string;
-  /** The managers, with host:port of each. */
+  /** Returns the managers and their addresses (host:port). */
   readonly members: () => readonly { readonly nodeId: string; readonly address: string }[];
   readonly random: Random;
   /** How long a node may be unreachable before an operation fails. */
@@ -97,8 +97,8 @@ export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
   }
 
   /**
-   * Stores `fields` in the operation of all records, in one entry. `change` receives each stored record first and may throw.
-   * `change` is called again after a conflict or a lost response, so it may see its own result.
+   * Stores `fields` in the operation of all records, in one log entry. `change` is first called with each stored record, and may throw. It is called
+   * again after a conflict or a lost response, so it may receive a record that it has already changed.
    */
   update(fields: Partial<Operation>, change = (volume: Volume): Volume => volume): Promise<void> {
     if (fields.Progress) this.#progress = undefined;

@@ -122,7 +122,7 @@ async function stage(run: Run, work: DataSource['verify']): Promise<void> {
   }
 }
 
-/** Throws if another container on the target mounts a volume. Even a read-only container would keep using the replaced directory. */
+/** Throws if a container other than the tasks mounts a volume on the target. Even with a read-only mount, it would keep using the replaced directory. */
 async function requireOnlyTasks(run: Run): Promise<void> {
   for (const volume of withData(run))
     await requireNoOtherContainer(run, volume, run.operation.Target, 'mounts');
@@ -148,7 +148,7 @@ export async function requireNoOtherContainer(
 }
 
 /**
- * Waits until the tasks have stopped, after StopsUsers was stored. If the owner is down, its tasks never report stopping. With
+ * Waits until the tasks have stopped. Call this after storing StopsUsers. If the owner is down, its tasks never report that they have stopped. With
  * `needsOwner`, the wait then fails after a while. Otherwise those tasks are stopped when their node returns.
  */
 export async function untilUsersStopped(
@@ -207,6 +207,6 @@ async function activate(run: Run): Promise<void> {
     return run.end({ change: (volume) => (hasData(volume) ? afterActivation(volume, Source) : volume) });
   }
   const error = `the new data of ${lost.join(', ')} was lost before it was activated: its node or its staging volume was removed. To continue with the former data, run "shoal volume assign ${lost[0]} ${run.nodeName(Source)}"`;
-  // `Seen: 'marker'` keeps tasks from starting with any other data that the target has under this volume's name.
+  // With `Seen: 'marker'`, tasks can't start on other data that the target has under this volume's name.
   await run.end({ error, change: (volume) => (hasData(volume) ? { ...volume, Seen: 'marker' } : volume) });
 }
