@@ -1,14 +1,11 @@
-/**
- * The only place that finds the corpus: test data from Docker and etcd that is not part of this repository.
- * docs/testing.md describes its contents.
- */
+/** Locates the corpus for all tests: test data from Docker and etcd that is not part of this repository. docs/testing.md describes its contents. */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
 // This file runs from dist/test.
 const defaultCorpus = resolve(import.meta.dirname, '../../../shared/corpus');
 
-/** A directory that SHOAL_CORPUS names counts as present, so that a typing error fails the tests instead of skipping them. */
+/** The directory in SHOAL_CORPUS is used even if it is missing, so that a typo fails the tests instead of skipping them. */
 export const corpus = process.env.SHOAL_CORPUS
   ? resolve(process.env.SHOAL_CORPUS)
   : existsSync(defaultCorpus)
@@ -20,8 +17,8 @@ export const whyNoCorpus = `SHOAL_CORPUS is not set, and ${defaultCorpus} does n
 const placeholders = new WeakSet<Mocha.Test>();
 
 /**
- * Like `describe`, for tests that need a folder of the corpus; `define` gets the folder's path. Many such tests are generated
- * from the data, so without the corpus one skipped placeholder represents the whole group.
+ * Like `describe`, for tests that need a folder of the corpus; `define` gets the folder's path. Many of these tests are generated from the data. Without
+ * the corpus, a single skipped test stands for the whole group.
  */
 export function describeWithCorpus(title: string, folder: string, define: (path: string) => void): void {
   describe(title, () => {

@@ -1,7 +1,7 @@
 /**
- * `npm run faults -- --minutes 30`: causes faults in real processes and on real disks, in the lab and under load.
- * Events are printed on standard error, the result as one line of JSON on standard output. Exit code 0 without
- * violations, 1 with any, 2 when the lab cannot run on this machine.
+ * `npm run faults -- --minutes 30` injects faults into real processes and disks in the lab, under load. It prints events on standard error, and the
+ * result as one line of JSON on standard output. The exit code is 0 without violations, 1 with violations, and 2 when the lab cannot run on this
+ * machine.
  */
 import { commandLine, numberAbove0 } from './command-line.ts';
 import { runFaults } from './lab/fault-run/fault-run.ts';

@@ -124,7 +124,7 @@ describe('agent: the life cycle of a task', () => {
     assert.match(node.managers.last('t4')!.err!, /there is no \.Nope/);
   });
 
-  it('reports generic resources, and prefers its own configuration to the engine’s', async () => {
+  it('reports generic resources, and prefers the agent’s configuration to the engine’s', async () => {
     const discrete = (Kind: string, Value: number) => ({ DiscreteResourceSpec: { Kind, Value } });
     const named = (Kind: string, Value: string) => ({ NamedResourceSpec: { Kind, Value } });
     const node = await startNode(
@@ -319,7 +319,7 @@ describe('agent: an outage of the engine', () => {
     );
   });
 
-  it('a task that the engine stopped fails despite exit code 0, but a task that finished by itself completes', async () => {
+  it('a task fails despite exit code 0 when the engine stopped it, and completes when it exited by itself', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('server'));
     node.managers.assign(wireTask('job'));

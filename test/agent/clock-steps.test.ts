@@ -77,7 +77,7 @@ describe('the certificate of a node whose clock is changed', () => {
     identity.startRenewing();
   }
 
-  it('a manager issues itself a certificate when its stored certificate only becomes valid in a year', async () => {
+  it('a manager issues itself a certificate when its stored certificate is not valid until next year', async () => {
     await files.write(issued('manager', clock.now() + yearMs, 'future'));
     await load('manager');
     await clock.run(1);
@@ -85,7 +85,7 @@ describe('the certificate of a node whose clock is changed', () => {
     assert.equal((await files.read())?.identity.keyPem, 'future', 'the others know that one');
   });
 
-  it('a manager notices that its clock was changed, and uses the certificate on disk again once the clock is right', async () => {
+  it('a manager notices a clock change, and returns to its stored certificate once the clock is correct', async () => {
     await files.write(issued('manager', clock.now(), 'known'));
     await load('manager');
     await clock.run(60_000);
@@ -98,7 +98,7 @@ describe('the certificate of a node whose clock is changed', () => {
     assert.equal(name(), 'known');
   });
 
-  it('a manager whose clock is behind issues itself a certificate when the certificate that it receives is not valid yet', async () => {
+  it('a manager with a slow clock issues itself a certificate when a received certificate is not valid yet', async () => {
     await files.write(issued('manager', clock.now(), 'known'));
     let requests = 0;
     await load('manager', {

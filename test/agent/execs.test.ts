@@ -273,7 +273,7 @@ describe('commands that are executed in tasks over gRPC', function () {
     await assert.rejects(board.create(task, echo), isCode('unavailable'));
   });
 
-  it('accept a connection only from the node that they were dispatched to', async () => {
+  it('accept a connection only from the node that runs the command', async () => {
     const reports = async function* () {
       yield { hello: 'guessed', report: 'hello' } as const;
     };

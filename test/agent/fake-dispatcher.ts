@@ -61,7 +61,7 @@ export class FakeManagers {
   readonly closedSubscriptions: string[] = [];
   beats = 0;
   refusesReports = false;
-  /** The received shutdown announcements in order, and the error to answer them with. */
+  /** The shutdown announcements received so far, in order. The next field is the error to answer them with. */
   readonly announcedEnds: { readonly manager: string; readonly hostStops: boolean }[] = [];
   refusesEnds: ShoalError | undefined;
   session: LiveSession | undefined;

@@ -84,7 +84,7 @@ export async function startNode(
   return node;
 }
 
-/** A task as a manager sends it; `over` replaces whole fields. */
+/** Returns a task as a manager sends it. Fields in `over` replace the defaults and are not merged with them. */
 export function wireTask(id: string, image = 'web:1', over: Partial<WireTask> = {}): WireTask {
   return {
     id,

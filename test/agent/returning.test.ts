@@ -102,7 +102,7 @@ describe('a node whose certificate TLS rejects', () => {
     );
   });
 
-  it('re-enrols when the previous attempt’s response was lost, but not with an even older certificate', async () => {
+  it('re-enrols when the response to its previous attempt was lost, but can’t re-enrol with an older certificate', async () => {
     const first = await enter(agent());
     await later(2 * hourMs + 1_000);
     const restarted = async () => {
@@ -166,7 +166,7 @@ describe('a node whose certificate TLS rejects', () => {
     await identity.renew();
   });
 
-  it('stays in the cluster as a manager when its certificate expires during the renewal request', async () => {
+  it('stays in the cluster when it is a manager and its certificate expires during the renewal request', async () => {
     const first = await enter(away(), authority.cluster.JoinTokens.Manager);
     const { nodeId } = first.certificate;
     const refuse = async (): Promise<never> => {
@@ -215,7 +215,7 @@ describe('a node whose certificate TLS rejects', () => {
     await waitFor(() => identity.current()?.identity.keyPem !== first.identity.keyPem, 'renewal');
   });
 
-  it('stays in the cluster as a manager that temporarily can’t issue itself a certificate', async () => {
+  it('stays in the cluster when it is a manager and temporarily can’t issue itself a certificate', async () => {
     await within('1h');
     const first = await enter(away(), authority.cluster.JoinTokens.Manager);
     const { nodeId } = first.certificate;
@@ -236,7 +236,7 @@ describe('a node whose certificate TLS rejects', () => {
     await waitFor(() => (identity.current()?.certificate.notAfterMs ?? 0) > authority.clock.now(), 'its own');
   });
 
-  it('uses a self-issued certificate, if it is a manager, until it can renew with the other managers', async () => {
+  it('uses a self-issued certificate when it is a manager, until the other managers can renew its certificate', async () => {
     const first = await enter(agent(), authority.cluster.JoinTokens.Manager);
     const { nodeId } = first.certificate;
     await later(2 * hourMs + 1_000);

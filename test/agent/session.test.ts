@@ -42,7 +42,7 @@ describe('an agent’s session with the managers', () => {
   });
 
   for (const successor of ['m1:2377', 'm3:2377']) {
-    it(`tries ${successor} first when the lost leader had named it as successor`, async () => {
+    it(`tries ${successor} first when the previous leader named it as its successor`, async () => {
       const node = await startNode({}, three);
       Object.assign(node.managers, { successor, leader: 'm2:2377' });
       node.agent.leaderHint('m2:2377');

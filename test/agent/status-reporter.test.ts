@@ -25,7 +25,7 @@ describe('agent: status reports', () => {
     heard = [];
   });
 
-  it('are not held up by a connection that has been replaced', async () => {
+  it('are not delayed by an old connection after a new connection has replaced it', async () => {
     reporter.connect(never);
     reporter.report('t1', status('running'));
     await clock.run(100);

@@ -1,4 +1,4 @@
-/** A bench has a name, a check of whether it can run on this machine, and a function that measures. */
+/** Defines the options and the interface of a bench: its name, a check that it can run on this machine, and its measuring function. */
 import type { Metric } from './report.ts';
 
 export interface BenchOptions {
@@ -19,8 +19,8 @@ export interface Bench {
   readonly run: (options: BenchOptions) => Promise<Metric[]>;
 }
 
-// Bench sizes are constants that are set before the command line is parsed, so `--tiny` becomes an environment variable here.
-// Child processes inherit the variable.
+// `--tiny` is turned into an environment variable here, because bench sizes are constants that are set before the command line is parsed. Child
+// processes inherit the variable.
 if (process.argv.includes('--tiny')) process.env.SHOAL_BENCH_TINY = '1';
 
 /** `--tiny` only tests that a bench works: it runs once, as small and short as possible, and checks no limits. */

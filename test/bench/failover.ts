@@ -18,7 +18,7 @@ const boundMs = 150_000;
 const writeEveryMs = 100;
 const mostWritesUnderWay = 10;
 
-/** The limit and unit of each metric. `needless-moves` counts replaced tasks of nodes that had power. */
+/** The limit and unit of each metric. `needless-moves` counts tasks that were replaced although their node kept its power. */
 const limits = {
   'leader-answers': [3, 's'],
   'leaders-tasks-elsewhere': [8, 's'],

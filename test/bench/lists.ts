@@ -1,7 +1,6 @@
 /**
- * Measures large list requests, up to the last byte of the response, with 5,000 services and 20,000 tasks on 100 nodes in a
- * manager's memory. The time is also compared with a cluster of a quarter of that size: a ratio of 4 is linear, and a much
- * greater ratio reveals a search for each item.
+ * Measures large list requests, up to the last byte of the response, with 5,000 services and 20,000 tasks on 100 nodes in a manager's memory. The time
+ * is also compared with a cluster a quarter as large. A ratio of 4 is linear, and a much higher ratio means that the code searches for each item.
  */
 import { createServiceChanges } from '../../manager/model/services/service-changes.ts';
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';

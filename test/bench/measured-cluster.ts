@@ -156,7 +156,7 @@ async function callApi<T>(socketPath: string, method: string, path: string, body
 export async function labUp(hosts: number): Promise<Lab> {
   process.env.DOCKER_SERVICE_PREFER_OFFLINE_IMAGE = '1';
   const lab = await Lab.up(hosts, 'shoal-bench');
-  // The port of Docker Swarm's managers.
+  // Opens the port of Docker Swarm's managers.
   await lab.allow(2387);
   const end = (): void => {
     lab.down().finally(() => process.exit(2));

@@ -17,7 +17,7 @@ describe('the report of a bench', () => {
     assert.equal(verdict({ peer: [], limit: { kind: 'ratio-least', atLeast: 1 } }), 'not measured');
   });
 
-  it('an absolute limit needs no peer, and a limit is broken when Shoal has no samples', () => {
+  it('an absolute limit is checked without a peer, and any limit is broken when Shoal has no samples', () => {
     assert.equal(verdict({ peer: [], limit: { kind: 'worst', atMost: 4 } }), true);
     assert.equal(verdict({ peer: [], limit: { kind: 'worst', atMost: 3 } }), false);
     assert.equal(verdict({ ours: [] }), false);

@@ -51,7 +51,7 @@ export interface Line {
 /** Whether a limit holds or a target is reached. Without a peer, a ratio is not measured. */
 export type Verdict = boolean | 'not measured';
 
-/** The upper bound for samples: either a limit alone, or a limit together with a target that is not reached yet. */
+/** The upper bound for samples: a limit, optionally with a target that is not reached yet. */
 export type Maximum = number | { readonly limit: number; readonly target: number };
 
 /** A metric without a peer, whose samples must not exceed `maximum`. */
@@ -83,7 +83,7 @@ export function summaryOf(samples: readonly number[]): Summary | null {
   return { min: round(sorted[0]!), median: round(median), max: round(sorted.at(-1)!) };
 }
 
-/** Returns the smallest sample that `percent` of the samples don't exceed; NaN without samples. */
+/** Returns the `percent` percentile of the samples by the nearest-rank method; NaN without samples. */
 export function percentileOf(samples: readonly number[], percent: number): number {
   const sorted = [...samples].sort((a, b) => a - b);
   return round(sorted[Math.max(0, Math.ceil((percent / 100) * sorted.length) - 1)] ?? Number.NaN);

@@ -6,14 +6,11 @@ export interface LoopMeasurement {
   /** The longest delay of a timer, including time in which other processes had the CPU. */
   readonly stallMs: number;
   /**
-   * The most CPU time that the event loop's thread used between two readings, which are usually one turn apart. On an otherwise
-   * idle machine this equals the stall.
+   * The most CPU time that the event loop's thread used between two readings (usually one loop turn). On an otherwise idle machine this equals the
+   * stall.
    */
   readonly turnProcessorMs: number;
-  /**
-   * The longest time between two readings in which the thread neither ran nor was ready to run. It most likely waited
-   * for a disk.
-   */
+  /** The longest time that the thread was blocked (neither running nor runnable) between two readings, most likely on a disk. */
   readonly turnBlockedMs: number;
   /** CPU time of the whole process. */
   readonly processorMs: number;
@@ -28,9 +25,9 @@ interface ThreadTimes {
 }
 
 /**
- * Measures this process's event loop from construction to end(). A timer fires each millisecond and allocates nothing: a buffer
- * for each reading would count as external memory and make V8 mark a large heap again and again. monitorEventLoopDelay of
- * node:perf_hooks is not used, because it misses a stall in the first turn that it watches.
+ * Measures this process's event loop from construction to end(). A timer fires each millisecond. It allocates no buffers, because they would count as
+ * external memory and make V8 mark a large heap repeatedly. monitorEventLoopDelay of node:perf_hooks is not used, because it misses a stall in its first
+ * turn.
  */
 export class StallMonitor {
   readonly #beginMs = performance.now();

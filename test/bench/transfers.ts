@@ -1,4 +1,4 @@
-/** Measurements of lab hosts that transfer much data. */
+/** Helpers for benches that transfer large amounts of data between lab hosts. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { clientOf } from '../lab/cluster.ts';

@@ -26,7 +26,7 @@ const tellPriorities = `
   console.log(JSON.stringify([...new Set(readdirSync('/proc/self/task').map(niceOf))]));`;
 
 describe('deploy/run-daemon', () => {
-  it('gives V8 one thread fewer than there are processors, and passes the arguments on to the program', () => {
+  it('gives V8 one thread less than the number of processors, and passes the arguments on to the program', () => {
     const program =
       'console.log(JSON.stringify([process.execArgv.slice(0, 4), process.env.GLIBC_TUNABLES, process.argv[1]]))';
     const helpers = Math.min(4, Math.max(1, availableParallelism() - 1));

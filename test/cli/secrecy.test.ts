@@ -9,7 +9,7 @@ const secretText = 'the-colour-of-the-whale-is-7f3a9c';
 describe('secrecy', function () {
   this.timeout(120_000);
   let daemon: TestDaemon;
-  /** Name → secret value. */
+  /** The secret values, by name. */
   const secrets = new Map<string, string>();
 
   before(async () => {
@@ -45,7 +45,7 @@ describe('secrecy', function () {
     );
   };
 
-  it('the test setup contains secrets, and the search for leaks is able to find them', () => {
+  it('the test setup contains secrets, and the leak search can find them', () => {
     assert.equal(secrets.size, 9);
     assert.throws(() => assertAbsent(`x${secretText}x`, 'here'), /found in here/);
   });

@@ -27,7 +27,7 @@ const change = (before: ServiceSpec, flags: ServiceFlags): Promise<ServiceSpec> 
   updateSpec(before, flags, client);
 
 describe('cli: flags of service create and update', () => {
-  it('creates a spec with only one replica when no flags are given', async () => {
+  it('creates a minimal spec with one replica when no flags are given', async () => {
     assert.deepEqual(await create({}), {
       Name: '',
       Labels: {},

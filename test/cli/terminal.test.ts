@@ -1,4 +1,4 @@
-/** Control characters in labels, names and errors are escaped, so that they can't control the user's terminal. */
+/** Tests that control characters in labels, names and errors are escaped, so that they can't control the user's terminal. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { request } from 'node:http';

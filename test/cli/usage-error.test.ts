@@ -83,7 +83,7 @@ describe('cli: usage', function () {
     );
   });
 
-  it('the process exits with 0 for help, versions and a command group alone, and with 1 or 2 for errors', async () => {
+  it('the process exits with 0 for help, versions and a command group without a subcommand, and with 1 or 2 for errors', async () => {
     const status = async (...args: string[]): Promise<number | null> =>
       (await runProgram('shoal', [...nowhere, ...args])).status;
     const zero = [['--help'], ['--version'], ['service', 'create', '--help'], [], ['stack']];

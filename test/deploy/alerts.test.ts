@@ -44,7 +44,7 @@ const faults: Readonly<Record<string, Series>> = {
 };
 
 describe('monitoring: alert rules', () => {
-  it('each come with a simulated fault to test them and a recommended action', () => {
+  it('each have a recommended action, and a simulated fault in this test', () => {
     assert.deepEqual(rules.map(({ alert }) => alert).sort(), Object.keys(faults).sort());
     for (const { alert, annotations } of rules) assert.match(annotations.action, /"\w+ /, alert);
   });

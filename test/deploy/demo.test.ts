@@ -9,7 +9,7 @@ import { cut } from '../../deploy/demo/screen.ts';
 
 const program = join(dirname(fileURLToPath(import.meta.url)), '..', '..', 'deploy', 'demo.js');
 
-/** A node is down after 3.25 heartbeats of a second. A new leader counts that time from its election. */
+/** A node is marked as down after 3.25 heartbeat periods of one second each. A new leader counts that time from its election. */
 const silentNodeSeconds = 3;
 
 describe('demo', function () {

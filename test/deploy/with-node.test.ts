@@ -24,7 +24,7 @@ describe('deploy/with-node', () => {
     return path;
   };
 
-  /** Returns the version of `node` that a command gets and the exported SHOAL_NODE, or the error. */
+  /** Returns the version of the `node` that a command gets and the exported SHOAL_NODE. On failure, returns the error. */
   const chosen = (named?: string): string[] => {
     const env = { PATH: `${join(folder, 'bin')}:/usr/bin:/bin`, ...(named && { SHOAL_NODE: named }) };
     const command = 'node; echo "$SHOAL_NODE"';

@@ -31,7 +31,7 @@ function linksOfPage(path: string): string[] {
     .map((link) => (link.startsWith('#') ? path + link : join(dirname(path), link)));
 }
 
-/** Messages and comments name a section by its anchor, or by its heading in quotes before or after the page. */
+/** Finds the links to the manual in a source file. A link names a section by its anchor, or by its quoted heading before or after the page name. */
 function linksOfSource(path: string): string[] {
   const text = read(path);
   const before = [...text.matchAll(/"([A-Z][^"\n]*)" in (?:docs\/)?([a-z/-]+\.md)/g)];

@@ -1,4 +1,4 @@
-/** Reads the files of the repository without asking git, which a downloaded archive doesn't have. */
+/** Reads the repository's files without git, because a downloaded archive has no git metadata. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -8,7 +8,7 @@ const notOurs = /^(\.(?!ci$|github$).*|dist|generated|node_modules)$/;
 /** The tests unpack Docker's packages here. */
 const unpacked = 'deploy/engine';
 
-/** The paths of all files below `folder`, from the root of the repository. */
+/** Returns the paths of all files below `folder`, relative to the repository root. */
 export function filesBelow(folder: string): string[] {
   return readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
     const path = join(folder, entry.name);

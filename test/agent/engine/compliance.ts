@@ -1,4 +1,4 @@
-/** The suite that every implementation of the engine must pass; run by engine.test.ts. */
+/** The tests that every engine implementation must pass, which engine.test.ts runs. */
 import assert from 'node:assert/strict';
 import type { ContainerRequest, EngineEvent } from '../../../agent/engine/engine.ts';
 import { runHealthCheck } from '../../../agent/engine/health-check.ts';
@@ -152,7 +152,7 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     await assert.rejects(it_.until(engine.stop('no-such-container', 0)), notFound);
   });
 
-  it('returns from a removal only when the container is gone, even if another client removes it too', async () => {
+  it('waits until a removed container is gone, even if another client removes it at the same time', async () => {
     const { engine } = it_;
     const id = await made();
     await it_.until(engine.start(id));

@@ -33,7 +33,7 @@ export class ControlledEngine extends SimulatedEngine {
     for (const watcher of [...this.watchers]) watcher({ kind: 'engine-lost', reason });
   }
 
-  /** Makes the engine answer again. Unless `containersSurvive` is set, all containers were killed in the meantime, without events. */
+  /** Makes the engine answer again. Unless `containersSurvive` is set, it kills all containers and sends no events for them. */
   recover(options: { containersSurvive: boolean; exitCode?: number }): void {
     if (!options.containersSurvive) {
       for (const container of this.containers.values()) {

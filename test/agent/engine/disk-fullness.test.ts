@@ -3,7 +3,7 @@ import { describeFullDisk } from '../../../agent/engine/disk-fullness.ts';
 import { findEngineDirectories } from '../../../agent/engine/docker/docker-host.ts';
 
 describe('agent: usage of the engine’s disk', () => {
-  it('is reported at fixed thresholds, which are cleared only when usage falls clearly below them', () => {
+  it('is reported when it reaches a threshold, and the report is cleared only when usage falls well below the threshold', () => {
     let said: string | undefined;
     const steps = [50, 85, 86, 84, 82, 91, 89, 96, 94, 92, 40].map((used) => {
       said = describeFullDisk([{ path: '/d', usedShare: used / 100 }], said);

@@ -1,4 +1,4 @@
-/** Responses of engine releases that the tests don't run, as their API documents them. */
+/** Tests the engine client with documented API responses of engine releases that the tests don't run. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';

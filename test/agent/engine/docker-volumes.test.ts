@@ -1,4 +1,7 @@
-/** Uses a fake engine, because a real engine lists a container as `removing` too briefly. volume-compliance.ts has the other cases. */
+/**
+ * Tests containers in the state `removing` with a fake engine, because a real engine shows that state too briefly. volume-compliance.ts has the other
+ * cases.
+ */
 import assert from 'node:assert/strict';
 import { DockerVolumes } from '../../../agent/engine/docker/docker-volumes.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';

@@ -3,7 +3,7 @@ import type { Engine } from '../../../agent/engine/engine.ts';
 
 export interface EngineUnderTest {
   readonly engine: Engine;
-  /** The reference of an existing image. The next field is the reference of a missing image. */
+  /** `image` names an image that exists. The next field names an image that does not exist. */
   readonly image: string;
   readonly missingImage: string;
   /** Configuration of a container that writes `hello` and runs until it is stopped. */

@@ -13,7 +13,7 @@ class Registry {
   readonly present = new Set<string>();
   readonly fetched: string[] = [];
   readonly warnings: unknown[] = [];
-  /** The time until the registry's first response. The next field is the time until the pull completes. */
+  /** `answerMs` is the time until the registry first responds. The next field is the time until the pull completes. */
   answerMs = 10;
   lastsMs = 10;
   refusal: ShoalError | undefined;

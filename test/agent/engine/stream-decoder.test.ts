@@ -1,4 +1,4 @@
-/** Log streams in the form in which Docker Engine 28 sends them. test/lab/comparison checks them with a real engine. */
+/** Tests the decoding of log streams in the format of Docker Engine 28. test/lab/comparison checks them with a real engine. */
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { logLines } from '../../../agent/engine/stream-decoder.ts';

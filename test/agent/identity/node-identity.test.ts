@@ -239,7 +239,7 @@ describe('an agent’s identity store', () => {
       assert.deepEqual(await agent().load(), renewed);
     });
 
-    it('still shares its unlock key with the node’s other files when a power failure interrupts a change of the unlock key', async () => {
+    it('opens with the same unlock key as the node’s other files after a power failure during a change of that key', async () => {
       const { identity, held } = await manager();
       const changes: [string | undefined, string | undefined][] = [
         [undefined, first],
@@ -266,7 +266,7 @@ describe('an agent’s identity store', () => {
       }
     });
 
-    it('is not encrypted once the node is a worker, which must start without an unlock key', async () => {
+    it('is stored unencrypted once the node is a worker, because a worker must start without an unlock key', async () => {
       const { identity, held } = await manager();
       await identity.sealUnder(first);
       const { nodeId } = held.certificate;
@@ -357,7 +357,7 @@ describe('an agent’s identity store', () => {
       await waitFor(() => identity.current() !== first, 'renewal');
     });
 
-    it('fetches a manager certificate right after a promotion, and retries after a demotion until it gets a worker certificate', async () => {
+    it('fetches a manager certificate right after a promotion, and retries until it gets a worker certificate after a demotion', async () => {
       const identity = agent();
       const { nodeId } = (await enter(identity)).certificate;
       identity.startRenewing();

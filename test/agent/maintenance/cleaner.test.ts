@@ -66,7 +66,7 @@ describe('the cleaner of a node', () => {
     assert.deepEqual(await clean(), ['task']);
   });
 
-  it('removes only objects that are old enough, even when the file of ages is damaged, and keeps other nodes’ tasks', async () => {
+  it('removes only objects that are old enough, even when the file that records their ages is damaged, and keeps other nodes’ tasks', async () => {
     writeFileSync(join(directory, 'ages'), '{');
     assert.deepEqual(await clean(), []);
     assert.deepEqual(await clean(), ['a', 'b', 'task']);
@@ -151,7 +151,7 @@ describe('the plan of a cleanup', () => {
     ['on a disk with room', { min_free_percent: 20 }, 0.5, 'min-free', [NaN, NaN, NaN, NaN]],
   ];
   for (const [what, policy, usedShare, rule, minutes] of table) {
-    it(`schedules images after their containers and child images, when cleaning ${what}`, () => {
+    it(`removes images after their containers and child images, when cleaning ${what}`, () => {
       const [plain, ...others] = ['plain', 'base', 'of-plain', 'old'].map(
         (name, at) => `${name} ${rule} ${minutes[at]}`,
       );

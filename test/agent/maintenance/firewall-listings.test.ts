@@ -13,7 +13,7 @@ describe('the parser of firewall listings', () => {
     assert.deepEqual(foreignTables(listing), ['ip6 filter']);
   });
 
-  it('finds chains that drop by policy or by their last rule, except the chains of iptables', () => {
+  it('finds chains that drop packets by policy or in their last rule, and ignores the chains of iptables', () => {
     const head = (policy: string) => `type filter hook input priority filter; policy ${policy};`;
     const { DroppingChains } = read({
       'inet a': chain('input', head('drop'), 'iifname "shoal*" udp dport 53 accept'),

@@ -16,7 +16,7 @@ const open: PublishedPort = { name: '', protocol: 'tcp', targetPort: 90, publish
 const on = (address: string): PublishedPort => ({ ...open, targetPort: 80, publishedPort: 28_431, address });
 
 describe('a port that is bound to an address', () => {
-  it('is saved in a field that an agent of 0.2.0 ignores, and is read back', async () => {
+  it('is saved in a field that a Shoal 0.2.0 agent ignores, and can be read back', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'shoal-bound-'));
     try {
       const file = new StateFile({ folder, clock: realClock, log: silentLog });

@@ -102,7 +102,7 @@ describe('the rules of a data plane', () => {
     assert.equal(formatHexadecimal('::1'), '0x1');
   });
 
-  it('are updated incrementally: objects are added before, and removed after, the rules that use them', () => {
+  it('are updated in order: an object is added before the rules that use it, and removed after those rules', () => {
     const before = buildRuleset(sample, options);
     const after = buildRuleset({ ...sample, services: sample.services.slice(1) }, options);
     const commands = rulesetCommands(before, after);
@@ -133,7 +133,7 @@ describe('the names of chains and objects', () => {
   });
 });
 
-describe('a listing by nft before 1.0.3', () => {
+describe('a listing from nft older than 1.0.3', () => {
   it('is parsed into the same sets as a newer listing, although set types are missing and elements are decimal', () => {
     const networks = sample.networks.map((one) => ({ ...one, isEncrypted: one.vxlanId === 4098 }));
     const wanted = buildRuleset({ ...sample, networks }, options);
@@ -266,7 +266,7 @@ describe('encrypted networks', () => {
     assert.deepEqual([found?.mtu, found?.isSentFrom, found?.address], [1440, true, 'fd00::1']);
   });
 
-  it('have their traffic outside the tunnel dropped, even before the tunnel exists', () => {
+  it('drop traffic that bypasses the tunnel, even before the tunnel exists', () => {
     const elements = buildRuleset(state(''), options)
       .get('inet shoal')
       ?.collections.get('shoal_secret')?.elements;
@@ -274,7 +274,7 @@ describe('encrypted networks', () => {
     assert.equal(planDataPlane(state(''), nothingThere, { ...options, keys: own })[0]?.kind, 'nft');
   });
 
-  it('keep the previous keys until a new leader has received keys', () => {
+  it('keep a peer’s previous key when a new leader sends no key for that peer', () => {
     const peers = (key: string) => [
       { id: 'a', encrypted: true, peers: [{ node_id: 'node-2', wireguard_public_key: key }] },
     ];
@@ -311,7 +311,7 @@ describe('a plan that is executed in a real kernel', () => {
       'link set shoal4097 up',
       'link set shoal4098 up',
     ]);
-    // As on a host with an engine: packets are dropped unless a rule accepts them.
+    // Drops packets unless a rule accepts them, as a host with an engine does.
     await kernel.run('iptables', ['-P', 'FORWARD', 'DROP']);
     await kernel.nft(['add table ip other', 'add chain ip other mine']);
   });

@@ -21,7 +21,7 @@ import { web, whole } from './desired-objects.ts';
 import { NetworkNamespace } from './network-namespace.ts';
 
 const boundMs = 30_000;
-/** The test clock drops timers of this length, so there is no periodic reconciliation and only events cause changes. */
+/** The test clock ignores timers of this length. This disables periodic reconciliation, so only events cause changes. */
 const periodMs = 30_000;
 const clockWithoutPeriods: Clock = {
   ...realClock,
@@ -259,7 +259,7 @@ describe('a data plane', function () {
     });
   });
 
-  it('serves a port through the proxy while tasks need the client’s address, and through kernel rules afterwards', async () => {
+  it('serves a port through the proxy while tasks need the client’s address, and through kernel rules when they no longer do', async () => {
     const task = createServer({ allowHalfOpen: true }, (socket) => {
       socket.once('data', (header: Buffer) => socket.end(header.subarray(0, 20).toString('hex')));
     }).listen(0, '127.0.0.1');
@@ -345,7 +345,7 @@ describe('a data plane', function () {
     plane.follow(whole(1, web(['10.60.1.11'])));
     await waitFor('the network', boundMs, () => plane.network('net'));
     assert.equal(await plane.restoreEngineChains('the engine has other troubles'), false);
-    // The flush is retried, because the data plane may restore a chain in between.
+    // The flush is retried, because the data plane may restore a chain between these commands.
     const flush = 'iptables -F; iptables -X && iptables -t nat -F; iptables -t nat -X';
     await waitFor('the chains to go', boundMs, async () => (await kernel.run('sh', ['-c', flush])) === '');
   });
@@ -473,7 +473,7 @@ describe('a data plane', function () {
     const before = await plane.kernelFigures();
     assert.deepEqual(before.drops, { stranger: 0, unencrypted: 0, isolated: 0, refused: 0 });
     assert.ok(before.trackedMax > 0);
-    // The host connects to a virtual address, which answers only on its own network.
+    // This connection from the host is refused, because a virtual address answers only on its own network.
     await kernel.run('sh', ['-c', 'ip link set lo up; curl -s -m 5 http://10.60.1.2/ || true']);
     assert.ok((await plane.kernelFigures()).drops.refused > 0);
   });

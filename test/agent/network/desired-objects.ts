@@ -96,7 +96,10 @@ export function whole(revision: number, ...services: EndpointsUpdate['services']
   };
 }
 
-/** A state with two networks (one dual-stack, one ingress) and three services: with two endpoints, with none, and with a published port. */
+/**
+ * A state with a dual-stack network, an ingress network and three services. One service has two endpoints, one has no endpoints, and one has a published
+ * port.
+ */
 export const sample: DesiredDataPlane = desired(
   [
     network(4097, { isIngress: true }),

@@ -39,7 +39,7 @@ describe('networks that tasks wait for', () => {
     const before = wanted;
     wanted = desired([again], []);
     const waiting = ready.wait(first.id);
-    // A reconciliation of the previous state finishes in between.
+    // Simulates a reconciliation of the previous state that finishes late.
     ready.settle(before, names, bridges);
     ready.settle(wanted, names, bridges);
     assert.deepEqual(await waiting, {

@@ -58,7 +58,7 @@ describe('HAProxy during changes and faults', function () {
   });
   afterEach(() => node.end());
 
-  it('loses no POST and no websocket during 20 route changes, task changes, a renewal and a restart of shoald', async () => {
+  it('loses no POST request or websocket during 20 route changes, task changes, a certificate renewal and a restart of shoald', async () => {
     await serve();
     const steady = service('steady', 'steady.test=1', second.at('steady.test'));
     await node.follow(shop(first), steady);
@@ -221,7 +221,7 @@ describe('HAProxy during changes and faults', function () {
     assert.deepEqual([task, certificate], ['second', 'first']);
   });
 
-  it("serves after a reboot without managers, also when the node's key was renewed", async () => {
+  it("serves routes after a reboot without managers, even when the node's key was renewed", async () => {
     await serve();
     node.key = newNodeKey();
     node.server.onNewIdentity();

@@ -151,7 +151,7 @@ describe("commands for HAProxy's socket", () => {
     assert.deepEqual(disabled, ['a/old', 'gone/x']);
   });
 
-  it('add a task to 1,000 routes in a few batched lines, which preserve the order and reveal failures', () => {
+  it('are batched in order into a few lines when a task is added to 1,000 routes, and a failure in a batch is detected', () => {
     const servers = new Map([['10.0.0.9:80', 1]]);
     const backends = Array.from({ length: 1_000 }, (_, at) => ({
       name: `b${at}`,

@@ -21,7 +21,7 @@ import type { RoutesUpdate } from '../../../proto/generated/shoal/v1/RoutesUpdat
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { endpoint, stateOf } from './states.ts';
 
-/** SHOAL_HAPROXY selects another version. */
+/** The HAProxy program to test. Set SHOAL_HAPROXY to test another version. */
 export const haproxyProgram = process.env.SHOAL_HAPROXY ?? '/usr/sbin/haproxy';
 export const cannotRunHaproxy = process.getuid?.() !== 0 || !existsSync(haproxyProgram);
 
@@ -115,7 +115,7 @@ export class RoutingNode {
   readonly haproxy = new HaproxyProcess(join(this.runDir, 'routes'), realClock);
   readonly #tasks: Task[] = [];
   programs = [haproxyProgram];
-  /** No host has the last address. */
+  /** The addresses to listen on. The last address does not exist on any host. */
   addresses = ['127.0.0.1', '::1', '2001:db8::1'];
   key = newNodeKey();
   httpPort = 0;

@@ -104,7 +104,7 @@ describe('HAProxy serving routes', () => {
     );
   });
 
-  it("shows no other host's certificate for an unknown name", async () => {
+  it("does not present another host's certificate for an unknown host name", async () => {
     await assert.rejects(node.request('shop.test', { isSecure: true }), /unrecognized name/);
   });
 

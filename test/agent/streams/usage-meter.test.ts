@@ -125,7 +125,7 @@ describe('the resource usage of tasks', () => {
     assert.deepEqual(samples, []);
   });
 
-  it('is not sampled early for a new request, because a rate over a short interval is meaningless', async () => {
+  it('is not sampled early when a new request arrives, because a short interval gives a meaningless rate', async () => {
     for (const totals_period_ms of [60_000, 5_000]) {
       handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }], totals_period_ms });
       await clock.run(40);

@@ -28,7 +28,7 @@ describe('the isolation monitor', () => {
     assert.deepEqual(stopped, [['t1', 20_000]]);
   });
 
-  it('measures the isolation from the time when the last answered request was sent', async () => {
+  it('counts the isolation time from when the agent sent its last request that got an answer', async () => {
     const { clock, stopped, watch } = watched();
     for (let sentAtMs = 0; sentAtMs < 100_000; sentAtMs += 1_000) {
       await pass(clock, 1_000);
@@ -54,7 +54,7 @@ describe('the isolation monitor', () => {
   });
 
   describe('the isolation monitor of a restarted daemon', () => {
-    /** Returns when the task was stopped, given that the last contact was at time 0 and the daemon restarted `deadMs` later. */
+    /** Returns the time at which the task was stopped. The last contact is at time 0, and the daemon restarts `deadMs` later. */
     async function stoppedAfter(deadMs: number): Promise<number | undefined> {
       const clock = new VirtualClock();
       await pass(clock, deadMs);
@@ -66,7 +66,7 @@ describe('the isolation monitor', () => {
       return stopped[0];
     }
 
-    it('continues the countdown, but allows a few extra seconds to reach the managers, within their safety margin', async () => {
+    it('continues the countdown, and adds a few seconds to reach the managers as far as the safety margin allows', async () => {
       assert.equal(await stoppedAfter(500), 20_000);
       assert.equal(await stoppedAfter(17_000), 22_000);
       assert.equal(await stoppedAfter(22_000), 24_000);
@@ -98,9 +98,9 @@ describe('the isolation monitor', () => {
           limitMs: fc.integer({ min: 5_000, max: 600_000 }),
           periodMs: fc.integer({ min: 100, max: 60_000 }),
           graceMs: fc.integer({ min: 0, max: 60_000 }),
-          /** How long the last answered request took to arrive. */
+          /** The time that the last answered request took to reach the manager. */
           underwayMs: fc.integer({ min: 0, max: 3_000 }),
-          /** When the daemon comes back after a restart, as a fraction of the isolation limit plus most of the margin. */
+          /** The time at which the restarted daemon is back. 0 means at once, and 1 means the isolation limit plus most of the safety margin. */
           restart: fc.option(fc.double({ min: 0, max: 1, noNaN: true })),
         }),
         async ({ limitMs, periodMs, graceMs, underwayMs, restart }) => {

@@ -15,7 +15,7 @@ function withImages({ engine }: TestNode): void {
 }
 
 describe('agent: the image of a task', () => {
-  it('has its digests in the first "running" report, unless the task already names a digest', async () => {
+  it('has its digests reported with the first "running" status, unless the task already specifies a digest', async () => {
     const node = await startNode();
     withImages(node);
     node.managers.assign(wireTask('t1'));

@@ -78,7 +78,7 @@ describe('a host directory that is used as a volume', () => {
     }
   });
 
-  it('ends up with the new data and a copy of the old data when a replacement is repeated after a crash at any rename', async () => {
+  it('has the new data and a copy of the old data when a replacement crashes at any rename and is repeated', async () => {
     const { rename } = fs.promises;
     let crashes = 0;
     for (let hasCrashed = true; hasCrashed; crashes += 1) {
@@ -131,7 +131,7 @@ describe('a host directory that is used as a volume', () => {
     assert.ok(await isPresent());
   });
 
-  it('is not reported while it is missing, and neither is an old copy that the user has deleted', async () => {
+  it('is omitted from the volume list while it is missing, as is an old copy that the user has deleted', async () => {
     await add();
     await stage();
     const node = daemon();
@@ -198,7 +198,7 @@ describe('a host directory that is used as a volume', () => {
     assert.deepEqual([files(), await daemon().volumes.list()], [['data', 'data/old'], []]);
   });
 
-  it('can be assigned only when it contains data, or with --empty when it is empty', async () => {
+  it('can be assigned without --empty only when it contains data, and with --empty only when it has no data', async () => {
     await assert.rejects(add({ contents: 'none' }), /holds data/);
     path = join(project, 'new/data');
     await assert.rejects(add({ contents: 'data' }), /is missing or empty/);
@@ -206,7 +206,7 @@ describe('a host directory that is used as a volume', () => {
     assert.equal((await daemon().volumes.inspect(name))?.directory, path);
   });
 
-  it('counts as in use when a container mounts a part of it or a writable parent, unless the container monitors the host', async () => {
+  it('is in use when a container mounts a subdirectory or a writable parent directory, unless the container monitors the host', async () => {
     await add();
     const shows = (await daemon().directories.mountTest(name))!;
     const sources = [join(path, 'logs'), project, `${path}2`, '/'];

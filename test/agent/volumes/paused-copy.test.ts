@@ -34,6 +34,6 @@ describe('the local copy of a volume, with 16 MiB free for 20 MB of data', () =>
   it('needs 20 % extra space when the data is in ten files', () =>
     assert.rejects(copyOf(10), /volume db needs 25 MB/));
 
-  it('needs twice the space when the data is a single file, because the second pass writes a new copy beside the first', () =>
+  it('needs twice the space when the data is a single file, because the second pass writes a second copy of the file', () =>
     assert.rejects(copyOf(1), /volume db needs 41 MB/));
 });

@@ -99,7 +99,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.equal(node.engine.states()[0]?.labels[taskVolumesLabel], undefined);
   });
 
-  it('rejects a task whose volume was replaced after an earlier start, even before the managers know of that start', async () => {
+  it('rejects a task whose volume was replaced after an earlier task started on it, even before the managers learn of that start', async () => {
     const node = await startNode();
     await run(node, task('t1', { record: {} }));
     await run(node, task('t1', { record: {}, desired_state: 'SHUTDOWN' }), 'SHUTDOWN');
@@ -131,7 +131,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.deepEqual(markerOn(node), marker(2));
   });
 
-  it('removes a volume’s "unused" marker once another container or a task without a volume record may write to the volume', async () => {
+  it('removes a volume’s "unused" marker once another container, or a task with no volume record, can write to the volume', async () => {
     const node = await nodeWith(marker(0));
     await run(node, task('t1', { readonly: true }));
     await foreign(node, 'reader', {}, true);
@@ -144,7 +144,7 @@ describe('agent: the check of a task’s volumes', () => {
     assert.equal(markerOn(node), undefined);
   });
 
-  it('reports what a task is waiting for while a slow engine performs the first start on its volume', async () => {
+  it('reports what a task is waiting for when the first start on its volume is slow', async () => {
     const node = await startNode({ startMs: [7_000, 7_000] });
     for (const slot of ['1', '2']) node.managers.assign(task(`t${slot}`, { record: {}, slot }));
     await node.untilState('t2', 'STARTING');
@@ -193,7 +193,7 @@ describe('agent: a single writer per volume', () => {
     });
   }
 
-  it('waits for a former service’s task in the same slot even before its shutdown, and the waiting task can be stopped', async () => {
+  it('waits for a previous service’s task that still runs in the same slot, and can stop the waiting task', async () => {
     const node = await startNode();
     await run(node, task('old'));
     await waits(node, task('new', { service_id: 'service2' }), 'web.1.old');
@@ -266,7 +266,7 @@ describe('agent: a single writer per volume', () => {
     await assert.rejects(node.clock.runFor(node.engine.start(old), 1_000), /has ended/);
   });
 
-  it('blocks an old container’s restart before the next writer starts, if that step was missed when the old task finished', async () => {
+  it('prevents an old container from restarting before the next writer starts, if this was not done when the old task finished', async () => {
     const node = await startNode();
     const old = await run(node, task('old', labelled({ 'shoal.volume.overlap': 'true' })));
     node.engine.exit(old, 1);

@@ -22,7 +22,7 @@ describe('the directory of a volume', () => {
 
   afterEach(() => fs.rm(volume, { recursive: true, force: true }));
 
-  it('has a measured size that counts hard links once, excludes holes from the disk space, and ignores symlink targets', async () => {
+  it('is measured with hard links counted once, holes excluded from the disk space, and symlinks not followed', async () => {
     await fs.writeFile(join(volume, 'outside'), Buffer.alloc(50_000));
     await fs.symlink(volume, join(data, 'link'));
     await fs.mkdir(join(data, 'two\nlines'));

@@ -136,8 +136,8 @@ class Plane {
   }
 
   /**
-   * Waits until the kernel is fully programmed. An empty plan alone doesn't prove that: rules are confirmed before the bridge is
-   * created, and the plan has no steps for a bridge that does not exist yet.
+   * Waits until the kernel is fully programmed. An empty plan is not enough: rules are confirmed before the bridge is created, and the plan has no steps
+   * for a missing bridge.
    */
   async settled(): Promise<void> {
     await waitClosely('the bridge to exist and the plan to be done', boundMs, async () => {

@@ -17,7 +17,7 @@ export interface StreamResult {
 }
 
 const atATime = 8;
-/** The number of bulk transfers. Each has its own connection, because the kernel may keep a connection slow for its lifetime. */
+/** The number of bulk transfers. Each transfer has its own connection, because a connection that starts slow may stay slow. */
 const bulks = 12;
 const bulkBytes = 32 * 1024 * 1024;
 const chunk = Buffer.alloc(256 * 1024, 'x');
@@ -99,7 +99,7 @@ function bulk(address: string, port: number): Promise<number> {
       socket.destroy();
       return false;
     };
-    // All reads share one buffer, because allocating buffers may take longer than the transfer, and that time varies.
+    // All reads share one buffer, because allocating buffers takes a varying time that may exceed the transfer time.
     const socket = connect({ host: address, port, onread: { buffer: Buffer.alloc(chunk.length), callback } });
     socket.on('error', reject);
     socket.on('connect', () => {

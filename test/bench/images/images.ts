@@ -23,7 +23,7 @@ import { limitLinks, markedDown, secondsOf, watchMemory } from '../transfers.ts'
 const baseBytes = sized(200e6, 2e6);
 const changedBytes = 1e6;
 const largeBytes = sized(2e9, 5e6);
-/** The last node is a worker. The service runs on all nodes but the first, so the image goes to managers and to a worker. */
+/** The last node is a worker. The service runs on all nodes except the first, so the image goes to managers and to a worker. */
 const nodeCount = sized(4, 2);
 const defaultRuns = 9;
 const boundMs = 900_000;
@@ -212,7 +212,7 @@ class DeployingCluster {
     const flags = side === 'ours' ? ['--build'] : ['--pull', 'always', '--with-registry-auth'];
     const startedMs = performance.now();
     if (side === 'peer') await this.#laptop.run(side, 'docker', 'compose', 'build', '--push');
-    // The command returns some time after the tasks have started.
+    // The end time comes from polling the tasks, because the command returns some time after they have started.
     const [, endedMs] = await Promise.all([
       this.#shoal('compose', '--project-directory', side, 'up', '-d', ...flags),
       this.#waitUntilRunning(service, (image) => image !== old).then(() => performance.now()),
@@ -222,8 +222,8 @@ class DeployingCluster {
   }
 
   /**
-   * Deploys a large image. Returns the memory growth of each daemon, of the client, and of the `shoal` that ssh starts on the
-   * manager. The last two are relative to their peaks during `image ls`.
+   * Deploys a large image. Returns the memory growth of each daemon, the client, and the `shoal` relay that ssh starts on the manager. For client and
+   * relay, the baseline is their peak during `image ls`.
    */
   async deployLarge(): Promise<{ seconds: number; daemons: number[]; client: number; relay: number }> {
     const name = await this.build('ours', 'large', largeBytes);
@@ -254,7 +254,7 @@ class DeployingCluster {
     });
   }
 
-  /** Waits until all managers have the blobs. A push ends once a majority has them, but later fetches also count as received. */
+  /** Waits until all managers have the blobs. A push ends once a majority has them, but the other managers' downloads count as received bytes too. */
   async #waitForCopies(): Promise<void> {
     await waitClosely('all managers to have all blobs', boundMs, async () => {
       const listed = await clientOf(this.#manager).get<ListedImage[]>('/swarm/images', { copies: 'true' });

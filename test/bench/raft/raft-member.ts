@@ -22,7 +22,7 @@ import { repositoryRoot, waitClosely } from '../../lab/lab.ts';
 import { endProcess } from '../child-process.ts';
 import { keyOf, servePuts } from './put-protocol.ts';
 
-/** The argument with which bench.ts runs as a member. */
+/** The command line argument that makes bench.ts run as a Raft member. */
 export const memberCommand = 'raft-member';
 export const clusterId = 'b'.repeat(25);
 const boundMs = 30_000;
@@ -55,7 +55,7 @@ type Reply =
   | { kind: 'counted'; counted: ReadonlyMap<string, Counted> }
   | { kind: 'failed'; reason: string };
 
-/** Summary of the puts with numbered keys (`name#1`, `name#2`, …): the highest number, and the lower numbers that are missing. */
+/** Summary of the puts with numbered keys (`name#1`, `name#2`, …): the highest number seen, and the missing numbers below it. */
 export interface Counted {
   readonly last: number;
   readonly missing: ReadonlySet<number>;
@@ -129,7 +129,7 @@ export class MemberProcess {
   }
 }
 
-/** Stores the last put of every key. For numbered keys, it only records which numbers it has seen; see Counted. */
+/** Stores the last put of every key. For numbered keys, it records only the numbers; see Counted. */
 class Puts implements StateMachine {
   #values = new Map<string, Buffer>();
   counted = new Map<string, { last: number; missing: Set<number> }>();
@@ -197,7 +197,7 @@ export function runMember(): void {
 /** The fields of a start order; see MemberProcess.start. */
 export type StartOrder = Omit<Order & { kind: 'start' }, 'kind'>;
 
-/** Starts a member in this process. `put` handles a put's bytes; by default they are proposed. */
+/** Starts a member in this process. `put` handles each put request, and by default proposes the request to Raft. */
 export async function startMember(
   { raftId, folder, identity, members, again, settings }: StartOrder,
   stateMachine: StateMachine,

@@ -42,7 +42,7 @@ interface Sample {
   readonly afterKillMs: number;
 }
 
-/** One of the groups, with its client. */
+/** A Raft group (Shoal or etcd) and its client. */
 interface Side {
   readonly name: 'ours' | 'peer';
   readonly group: Group;

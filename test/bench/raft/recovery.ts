@@ -1,8 +1,7 @@
 /**
- * Measures a manager with 1,000,000 objects, half configs and half tasks with addresses: how many seconds it takes to restore a
- * snapshot, as at a restart or on a follower, and the longest stalls of the event loop while a snapshot is restored or taken.
- * Stalls are measured as elapsed time, which includes other processes on a busy machine, and as processor time. Encryption, disk
- * and network are not included.
+ * Measures snapshots of a manager with 1,000,000 objects, half configs and half tasks with addresses. It reports the seconds to restore a snapshot, as
+ * at a restart or on a follower, and the longest event loop stalls while a snapshot is restored or taken. Stalls are measured as processor time and as
+ * elapsed time, which includes other processes on a busy machine. Encryption, disk and network are not included.
  */
 import { realClock } from '../../../cli/runtime.ts';
 import { BufferAssembler } from '../../../manager/event-loop/time-slicing.ts';

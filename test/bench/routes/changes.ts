@@ -13,7 +13,7 @@ const program = fileURLToPath(new URL('answers-program.js', import.meta.url));
 /** The answers for one host name so far. */
 interface Watch {
   readonly answers: readonly Answer[];
-  /** Waits until each node has given a matching answer, and returns the time of the slowest node's first match. */
+  /** Waits until each node has given a matching answer. Returns the time at which the last node first did so. */
   readonly untilAll: (what: string, matches: (answer: Answer) => boolean) => Promise<number>;
 }
 

@@ -17,7 +17,7 @@ const server = `server { listen 80; access_log off; keepalive_requests 100000000
 
 export class RoutedCluster {
   readonly lab: Lab;
-  /** The leader, which is also the node whose proxies get the load. */
+  /** The leader. The load is sent to this node's proxies. */
   readonly first: LabHost;
   readonly certificateFile: string;
   readonly keyFile: string;
@@ -44,7 +44,7 @@ export class RoutedCluster {
     await lab.allow(80, 443);
     await lab.script('image', 'nginx:lab', await realImage('nginx'));
     await formCluster(lab, lab.hosts.length);
-    // A long heartbeat keeps nodes from being marked down, because the load takes all CPU time that the hosts share.
+    // The load uses all CPU time of the hosts, so a long heartbeat period is needed to keep nodes from being marked down.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     await this.onSwitch(
       ...'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=lab.test'.split(' '),

@@ -24,7 +24,7 @@ const taskLimitMs = 1_000;
 const allHosts = Array.from({ length: serviceCount * routesEach }, (_, at) => hostName(at));
 const hostsOf = (service: number) => allHosts.slice(service * routesEach, (service + 1) * routesEach);
 const urlOf = (host: string) => `https://${host}/`;
-/** One URL for each service, for use after the routes are spread over the services. */
+/** One URL for each service. These URLs are used after the routes have been spread over the services. */
 const someUrls = Array.from({ length: serviceCount }, (_, service) => urlOf(hostsOf(service).at(-1)!));
 
 export const routes: Bench = {
@@ -84,7 +84,7 @@ async function measureChanges(
   { runs = defaultRuns, progress }: BenchOptions,
 ): Promise<Metric[]> {
   await cluster.waitUntilServed(someUrls);
-  // Nodes update their routes in alphabetical order, so the last host name is the slowest.
+  // Nodes update their routes in alphabetical order, so the last host name is updated last.
   const watched = hosts.slice(0, -1).sort().at(-1)!;
   const samples = { added: [] as number[], removed: [] as number[], route: [] as number[] };
   for (let run = 1; run <= runs; run += 1) {

@@ -100,7 +100,7 @@ class Run {
 
   async #join(): Promise<void> {
     const counts = [Math.ceil(this.#nodes * lostShare)];
-    // Uses at least two more processes, so that the agents are not limited to one core.
+    // Spreads the remaining agents over at least two processes, so that they are not limited to one core.
     const agentsPerProcess = Math.min(maxAgentsPerProcess, Math.ceil((this.#nodes - counts[0]!) / 2));
     for (let left = this.#nodes - counts[0]!; left > 0; left -= agentsPerProcess) {
       counts.push(Math.min(left, agentsPerProcess));

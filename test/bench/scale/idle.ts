@@ -1,7 +1,6 @@
 /**
- * Measures the CPU time and memory of a small cluster without tasks. Docker Swarm runs at the same time on other hosts
- * of the same lab, so the ratios depend little on the machine's speed. A node of Shoal needs `dockerd` too, so both
- * sides count it.
+ * Measures the CPU time and memory of a small cluster without tasks. Docker Swarm runs at the same time on other hosts of the same lab, so the ratios
+ * depend little on the machine's speed. `dockerd` is counted for both, because Shoal needs it too.
  */
 import { realClock } from '../../../cli/runtime.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
@@ -14,7 +13,7 @@ import type { Limit, Metric } from '../report.ts';
 const { managers, workers } = sized({ managers: 3, workers: 2 }, { managers: 2, workers: 1 });
 /** V8 and Go release their startup memory only after some idle time. */
 const settleMs = sized(60_000, 0);
-/** The kernel counts CPU time in steps of 10 ms, and an idle worker needs several seconds for one step. */
+/** The kernel counts CPU time in steps of 10 ms, and an idle worker takes several seconds to use 10 ms. */
 const measureMs = sized(120_000, 500);
 
 const roles = ['leader', 'follower', 'worker'] as const;

@@ -15,7 +15,7 @@ import { dropStream, moments, openFiles, type StreamKind, streamRequests } from 
 import { Inspector, inspectorEnv } from './inspector.ts';
 
 const deploys = sized(3_000, 24);
-/** This many deploys use every kind of stream on every manager, so all shared connections are open before the measurement. */
+/** The number of warm-up deploys. They use every kind of stream on every manager, which opens all shared connections before the measurement. */
 const warmUpDeploys = 18;
 const clients = 12;
 /** Each deploy opens and abandons one stream from each row of this table. */

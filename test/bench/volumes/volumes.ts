@@ -181,7 +181,7 @@ class MovingCluster {
     return seconds;
   }
 
-  /** Runs the baseline and returns the seconds of rsync alone. The service restarts on its old node, which is as fast as any other. */
+  /** Runs the baseline and returns the seconds that rsync took. The service restarts on its old node, because the start takes equally long on any node. */
   async stopCopyStart(): Promise<number> {
     const [owner, other] = this.#workers;
     await this.#scale(0);

@@ -41,7 +41,7 @@ describe('audit log: the uid of a local client', () => {
 
   const visit = () => once(connect(join(folder, 'socket')).resume(), 'close');
 
-  it('is looked up by a single process for 100 clients that disconnect before the response', async () => {
+  it('is looked up with only one helper process when 100 clients disconnect before the response', async () => {
     await Promise.all(Array.from({ length: 100 }, visit));
     assert.deepEqual(await Promise.all(names), Array(100).fill(own));
     assert.equal(started().length, 1);

@@ -239,7 +239,7 @@ describe('cli: users', function () {
     assert.match(await whoAmI({}), /^401 .*needs the client certificate of a user/);
   });
 
-  it('a certificate file can be written for browsers, and the API is served under a new endpoint’s name', async () => {
+  it('a user’s certificate can be exported for browsers, and the API is served under the name of a new endpoint', async () => {
     const said = await issue(
       'oncall',
       'create',
@@ -299,7 +299,7 @@ describe('cli: users', function () {
     await output(docker('--context', 'next', 'stack', 'services', 'shop'));
   });
 
-  it('clients that --tlscacert trusts get full access and users get their own rights, also after a restart', async () => {
+  it('clients trusted through --tlscacert get full access while users keep their own rights, also after a restart', async () => {
     const [cert, key] = [path('own.pem'), path('own.key')];
     const subject = ['-subj', '/CN=operator', '-addext', 'subjectAltName=IP:127.0.0.1'];
     execFileSync(

@@ -77,7 +77,7 @@ describe('backups of the cluster in a backup target', function () {
     assert.doesNotMatch(first.log, /hunter2/);
   });
 
-  it('damage that a scheduled check finds is reported until the advised repair has run', async () => {
+  it('damage found by a scheduled check is reported until the suggested repair has run', async () => {
     await refused(
       first.shoal('swarm', 'update', '--backup-check', 'often'),
       /shoal.backup.check must be five cron fields/,
@@ -113,7 +113,7 @@ describe('backups of the cluster in a backup target', function () {
     const [, id = ''] = /^([\da-f]{8}) .* first/m.exec(listed.stdout) ?? assert.fail(listed.stderr);
     assert.equal((await runShoal(['backup', 'fetch', file, '--snapshot', id, ...from])).status, 0);
     assert.ok(readFileSync(file).length > 1000);
-    // Workers know the restic password.
+    // The restic password alone must not open the backup, because workers know that password.
     await refused(
       second.shoalWith('restic-hunter2', 'backup', 'verify', file),
       /this key does not open the backup/,

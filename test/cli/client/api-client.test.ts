@@ -73,7 +73,7 @@ for (const way of ['a local socket', 'ssh', 'ssh with a relay that reports a clo
       stream.destroy();
     });
 
-    // The relay that exits late would leave the client waiting.
+    // Skips the next test for the relay that exits late, because that relay would leave the client waiting.
     if (way.endsWith('late')) return;
     it('does not repeat a write that got no response', async () => {
       await client.get('/a');

@@ -96,7 +96,7 @@ describe('a manager with autolock', function () {
     assert.match(nodeKey(), sealedKey);
   });
 
-  it('unlocks with the new key after a power cut between re-encrypting the log’s keys and the node’s key', async () => {
+  it('unlocks with the new key when a power cut came after the log’s keys were re-encrypted but before the node’s key was', async () => {
     await hosts.stop(port);
     const [oldNodeKey, old] = [nodeKey(), key];
     daemon = await hosts.start(port);

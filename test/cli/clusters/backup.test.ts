@@ -112,7 +112,7 @@ describe('a backup', function () {
     return manager;
   };
 
-  it('taken on a follower has all acknowledged changes, and the restored cluster can be recovered by force', async () => {
+  it('taken on a follower contains all acknowledged changes, and the restored cluster can be recovered by force', async () => {
     const manager = await makeCluster();
     const follower = await joined(manager, 'Manager');
     const worker = await joined(manager, 'Worker');
@@ -138,7 +138,7 @@ describe('a backup', function () {
     await isReady(second.daemon, nodeId);
   });
 
-  it('of an autolocked cluster needs the unlock key from the time of the backup, as does the restored manager', async () => {
+  it('of an autolocked cluster needs the unlock key from the time of the backup, and the restored manager needs that key too', async () => {
     const manager = await makeCluster({ AutoLockManagers: true });
     await addConfig(manager.daemon, 'kept');
     const { UnlockKey } = storeOf(manager.daemon).cluster()!.Private;
@@ -215,7 +215,7 @@ describe('a backup', function () {
     await joined(first, 'Manager');
   });
 
-  it('taken before a root rotation makes workers that have the new root join again after the restore', async () => {
+  it('taken before a root rotation requires workers with the new root to leave and rejoin after the restore', async () => {
     const manager = await makeCluster();
     const worker = await joined(manager, 'Worker');
     const nodeId = idOf(worker.daemon);
@@ -284,7 +284,7 @@ dgram.Socket.prototype.send = refuse;
       const { stdout } = await verify();
       assert.match(stdout, /Managers: +1 \([\s\S]* 1 configs\n[\s\S]*It can be restored/);
       assert.deepEqual([readdirSync(folder).sort(), readFileSync(file), statSync(file).mtimeMs], before);
-      // Shows that the test works: a program that writes or listens is stopped.
+      // Checks the test itself: a program that does write or listen must be stopped.
       const tries = (code: string) =>
         run(process.execPath, [permission, '--allow-fs-read=*', '--import', forbidden, '-e', code], {
           cwd: folder,

@@ -47,7 +47,7 @@ describe('cli: clocks that were a year off', function () {
     for (const { name } of daemons) setClock(name, offsets[name] ?? '+0s');
     await Promise.all(daemons.map((daemon) => daemon.run()));
   };
-  /** Waits until a new service runs on these nodes, which shows that the nodes have sessions and that no timestamp blocks them. */
+  /** Waits until a new service runs on these nodes. This shows that the nodes have sessions and that no wrong timestamp blocks them. */
   const works = async (service: string, ...nodes: string[]): Promise<void> => {
     const [manager] = daemons;
     const create = ['service', 'create', '--detach', '--mode', 'global', '--name', service, 'app:1'];
@@ -112,7 +112,7 @@ describe('cli: clocks that were a year off', function () {
     await works('after', 'n1', 'n2');
   });
 
-  it('three managers and a worker keep working after one clock, then all clocks, were a year ahead', async () => {
+  it('three managers and a worker keep working after first one clock and then all clocks were a year ahead', async () => {
     for (const name of ['n1', 'n2', 'n3', 'n4']) await start(name);
     const [first, second, third, worker] = daemons;
     await first!.out('swarm', 'init');

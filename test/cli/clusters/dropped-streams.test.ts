@@ -38,7 +38,7 @@ describe('cli: streams whose clients disconnect', function () {
       const before = counts();
       for (const daemon of daemons) {
         const target = { api: apiOf(daemon), service: 'web', task };
-        // The clients that wait for headers come last, so the daemon has handled the other clients when they finish.
+        // Clients that wait for headers run last. When they finish, the daemon has also handled the earlier clients.
         for (const moment of moments) {
           for (let client = 0; client < clients; client += 1)
             await dropStream(daemon.socket, await requestFor(target), moment);

@@ -1,7 +1,4 @@
-/**
- * Tests a manager that leaves its swarm. Leaving needs --force, because the manager may have the last copy of the state, and can
- * be undone.
- */
+/** Tests a manager that leaves its swarm. Leaving needs --force, because the manager may have the last copy of the state. Leaving can be undone. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** Tests that numbers that are too large are refused with a message that says what to do. */
+/** Tests that overly large numbers are refused with a message that says what to do. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -127,7 +127,7 @@ describe('a manager that failed to start', function () {
     assert.deepEqual(hosts.failures, []);
   });
 
-  it('keeps its Raft log when its certificate is lost, whichever request it receives', async () => {
+  it('keeps its Raft log when its certificate is lost, no matter which request it receives', async () => {
     await hosts.stop(elsewhere);
     const certificates = join(hosts.dataDir(elsewhere), 'certificates');
     renameSync(certificates, `${certificates}.lost`);

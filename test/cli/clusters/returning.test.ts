@@ -60,8 +60,8 @@ describe('a node whose certificate TLS refuses', function () {
   };
   const isShortLived = (port: number) => expiryMs(port) < realClock.now() + shortSeconds * 1_000;
   /**
-   * Stops nodes once they have certificates that expire in seconds. All other certificates last an hour, because on a busy
-   * machine a short-lived certificate can expire while a node joins, and a join is not retried.
+   * Stops nodes once they have certificates that expire in seconds. All other certificates last an hour: on a busy machine a short-lived certificate
+   * could expire during a join, and joins are not retried.
    */
   const stopBeforeExpiry = async (...ports: number[]): Promise<void> => {
     await live(shortSeconds);
@@ -96,7 +96,7 @@ describe('a node whose certificate TLS refuses', function () {
     return done()!;
   };
 
-  it('issues itself a new certificate if it is a manager, and gets a certificate from a manager if it is a worker', async () => {
+  it('gets a new certificate: a manager issues its own, and a worker requests one from a manager', async () => {
     const daemon = await hosts.start(first);
     await daemon.init({ Spec: { CAConfig: { NodeCertExpiry: hourSeconds * second } } });
     const token = (await leader()).store.cluster()!.JoinTokens.Worker;
@@ -152,7 +152,7 @@ describe('a node whose certificate TLS refuses', function () {
     assert.notEqual(JoinTokens.Worker, before.JoinTokens.Worker);
   });
 
-  it('rejoins by itself as a manager whose certificate expired while it was down', async () => {
+  it('rejoins automatically when it is a manager whose certificate expired while it was down', async () => {
     for (const port of [other, third]) {
       const token = (await leader()).store.cluster()!.JoinTokens.Manager;
       const daemon = await hosts.start(port);
@@ -171,7 +171,7 @@ describe('a node whose certificate TLS refuses', function () {
     await waitFor(() => reachable() === 3, boundMs, 'three managers');
   });
 
-  it('a root rotation waits for a manager that is down, and finishes when it and a worker return with expired certificates', async () => {
+  it('a root rotation waits for a manager that is down, and finishes when that manager and a worker return with expired certificates', async () => {
     const before = (await leader()).store.cluster()!.TLSInfo.TrustRoot;
     await stopBeforeExpiry(worker, other);
     await isDown(workerId);

@@ -38,7 +38,7 @@ describe('cli: help', () => {
     assert.match(helpText(program), /\nApplications:\n {2}compose /);
   });
 
-  it('groups either all flags and commands of a list or none, and always groups long lists', () => {
+  it('puts either all or none of a list’s flags and commands into groups, and always groups long lists', () => {
     for (const command of allCommands(program)) {
       const help = command.createHelp();
       const flags = help.visibleOptions(command).map((one) => [one.name(), one.helpGroupHeading]);
@@ -51,7 +51,7 @@ describe('cli: help', () => {
     }
   });
 
-  it('has the flag of every service option that declares a flag', () => {
+  it('lists every flag that a service option declares under service create', () => {
     const flags = find('service create').options.map(({ long }) => long);
     const missing = optionDescriptions.filter(({ flag }) => flag !== null && !flags.includes(flag));
     assert.deepEqual(missing, []);

@@ -237,7 +237,7 @@ describe('shoal compose', function () {
     assert.doesNotMatch(await daemon.out('volume', 'ls', '-q'), /slot:data_web/);
   });
 
-  it('pulls an image (except in a plan) to find the volume that it declares, names that volume, and removes it with down -v', async () => {
+  it('pulls an image to find its declared volume (but not for a plan), names the volume, and removes it with down -v', async () => {
     const services = {
       db: { image: 'stateful:1' },
       db_copy: { image: 'stateful:1' },

@@ -22,7 +22,7 @@ import { corpus, whyNoCorpus } from '../../corpus.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { composeFolder, composeProgram } from './plugin.ts';
 
-/** Creates the project's missing files. Returns false when a file is missing outside of `root`, where nothing is written. */
+/** Creates the project's missing files below `root`. Returns false when a missing file is outside of `root`. */
 function supplyFiles(project: Project, root: string): boolean {
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const files = data.flatMap(({ file }) => (typeof file === 'string' ? [file] : []));
@@ -38,7 +38,7 @@ function supplyFiles(project: Project, root: string): boolean {
   return true;
 }
 
-/** Returns the API paths for removing the new objects. */
+/** Creates placeholders for the project's external objects, and returns the API paths for removing them. */
 async function supplyExternals(client: ApiClient, project: Project): Promise<string[]> {
   const paths: string[] = [];
   for (const kind of ['networks', 'secrets', 'configs', 'volumes'] as const) {
@@ -121,7 +121,7 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
     const created = await supplyExternals(client, project);
     const refusal = await refusalOf(client, cwd, env);
     for (const path of created) await client.delete(path);
-    // Compose fails on these paths too, and a simulated node has no disk to put them on.
+    // Skips missing host paths: Compose fails on them too, and a simulated node has no disk to create them on.
     if (refusal?.split('\n').every((line) => line.includes('does not exist on any node that can run'))) {
       count.unsupplied += 1;
       continue;

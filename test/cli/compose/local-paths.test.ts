@@ -41,7 +41,7 @@ describe('compose: inspecting a mounted path on the client', () => {
     assert.equal((await at('inside')).files?.length, 3);
   });
 
-  it('does not list a private file that is too large for a secret, because every user could read it as a config', async () => {
+  it('does not list a private file that is too large for a secret, because a config would be readable by every user', async () => {
     write('keys/file', 'x'.repeat(500 * 1024 + 1));
     fs.chmodSync(join(root, 'keys/file'), 0o644);
     assert.equal((await at('keys')).files?.length, 2);

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { runWarm } from '../../warm-client/warm-client.ts';
 import { composeFolder } from './plugin.ts';
 
-/** Runs `shoal compose` in `cwd` against the daemon at `socket`. It inherits no environment variables besides `env`. */
+/** Runs `shoal compose` in `cwd` against the daemon at `socket`. It gets the variables in `env`, and inherits none from this process. */
 export function shoalCompose(
   socket: string,
   cwd: string,

@@ -48,7 +48,7 @@ describe('shoal compose: renamed and removed data', function () {
     return stdout + stderr;
   }
 
-  it('refuses to deploy from a renamed directory, while an unrelated project only gets a note about the old volume', async () => {
+  it('refuses to deploy from a renamed directory, but only prints a note about the old volume for an unrelated project', async () => {
     write('first', 'db', ['./data:/data', '/anonymous']);
     await compose('first', 'up -d');
     await compose('first', 'down');

@@ -62,7 +62,7 @@ describe('the translation of a Compose project', () => {
     assert.deepEqual([new Set(names).size, ...names.map(({ length }) => length)], [2, 63, 63]);
   });
 
-  it('restarts only services that Compose restarts, and runs a service once when others wait for its completion', () => {
+  it('restarts only services that Compose restarts, and runs a service only once when other services wait for it to complete', () => {
     const { services } = compile({
       a: { depends_on: { e: { condition: 'service_completed_successfully' } } },
       b: { restart: 'unless-stopped', scale: 3 },
@@ -146,7 +146,7 @@ describe('the translation of a Compose project', () => {
     assert.equal(Mounts?.[0]?.Source, 'shop_db.var-lib-db.{{.Task.Slot}}');
   });
 
-  it('keeps a secret that only a build uses out of the cluster', () => {
+  it('does not store a secret in the cluster when only a build uses it', () => {
     const { secrets, warnings } = compile(
       { web: { build: { context: '.', secrets: ['npm', 'both'] }, secrets: ['both'] } },
       { secrets: { npm: { environment: 'NPM_TOKEN' }, both: { external: true } } },

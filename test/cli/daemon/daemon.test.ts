@@ -93,7 +93,7 @@ describe('changes of a node’s role', function () {
     assert.equal(existsSync(hosts.raftFolder(fourth)), false);
   });
 
-  it('a worker is promoted and demoted again, and keeps nothing of the cluster’s state', async () => {
+  it('a worker keeps none of the cluster’s state after it is promoted and demoted again', async () => {
     await setRole(fourth, 'manager');
     await hasRole(fourth, 'manager');
     await setRole(fourth, 'worker');
@@ -194,7 +194,7 @@ describe('changes of a node’s role', function () {
     await waitFor(() => clusterOf(leading()).managerAddresses().length === 2, boundMs, 'two are left');
   });
 
-  it('a manager that lost the others continues alone with --force-new-cluster', async () => {
+  it('a manager continues alone with --force-new-cluster after the other managers are lost', async () => {
     const [port, daemon] = [...hosts.running].find(([, one]) => one.membership().kind === 'manager')!;
     for (const other of [...hosts.running.keys()]) if (other !== port) await hosts.stop(other);
     const clusterId = clusterOf(daemon).store.cluster()!.ID;

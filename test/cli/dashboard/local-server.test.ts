@@ -40,7 +40,7 @@ describe('shoal dashboard', () => {
     await api.close();
   });
 
-  it('exchanges its token once, for a cookie that scripts and other local servers can’t read', async () => {
+  it('exchanges its one-time token for a cookie that scripts and other local servers can’t read', async () => {
     const link = await dashboard.newLink();
     assert.equal((await ask(link.replace(/.$/, 'x'))).statusCode, 401);
     const { attributes, path } = await logIn(link);

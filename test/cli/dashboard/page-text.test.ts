@@ -82,7 +82,7 @@ describe('dashboard: texts of the page', () => {
     }
   });
 
-  it('hides a change record of Shoal 0.3.0 from the first field that may hold a password, until values are requested', () => {
+  it('hides the rest of a Shoal 0.3.0 change record once a field may hold a password, unless values are requested', () => {
     const What =
       'Labels.shoal.cron: @daily → @hourly; ContainerSpec.Args: ["a"] → ["b"]; Mode.Replicas: 1 → 2';
     assert.deepEqual(changeLines({ What }, false), [

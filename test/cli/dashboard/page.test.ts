@@ -102,7 +102,7 @@ describe('dashboard: the page', function () {
     await page.getByRole('alert').waitFor({ state: 'detached' });
   });
 
-  it('edits a stack without the referenced files, and never overwrites a rotated secret, a rotated config or a newer change', async () => {
+  it('edits a stack without its referenced files, and never overwrites a rotated secret, a rotated config or a newer change', async () => {
     const file = `services: {web: {image: "web:1", secrets: [key, token], configs: [site]}}
 secrets: {key: {content: hidden}, token: {file: ./token.txt}}
 configs: {site: {content: old}}`;

@@ -53,7 +53,7 @@ describe('following the advice of doctor', function () {
     );
   });
 
-  it('involves neither a restore nor a rollback when the node of a volume without backups dies', async () => {
+  it('suggests neither a restore nor a rollback when a node dies that has a volume without backups', async () => {
     const api = { socketPath: first().socket, send: TestApi.prototype.send, post: TestApi.prototype.post };
     await push(api, 'app', testImage('layer'));
     await out('volume assign data m3 --empty');

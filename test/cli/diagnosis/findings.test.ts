@@ -79,7 +79,7 @@ describe('shoal doctor', () => {
     );
   });
 
-  it('advises two managers to add a third, and suggests demoting one instead only when that is safe', () => {
+  it('advises adding a third manager to a cluster of two, and offers demoting a manager only when that is safe', () => {
     const [pair] = told(managers(2));
     assert.match(
       pair!,

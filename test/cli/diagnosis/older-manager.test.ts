@@ -20,7 +20,7 @@ function asOfOlderManager(_key: string, value: unknown): unknown {
   return { ...value, Advice: undefined, Remedies };
 }
 
-describe('the remedies of a manager of 0.3.0', function () {
+describe('the remedies from a Shoal 0.3.0 manager', function () {
   this.timeout(60_000);
   let cluster: TestVolumes;
   let proxy: Server;
@@ -55,7 +55,7 @@ describe('the remedies of a manager of 0.3.0', function () {
       for (const line of Remedies) assert.ok(stdout.includes(line), stdout + stderr);
     });
 
-  it('are sentences without commands in `doctor --format json`', async () => {
+  it('appear in `doctor --format json` as plain sentences without commands', async () => {
     const findings: Finding[] = JSON.parse((await shoal('doctor', '--format', 'json')).stdout);
     const { advice, remedy } = findings.find(({ where }) => where === 'volume data')!;
     assert.deepEqual([advice, remedy], [Remedies.map((Text) => ({ Text })), Remedies.join('\n')]);

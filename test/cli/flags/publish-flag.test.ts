@@ -37,7 +37,7 @@ describe('--publish with an address', () => {
     });
   }
 
-  it('refuses an address label that names a port that the service lacks, instead of dropping the entry', () => {
+  it('refuses an address label for a port that the service does not publish, instead of dropping the entry', () => {
     const labelled = { ...empty, Labels: { [portAddressesLabel]: '127.0.0.1:81:80' } };
     assert.equal(listed(withPublished(labelled, ['81:80'])), '127.0.0.1:81->80/tcp');
     assert.throws(() => withPublished(labelled, ['82:80']), /is not a port of the service/);

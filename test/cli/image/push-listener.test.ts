@@ -42,7 +42,7 @@ describe('the listener for docker push', () => {
     assert.deepEqual([failures, listener.blobs.has(digest)], [1, false]);
   });
 
-  it('refuses the tag, so that the engine records no digest reference', async () => {
+  it('refuses to store the tag, so that the engine records no digest reference', async () => {
     const { listener, ask } = await start();
     assert.equal(await ask('PUT', 'manifests/tag', body), 403);
     assert.equal(listener.root, digest);

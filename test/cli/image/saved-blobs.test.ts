@@ -94,7 +94,7 @@ describe('the blobs of a saved image', () => {
     assert.equal(config.architecture, 'arm64');
   });
 
-  it('are read twice only when a large wanted entry comes before the manifest', async () => {
+  it('are read twice only when a large required entry comes before the manifest in the archive', async () => {
     const layers = [randomBytes(9 * 2 ** 20), Buffer.from('{ begins like JSON')];
     const config = { os: 'linux', architecture: 'amd64', rootfs: { diff_ids: layers.map(digestOf) } };
     const manifest = [{ Config: 'config', Layers: ['large', 'small'] }];

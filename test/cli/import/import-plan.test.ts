@@ -58,7 +58,7 @@ const nothing = {
 };
 
 describe('import: the request to the manager', () => {
-  it('names the last host of each slot that has volumes', () => {
+  it('names the most recent host of each slot that has volumes', () => {
     const task = (NodeID: string, day: number, ContainerID: string) => ({
       ServiceID: 'id-db',
       Slot: 1,

@@ -130,7 +130,7 @@ describe('cli: convergence', () => {
     assert.equal(problemOf(onItsWay, [onItsWay]), 'waiting for node h1 to prepare its networks');
   });
 
-  it('completed tasks count as done, and permanently failed tasks are a failure once all tasks have exited', () => {
+  it('completed tasks count as done, and permanently failed tasks fail the service once all tasks have exited', () => {
     const none: RestartPolicy = { Condition: 'none' };
     const done = task(1, 'complete', { desired: 'shutdown' });
     assert.equal(
@@ -183,7 +183,7 @@ describe('cli: convergence', () => {
     assert.equal(serviceProgress(rolling, [], [], []).isRolling, true);
   });
 
-  it('each slot is drawn as a bar or as its problem, and many slots are shown only as a count', () => {
+  it('each slot shows a progress bar or its problem, and only a count is shown when there are many slots', () => {
     const tasks = [task(1, 'running'), task(2, 'pending', { error: 'no suitable node' })];
     const lines = formatProgress(serviceProgress(service(replicated(2)), tasks, tasks, []));
     assert.equal(lines[0], 'overall progress: 1 out of 2 tasks');

@@ -45,7 +45,7 @@ describe('cli: flags for routes', () => {
       assert.deepEqual([Labels['shoal.route'], Labels['shoal.route.certificate']], [route, certificate]);
     });
 
-  it('accepts the terms of the ACME directory that is in effect after the command', () => {
+  it('accepts the terms of the ACME directory that the cluster will use after the command', () => {
     const present = { 'shoal.acme.directory': 'https://old.test/dir' };
     const agreed = (acmeDirectory?: string) =>
       readRouteSettings({ acmeAgree: true, ...(acmeDirectory !== undefined && { acmeDirectory }) })!(present)[

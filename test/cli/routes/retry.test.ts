@@ -53,7 +53,7 @@ describe('cli: route retry', function () {
     assert.match(stderr, /no service has a route for b.test/);
   });
 
-  it('is allowed for users who may change the service behind the host name, and permits no other change', async () => {
+  it('is allowed for users who may change the host name’s service, and lets them change nothing else', async () => {
     const retry = async (caller: Partial<Caller>, service = 'shop_site') =>
       (await (await cluster.stacks.user(caller)).post(`/services/${service}/routes/retry?host=a.test`))
         .status;

@@ -52,7 +52,7 @@ volumes: {data: {}}`;
     assert.equal((await run('volume rm --force shop_data')).status, 0);
   });
 
-  it('drain --wait names the services whose tasks are blocked or stay on the node, instead of waiting forever', async () => {
+  it('drain --wait does not wait forever, and names the services whose tasks are blocked or stay on the node', async () => {
     await out('volume assign shop_data w1 --empty');
     await stack('deploy --detach');
     await out(

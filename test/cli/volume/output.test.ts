@@ -66,7 +66,7 @@ describe('output about volumes', function () {
     });
   });
 
-  it('inspect and why show the copies between which the user has to choose', async () => {
+  it('inspect and why list a volume’s copies when the user has to choose one', async () => {
     const copies =
       ':\n - h1: 1GiB, last changed 2 hours ago (unknown)\n - h2: 4KiB, last changed 3 days ago (unknown)\n';
     for (const words of ['volume inspect --pretty jobs', 'service why queue', 'task why queue.1']) {
@@ -75,7 +75,7 @@ describe('output about volumes', function () {
     }
   });
 
-  it('inspect --pretty shows the remedies, but does not recommend itself', async () => {
+  it('inspect --pretty shows the remedies, except the advice to run volume inspect', async () => {
     const { stdout } = await shoal('volume', 'inspect', '--pretty', 'jobs');
     assert.match(stdout, /→ .*shoal volume assign jobs h1\n/);
     assert.doesNotMatch(stdout, /shoal volume inspect/);

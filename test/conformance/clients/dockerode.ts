@@ -25,7 +25,7 @@ function init(docker: Docker): Promise<unknown> {
   });
 }
 
-/** The HTTP status with which a request was refused. */
+/** Returns the HTTP status of a refused request. */
 async function statusOf(refused: Promise<unknown>): Promise<number | undefined> {
   try {
     await refused;

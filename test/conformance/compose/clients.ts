@@ -1,9 +1,9 @@
 /**
- * Deploys generated compose files with the docker CLI 28 and with our compiler. For each client, the result is the objects that
- * the managers would store, or the reason why the files are refused.
+ * Deploys generated compose files with the docker CLI 28 and with our compiler. For each client, the result is the objects that the managers would
+ * store, or the reason why the files are refused.
  *
- * The managers' code reads, checks and normalises both clients' specs. So if two specs differ here, a cluster also sees them as
- * different, and replaces the tasks when the other client deploys the same files.
+ * The managers' code reads, checks and normalises both clients' specs. So specs that differ here also differ in a cluster, which would replace the tasks
+ * when the other client deploys the same files.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -94,7 +94,7 @@ export class Clients {
     const args = ['--config', this.#folder, '-H', `unix://${this.#folder}/engine.sock`, 'stack', 'deploy'];
     args.push('--resolve-image=never', ...paths.flatMap((path) => ['-c', path]), stack);
     const stderr = await new Promise<string | undefined>((resolve, reject) => {
-      // The docker CLI would spend more time on garbage collection than on its work.
+      // Turns off garbage collection, which would take the docker CLI longer than its actual work.
       const options = { env: { ...environment, GOGC: 'off', GOMAXPROCS: '1' } };
       execFile(docker, args, options, (error, _, printed) => {
         if (error && typeof error.code !== 'number') reject(error);
@@ -144,7 +144,7 @@ function faultOf(stderr: string): string {
 
 type Specs = Readonly<Record<'services' | 'networks' | 'secrets' | 'configs', readonly Json[]>>;
 
-/** Finds an object that a service uses but that is neither in the files nor in the cluster, as the managers do. */
+/** Finds an object that a service uses but that exists neither in the files nor in the cluster. The managers do the same check. */
 function missingObject({ services, networks, secrets, configs }: CompiledStack): string | undefined {
   const known = [...networks, ...secrets, ...configs].map(({ Name }) => Name);
   const isKnown = (name: string) => [...known, ...outside, 'host', 'none', 'bridge'].includes(name);

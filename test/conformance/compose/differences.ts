@@ -27,7 +27,7 @@ export function differencesOf(docker: Outcome, shoal: Outcome): Difference[] {
 
 function fieldDifferences(docker: unknown, shoal: unknown, field: string): Omit<Difference, 'object'>[] {
   if (sameValue(docker, shoal)) return [];
-  // A client that sets no field of a group may leave the group out.
+  // A client may omit a nested object when it sets none of the object's fields.
   if (field !== '' && docker === undefined && isMap(shoal)) return fieldDifferences({}, shoal, field);
   if (field !== '' && shoal === undefined && isMap(docker)) return fieldDifferences(docker, {}, field);
   if (!isMap(docker) || !isMap(shoal) || field.endsWith('Healthcheck')) return [{ field, docker, shoal }];

@@ -9,7 +9,7 @@ export interface KnownDifference {
   readonly reason: string;
   /** Deployments that show the difference. The files of a deployment are separated by `---`. */
   readonly examples: readonly string[];
-  /** Whether this entry explains a difference. It is omitted when generated files never contain the affected feature. */
+  /** Returns whether this entry explains a difference. The function is omitted when generated files never contain the affected feature. */
   readonly explains?: (difference: Difference, files: readonly unknown[]) => boolean;
 }
 
@@ -96,7 +96,7 @@ export const knownDifferences: readonly KnownDifference[] = [
     what: 'an invalid port among those that Docker loses',
     reason: 'refused, since it would be published',
     examples: [`${service('ports: [{target: 1, protocol: a}, 2]')}\n---\n${service('tty: true')}`],
-    // Had Docker sent the port, the managers would have refused it.
+    // Docker loses this port. If Docker had sent the port, the managers would have refused it.
     explains: (difference, files) =>
       files.length > 1 &&
       isRefusedFor(/\.ports\[\d+\]\.\w+: (must be one of|\d+ is not a valid port)/, difference),
@@ -111,7 +111,7 @@ export const knownDifferences: readonly KnownDifference[] = [
       if (field === 'refused') return files.length > 1 && /test and disable/.test(String(docker));
       if (files.length < 2 || !field.endsWith('Healthcheck')) return false;
       const [ofDocker, own] = [docker, shoal ?? {}] as Record<string, unknown>[];
-      // With Docker, `disable: false` and 0 in a later file change nothing in a health check either.
+      // Docker also ignores `disable: false` and values of 0 in a later file's health check.
       if (JSON.stringify(ofDocker!.Test) === '["NONE"]') return true;
       const isKept = (key: string) =>
         key === 'Test' || own![key] === undefined || own![key] === ofDocker![key];

@@ -1,6 +1,6 @@
 /**
- * Tests that `shoal stack deploy` and `docker stack deploy` (CLI 28) interpret generated compose files the same way, unless the
- * difference is in known-differences.ts. Each kind of fault is shown once, with its fields and briefly minimised files.
+ * Tests that `shoal stack deploy` and `docker stack deploy` (CLI 28) interpret generated compose files the same way, unless the difference is in
+ * known-differences.ts. Each kind of fault is shown once, with its fields and a reduced example.
  *
  * `SHOAL_COMPOSE_FILES=100000 SHOAL_COMPOSE_SEED=7 npm run test:file -- test/conformance/compose/stack-deploy.test.ts`
  *
@@ -38,7 +38,7 @@ async function faultsOf(clients: Clients, one: Deployment): Promise<Difference[]
   return differences.filter((difference) => !explanationOf(difference, one.files));
 }
 
-/** What the runs of all seeds have compared and found. */
+/** The results of the comparisons, collected over all seeds. */
 interface Results {
   files: number;
   deployments: number;
@@ -50,7 +50,7 @@ function progressOf({ files, deployments, faults }: Results): string {
   return `      ${files} files in ${deployments} deployments, ${faults.size} kinds of faults`;
 }
 
-/** Compares the deployments of a seed until they add up to `wantedFiles`. */
+/** Compares the deployments generated from `seed` until they contain `wantedFiles` files in total. */
 async function compareSeed(seed: number, wantedFiles: number, results: Results): Promise<void> {
   const clients = await Clients.start();
   let files = 0;
@@ -82,7 +82,10 @@ function reportOf({ files, others }: Deployment, faults: readonly Difference[]):
   return [files.map(fileText).join('---\n'), ...environment, ...faults.map(shownOf)].join('\n');
 }
 
-/** Identifies a fault in a way that survives shrinking: by its field, or by a refusal's first reason without location and quoted values. */
+/**
+ * Returns a key for a fault that stays the same during shrinking. The key is the field, or a refusal's first reason without its location and quoted
+ * values.
+ */
 function kindOf({ field, docker: ofDocker, shoal }: Difference): string {
   return field === 'refused' ? `${ofDocker}${shoal}`.replace(/\S+:\d+: \S+ |".*"|\n.*/g, '') : field;
 }

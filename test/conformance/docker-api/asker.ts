@@ -19,7 +19,7 @@ export interface Question {
 
 export class Asker {
   readonly api: TestApi;
-  /** What the requests have used, such as `GET /configs`, `GET /configs filters` or `GET /configs filters.name`. */
+  /** The operations, parameters and filters used so far, such as `GET /configs`, `GET /configs filters` or `GET /configs filters.name`. */
   readonly used = new Set<string>();
   /** Response fields whose type the description does not allow, each with its operation. */
   readonly faults: (Fault & { readonly operation: string })[] = [];

@@ -70,7 +70,7 @@ const zeros: Record<string, unknown> = {
   object: {},
 };
 
-/** One body for every field at every depth, each with an empty value. */
+/** Returns one request body for each field, including nested fields. The body sets that field to an empty value. */
 function bodies(swagger: Swagger, schema: Schema, depth = 0): [path: string, body: unknown][] {
   const { type = 'object', properties, items } = resolve(swagger, schema);
   const own: [string, unknown][] = [['', zeros[type]]];

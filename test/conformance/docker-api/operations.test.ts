@@ -1,6 +1,6 @@
 /**
- * Uses every swarm operation of the API description, in each of three versions, with all parameters and filters. Each response
- * must have a type that this version's description allows.
+ * Tests every swarm operation of the API description in three API versions, with all parameters and filters. Each response must have a type that its
+ * version's description allows.
  */
 import assert from 'node:assert/strict';
 import { describeWithCorpus } from '../../corpus.ts';
@@ -71,7 +71,7 @@ describeWithCorpus('conformance: the swarm operations of the API', 'docker-api',
       });
 
       it('responses have only types that the description allows', () => {
-        // Lists and maps that are null when empty, as in a real engine's responses.
+        // A real engine sends null for some empty lists and maps, so our API may do the same.
         const real = new Set([
           ...sameOfEngine,
           ...Object.values(readCorpus<Recording>(folder, 'real-swarm.json')).flatMap(

@@ -1,7 +1,6 @@
 /**
- * Tests that our API gives the same statuses, messages, headers and bodies as the recorded responses of a stock Docker Engine
- * with the same objects. differences.md lists each difference with its reason. The test fails for an unlisted difference, and for
- * a listed difference that doesn't occur.
+ * Tests that our API responds like a stock Docker Engine with the same objects, by comparing statuses, messages, headers and bodies with recordings.
+ * differences.md lists each difference with its reason. The test fails for an unlisted difference, and for a listed difference that doesn't occur.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

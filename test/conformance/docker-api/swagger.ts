@@ -30,8 +30,8 @@ export interface Fault {
 }
 
 /**
- * Lists the places where `value` has a type that the operation's response with `status` does not allow. Returns undefined when
- * the description has no such response.
+ * Lists the places where `value` has a type that the description does not allow for this operation and `status`. Returns undefined when the description
+ * has no such response.
  */
 export function answerFaults(
   description: Description,

@@ -1,6 +1,6 @@
 /**
- * A case tests one flag of one docker CLI command. It runs the stock client against a daemon with a real engine, and checks the
- * object, the container or the output. A refusal is a valid result if it names the flag or the field.
+ * Defines test cases, each of which tests one flag of one docker CLI command. A case runs the stock client against a daemon with a real engine, and
+ * checks the object, the container or the output. A refusal is a valid result if it names the flag or the field.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -24,7 +24,7 @@ export interface FlagCase {
   /** The flag under test, such as `--cap-add`; empty to test the command itself. */
   readonly flag: string;
   readonly run: (world: World) => Promise<Result>;
-  /** Matches the name that a refusal uses for the flag, if the refusal doesn't quote the flag itself. */
+  /** A pattern for the refusal message, for refusals that refer to the flag by another name. */
   readonly names?: RegExp;
 }
 
@@ -55,10 +55,7 @@ export interface World {
   readonly address: string;
   readonly otherAddress: string;
   readonly image: string;
-  /**
-   * The address (HOST:PORT) of a registry that requires credentials, and the path of its log with lines
-   * `PATH CREDENTIALS` (registry.ts).
-   */
+  /** The address (HOST:PORT) of a registry that requires credentials. The next field is its log file, with lines `PATH CREDENTIALS` (see registry.ts). */
   readonly registry: string;
   readonly registryLog: string;
   /** Runs a command on the other daemon's host, and returns its standard output. */
@@ -95,8 +92,8 @@ export function tryDocker(
 }
 
 /**
- * Docker's client reads an object and sends it back. If the managers change the object in between, as they do with a node that
- * has just joined, the command fails without effect. Users then repeat the command, and so do the tests.
+ * The maximum number of repeats of a command. Docker's client reads an object and sends it back, which fails without effect if the managers changed the
+ * object in between. This is common for a node that has just joined.
  */
 const mostRepeats = 5;
 

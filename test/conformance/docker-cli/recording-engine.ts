@@ -1,11 +1,11 @@
 /**
- * A small engine that is a swarm manager for the docker CLI: it stores the specs that the CLI sends exactly as they
- * come, and answers later requests from them. It checks nothing and runs nothing.
+ * A fake engine that acts as a swarm manager for the docker CLI. It stores the CLI's specs unchanged, and answers later requests from those specs. It
+ * checks nothing and runs nothing.
  */
 import http from 'node:http';
 import type { Json } from './case.ts';
 
-/** What the docker CLI creates, by the path of its requests. */
+/** The kinds of objects that the docker CLI creates, named as in the API paths. */
 export const recordedKinds = ['services', 'networks', 'secrets', 'configs'] as const;
 export type RecordedKind = (typeof recordedKinds)[number];
 
@@ -45,7 +45,7 @@ export class RecordingEngine {
     return new Promise((resolve) => this.#server.close(() => resolve()));
   }
 
-  /** The specs of a kind that are stored now, in the order of their creation. */
+  /** Returns the stored specs of one kind, in order of creation. */
   specs(kind: RecordedKind): Json[] {
     return this.#list(kind).map(({ Spec }) => Spec);
   }

@@ -169,7 +169,7 @@ const rows: readonly Row[] = [
   row('--workdir /tmp', '.ContainerSpec.Dir', '/tmp'),
 ];
 
-/** Whether the spec has this value when the flag is not given. */
+/** Whether `value` is what the spec contains when the flag is not given. */
 function isUnset(value: Json): boolean {
   return (
     value === undefined ||

@@ -1,4 +1,4 @@
-/** Writes the results as a page: every flag of every command, with what was checked or the refusal's message. */
+/** Writes the results as a Markdown page that lists every flag of every command, with what was checked or the refusal message. */
 import type { Result } from './case.ts';
 
 export interface Row {

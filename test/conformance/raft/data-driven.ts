@@ -134,13 +134,13 @@ export function singleValue(directive: Directive, key: string): string | undefin
   return directive.arguments.find((argument) => argument.key === key)?.values[0];
 }
 
-/** The values of a list argument as numbers; empty without the argument. */
+/** Returns the values of a list argument as numbers, or an empty list when the argument is missing. */
 export function numbersOf(directive: Directive, key: string): number[] {
   const values = directive.arguments.find((argument) => argument.key === key)?.values ?? [];
   return values.map(Number);
 }
 
-/** The arguments without a value, as numbers. */
+/** Returns the directive's positional arguments as numbers. */
 export function plainNumbers(directive: Directive): number[] {
   return directive.arguments.filter((argument) => argument.values.length === 0).map(({ key }) => Number(key));
 }

@@ -27,7 +27,7 @@ const refusals: Partial<Record<ConfChangeRefusal, string>> = {
   'several-voters': 'more than one voter changed without entering joint config',
 };
 
-/** The membership changes of one file, each applied to the previous result. `lastIndex` counts the directives. */
+/** Applies the membership changes of one file, each to the result of the previous change. `lastIndex` counts the directives. */
 export class ConfChangeEnvironment {
   #current: Membership = nobody;
   #lastIndex = 0;
@@ -72,7 +72,7 @@ function assign<T>(voters: readonly number[], values: readonly string[], read: (
   return assigned;
 }
 
-/** Draws each voter's index as a bar whose length is the number of voters with a lower index. */
+/** Draws a bar for each voter. The bar's length is the number of voters that have acknowledged a lower index. */
 function chart(voters: readonly number[], acked: ReadonlyMap<number, number>): string {
   if (voters.length === 0) return '<empty majority quorum>';
   const ids = [...new Set(voters)].sort((a, b) => a - b);

@@ -48,7 +48,7 @@ describe('npm run scenarios', () => {
     }
   });
 
-  it('refuses to rewrite scenario files that are not this project’s', () => {
+  it('refuses to rewrite scenario files that don’t belong to this project', () => {
     copyFileSync(good, join(folder, 'theirs.txt'));
     assert.equal(scenarios('--rewrite', 'theirs.txt').status, 1);
     assert.equal(readFileSync(join(folder, 'theirs.txt'), 'utf8'), readFileSync(good, 'utf8'));

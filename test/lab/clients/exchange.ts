@@ -11,7 +11,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { type Lab, type LabHost, waitFor } from '../lab.ts';
 
-/** What to connect to: a name, which the container's own resolver looks up, or an address. */
+/** A request to a target, which is an address or a name. The container's own resolver looks up names. */
 export interface ExchangeRequest {
   readonly to: string;
   /** The IP version of the addresses to use when the target is a name. */

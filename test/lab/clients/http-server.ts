@@ -12,8 +12,8 @@ import { fileURLToPath } from 'node:url';
 /** The time from SIGTERM until the server exits, provided that all connections are closed. */
 const drainMs = 1_000;
 /**
- * The time from SIGTERM until idle connections are closed. A request sent at that moment gets no response, as with all HTTP
- * servers, so this time is longer than the lab's clients ever wait for a CPU.
+ * The time from SIGTERM until idle connections are closed. A request sent at that moment gets no response, as with all HTTP servers. So this time must
+ * exceed the longest time that the lab's clients wait for a CPU.
  */
 const mostIdleMs = 8_000;
 /** The service's stop grace period. It must exceed both `drainMs` and `mostIdleMs`. */
@@ -67,7 +67,7 @@ function serve(port: number, answersHeader: boolean): void {
       const end = received.indexOf('\r\n\r\n', answersHeader ? headerBytes : 0);
       if (end < 0) return;
       if (answersHeader) {
-        // The header comes once per connection, so each connection has one answer.
+        // The PROXY header is sent only once per connection, so the server closes the connection after one response.
         const header = Buffer.from(received.slice(0, headerBytes), 'latin1').toString('hex');
         socket.end(answerOf(header, true));
         return;

@@ -5,9 +5,9 @@ import { clientOf } from '../cluster.ts';
 import type { LabHost } from '../lab.ts';
 
 /**
- * Creates small configs one after another through one manager. It switches to the next manager when the current manager is not
- * listening, is shutting down or is locked. When a connection broke, or the manager said that the outcome is unknown, the config
- * may exist already, so "already exists" then counts as success. Everything else is a failure.
+ * Creates small configs one after another through one manager. It switches to the next manager when the current manager is not listening, is shutting
+ * down or is locked. After a broken connection or an unknown outcome, the config may already exist, so "already exists" then counts as success. Every
+ * other error is a failure.
  */
 export class SteadyWriter {
   /** Names of the configs that were created. */
@@ -15,7 +15,7 @@ export class SteadyWriter {
   readonly failures: string[] = [];
   /** How often a manager stopped without reporting the outcome of a change. */
   leftOpen = 0;
-  /** Whether the writer writes ten times as often, so that a change is likely to be in progress when a manager stops. */
+  /** When true, the writer writes ten times as often, so that a change is likely to be in progress when a manager stops. */
   isFast = false;
   readonly #name: string;
   readonly #managers: readonly LabHost[];

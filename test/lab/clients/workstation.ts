@@ -106,8 +106,8 @@ function pathOn(host: LabHost): string {
 }
 
 /**
- * Gives root another name and home directory, on this host only. ssh takes the directory of its keys from /etc/passwd,
- * and would otherwise use the keys of this machine.
+ * Gives root another name and home directory, on this host only. ssh finds its keys through the home directory in /etc/passwd, and would otherwise use
+ * this machine's keys.
  */
 async function addUser(host: LabHost): Promise<void> {
   const home = homeOn(host);

@@ -119,7 +119,7 @@ export class ComparedCluster {
     return new ApiClient({ kind: 'unix', path: this.hosts[node].dockerSocket }, '/v1.41');
   }
 
-  /** Runs a shell script in the container. Rejects when the script fails, so that a failure in both clusters is never a match. */
+  /** Runs a shell script in the container. Rejects when the script fails, so that two failures don't count as equal results. */
   async run({ host, id }: Container, script: string): Promise<string> {
     return (await host.engine('exec', id, 'sh', '-ec', script)).stdout.trimEnd();
   }

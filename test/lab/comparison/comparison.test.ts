@@ -51,7 +51,7 @@ describe('lab: comparison with Docker Swarm', () => {
   after(() => lab?.down());
 
   for (const [area, observe] of Object.entries(areas)) {
-    it(`${area}: programs see the same, except for the documented differences`, async () => {
+    it(`${area}: programs get the same results on both systems, except for the documented differences`, async () => {
       const [swarm, shoal] = await Promise.all([observe(clusters[0]), observe(clusters[1])]);
       if (process.env.SHOAL_OBSERVATIONS) {
         for (const [name, result] of Object.entries(swarm)) {

@@ -126,7 +126,7 @@ export async function observeFiles(cluster: ComparedCluster): Promise<Observatio
       'config with a relative target, owner and mode': status('/etc/relative'),
       'config from a template': 'cat /template',
       'node in the template of a config': 'cat /node-template',
-      // Compares only the number of file modes, because Docker Swarm picks one of the two modes at random.
+      // Counts the distinct file modes instead of comparing them, because Docker Swarm picks one of the two modes at random.
       'number of modes of a config that is mounted twice': 'stat -c %a /once /twice | sort -u | wc -l',
       'config as a program': 'script 2>&1 || true',
       'mount of a config': mountOf('/settings'),

@@ -1,6 +1,6 @@
 /**
- * Two small programs for the comparison: a DNS client that reports whole responses, which runs in a container's
- * network namespace, and the DNS server of the hosts' LAN.
+ * Two small programs for the comparison: a DNS client and the DNS server of the hosts' LAN. The client runs in a container's network namespace and
+ * reports whole responses.
  */
 import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';

@@ -53,7 +53,7 @@ const programs: Record<string, { flags?: string[]; script: string }> = {
 
 const serviceOf = (what: string): string => `log${Object.keys(programs).indexOf(what)}`;
 
-/** Makes bytes easy to compare: long runs of one character become a count, and text that is still long becomes a hash. */
+/** Makes bytes easy to compare. Long runs of one character are replaced by a count, and text that is still long is replaced by its hash. */
 function shown(cluster: ComparedCluster, bytes: Buffer): string {
   const text = cluster
     .withRoles(bytes.toString('latin1'))

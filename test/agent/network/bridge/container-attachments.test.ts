@@ -106,7 +106,7 @@ describe('network attachments of standalone containers', () => {
     assert.equal(ids().length, 0, 'never made');
   });
 
-  it('are restored from the managers’ response after a restart, before anything is requested', async () => {
+  it('are restored from the managers’ response after a restart, before the agent requests new attachments', async () => {
     const { attachments, used, pass, ids, word } = begin(new Set(['10.1.0.9']));
     assert.equal(attachments.requests(), undefined);
     attachments.answered([word('old', '10.1.0.9'), word('gone', '10.1.0.10')]);

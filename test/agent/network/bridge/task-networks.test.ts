@@ -151,7 +151,7 @@ describe('the engine’s networks for tasks', () => {
     assert.equal((await node.engine.listNetworks({})).length, 1);
   });
 
-  it('a missing iptables chain is restored, and the container start that it broke is retried', async () => {
+  it('a container start that fails on a missing iptables chain is retried after the chain is restored', async () => {
     const words = 'driver failed programming external connectivity: (iptables failed: iptables --wait …)';
     for (const [mendable, expected] of [
       [2, 'running'],
@@ -355,7 +355,7 @@ describe('an overlay network on an engine', () => {
       assert.deepEqual(await onEngine(false).ensure(), [undefined, undefined]);
     });
 
-    it('recreates an ingress network that predates the switch to nftables, once no container uses that network', async () => {
+    it('recreates an ingress network from before the switch to nftables as soon as no container uses it', async () => {
       const { engine, problems, ensure, restart } = onEngine(false);
       await ensure();
       restart(true);

@@ -112,7 +112,7 @@ describe('a DNS server', () => {
     await server.setState(state(many));
     const short = await udp(open, query('web'));
     assert.ok(short.flag_tc);
-    // 12 bytes of header and 9 of the question leave room for 30 compressed records of 16 bytes.
+    // After the header (12 bytes) and the question (9 bytes), there is room for 30 compressed records of 16 bytes.
     assert.equal(short.answers?.length, 30);
     assert.equal(short.answers[29]?.name, 'web');
     assert.equal((await udp(open, query('web', true))).answers?.length, many.length);

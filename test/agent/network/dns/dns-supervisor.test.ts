@@ -109,7 +109,7 @@ describe('a DNS process', function () {
     assert.equal(started.length, 1);
   });
 
-  it('uses an update in its answers by the time the agent receives the confirmation', async () => {
+  it('applies an update to its answers before it confirms the update to the agent', async () => {
     const one = agent();
     const base = state('10.60.1.10');
     await one.setState(base);

@@ -119,7 +119,7 @@ describe('the DNS names of a network', () => {
     it(`${what}: ${type} ${name}`, () => assert.equal(ask(state, name, type), answer));
   }
 
-  it('resolve on all of a task’s networks, but for other containers only on the network that the query came from', () => {
+  it('resolve on all networks of a querying task, but only on the query’s network for other containers', () => {
     assert.equal(ask(state, 'db.main', 'A', probe), '10.60.2.21');
     assert.equal(ask(state, 'db.main', 'A', stranger), 'foreign');
     assert.equal(ask(state, 'web', 'A', outsider), 'foreign');
@@ -185,7 +185,7 @@ describe('the DNS names of a network', () => {
     assert.equal(line(names.answer({ name: 'plain', type: 'A' }, probe)), 'foreign');
   });
 
-  it('are the same after any sequence of updates as on a server that received only the final state', () => {
+  it('depend only on the final state, whatever the sequence of updates', () => {
     const address = fc.integer({ min: 1, max: 4 });
     const someService = fc
       .record({
@@ -297,7 +297,7 @@ describe('name resolution on a network that stacks share', () => {
     });
   }
 
-  it('knows the stack of a task that is not healthy yet, whichever network the task queries on', () => {
+  it('knows the stack of a task that is not healthy yet, on any network that the task sends its query from', () => {
     const names = namesOf(shared);
     const addresses = { [front]: ['10.60.1.50'], [back]: ['10.60.2.50'] };
     names.setContainers('tasks', [{ addresses, nameservers: [], stack: 'blog' }]);

@@ -34,7 +34,7 @@ describe('the resolver settings of a container', () => {
       { nameservers: ['::1', '::2', '::3'], search: ['c'] },
     ],
   ] as const) {
-    it(`override the host's lists individually when the engine has ${what}`, () => {
+    it(`replace only the matching lists of the host when the engine has ${what}`, () => {
       assert.deepEqual(overridden(host, engineSettings(commandLine, config)), { ...host, ...expected });
     });
   }

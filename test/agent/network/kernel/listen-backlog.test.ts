@@ -20,7 +20,7 @@ describe('pending connections', () => {
       head,
       '   0: 00000000:0050 00000000:0000 0A 00000000:00000003 00:00000000 00000000     0        0 12 1 0 100 0 0 10 0',
       '   1: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 13 1 0 100 0 0 10 0',
-      // An established connection with unread data: the program has accepted it.
+      // This established connection has unread data, but the program has already accepted it.
       '   2: 0301000A:0050 0901000A:C350 01 00000000:00000010 00:00000000 00000000     0        0 14 1 0 20 4 30 10 -1',
       '   3: 0301000A:0050 0901000A:C351 03 00000000:00000000 01:00000001 00000000     0        0 0 1 0',
     ];

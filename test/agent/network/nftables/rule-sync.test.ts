@@ -44,7 +44,7 @@ function made({
   });
 }
 
-/** Sorts the lines and their elements, so that they can be compared. */
+/** Sorts the commands and the elements of their sets, so that two lists of commands can be compared. */
 function shuffled(commands: readonly string[]): string[] {
   return commands
     .map((command) =>
@@ -67,7 +67,7 @@ describe('changes of rules', () => {
     fc.assert(
       fc.property(state, state, (before, after) => {
         const first = desired(networks, before.map(made));
-        // Unchanged items keep their identity, as they do in updates from the managers.
+        // Unchanged items stay the same objects, as they do in updates from the managers.
         const services = after.map((one) => {
           const same = before.findIndex((other) => JSON.stringify(other) === JSON.stringify(one));
           return same < 0 ? made(one) : first.services[same]!;

@@ -145,7 +145,7 @@ describe('keys of encrypted networks', () => {
     keyring.stop();
   });
 
-  it('survive a restart during a rotation, and the key that the peers know stays in use until the peers have the other key', async () => {
+  it('survive a restart during a rotation, and the node switches keys only after its peers know the other key', async () => {
     for (const known of [0, 1] as const) {
       const { kernel, keyring, pass } = await started();
       await pass(hourMs + 60_000);

@@ -19,7 +19,7 @@ describe('reserved ports', () => {
     return { server, port: (server.address() as AddressInfo).port };
   }
 
-  it('can’t be reserved while another program uses them, with a reason, and are reserved once that program has exited', async () => {
+  it('report why a port that another program uses can’t be reserved, and reserve the port once that program exits', async () => {
     const { server, port } = await someonesPort();
     const refused = await ports.reserve([published(port), published(port, 'udp')]);
     assert.deepEqual([...refused.keys()], [`tcp/${port}`]);
@@ -79,7 +79,7 @@ describe('reserved ports', () => {
       try {
         const refused = await ports.reserve(wanted);
         assert.deepEqual([...refused.keys()].sort(), [`tcp/${port}`, `udp/${port}`]);
-        // A rejected port is not reserved at all: the other family's socket is closed.
+        // When a port can't be reserved, its socket for the other address family is closed too.
         const elsewhere = createServer().listen({
           port,
           host: ipv6Only ? '0.0.0.0' : '::',

@@ -289,7 +289,7 @@ describe('published ports on nodes without a routing mesh', () => {
     assert.deepEqual(proxyProblems(state, 'node-9'), []);
   });
 
-  it('are reported as unserved when they use UDP, when tasks are unreachable, or when a mesh node has only proxied tasks', () => {
+  it('are reported as unserved for UDP, for unreachable tasks, and on a mesh node when all tasks are behind a proxy', () => {
     const words = (list: readonly { message: string }[]) => list.map(({ message }) => message).join('; ');
     assert.match(
       words(proxyProblems(web({ ports: [udp], endpoints: [own] }), here)),
@@ -317,7 +317,7 @@ describe('published ports on nodes without a routing mesh', () => {
       host: { address: '192.0.2.5', ports: { '80': 8080 } },
     });
 
-    it('a node without a mesh forwards only to other such nodes, because a mesh node would see the forwarder as the client', () => {
+    it('a node without a mesh does not forward to mesh nodes, because they would take the forwarding node for the client', () => {
       const state = told({ endpoints: [own, far, onMesh] });
       const { targets = [], sendsProxyHeader } = proxiedPorts(state, here).get('tcp/8080') ?? {};
       assert.deepEqual([targets.map(({ taskId }) => taskId), sendsProxyHeader], [['t1', 't2'], true]);
@@ -329,7 +329,7 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.deepEqual(proxyProblems(told({ ports: [tcp], endpoints: [onMesh, own] }), here), []);
     });
 
-    it('a node with a mesh forwards to all tasks, over the ingress network or else through the task’s host', () => {
+    it('a node with a mesh forwards to all tasks, over the ingress network if possible and otherwise through the task’s host', () => {
       const state = told({
         endpoints: [{ ...far, weight: 3 }, onMesh, { ...own, isDraining: true }, unreached],
       });
@@ -357,7 +357,7 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.equal(proxiedPortsOfMesh({ ...state, networks: [network(4098)] }, here).size, 0);
     });
 
-    it('are compared with the current ports to list opened, retargeted and closed ports', () => {
+    it('are compared with the current ports to find the ports to open, to close and to give new targets', () => {
       const one = proxiedPortsOfMesh(told({ endpoints: [onMesh] }), here);
       const both = proxiedPortsOfMesh(told({ endpoints: [{ ...far, weight: 2 }, onMesh] }), here);
       const head = ' with a PROXY protocol header';
@@ -371,7 +371,7 @@ describe('published ports on nodes without a routing mesh', () => {
       assert.equal(proxyDifference(one, plain).length, 1);
     });
 
-    it('forward to each available task exactly once, on whichever node, and to no other task', () => {
+    it('forward to exactly the available tasks on all nodes, with one target for each task', () => {
       const one = fc.record({
         isDraining: fc.boolean(),
         isOnMesh: fc.boolean(),

@@ -42,8 +42,8 @@ const peersWithKeys = network(1).peers.map((peer, at) => ({
 }));
 
 /**
- * Returns a state for any kind of network. `web` has a virtual address and tasks on this node and node 2. `db` has no virtual
- * address and a task on node 2.
+ * Returns a state with one network, customised by `fields`. `web` has a virtual address and tasks on this node and node 2. `db` has no virtual address
+ * and a task on node 2.
  */
 function state(fields: Partial<DesiredNetwork> = {}): DesiredDataPlane {
   const front = network(4097, {

@@ -90,7 +90,7 @@ describe('compose: forms that Docker accepts', () => {
     assert.deepEqual(containerOf('cap_add: [chown, ALL]').CapabilityAdd, ['ALL']);
   });
 
-  it('a variable of an env_file that has no value anywhere is left out', () => {
+  it('an env_file variable is left out when it has no value anywhere', () => {
     const file = web('env_file: a.env', 'environment: [C]');
     const spec = compile(file, { '/home/me/app/a.env': 'A\nB\n' }, { A: '1' }).services[0]!;
     assert.deepEqual(spec.TaskTemplate.ContainerSpec.Env, ['A=1', 'C']);
@@ -114,7 +114,7 @@ describe('compose: forms that Docker accepts', () => {
     assert.equal(mount?.TmpfsOptions?.Mode, 0o755);
   });
 
-  it('a $ in a default value is kept, unless the name of a set variable follows', () => {
+  it('a $ in a default value is kept, unless it is followed by the name of a variable that is set', () => {
     const read = (value: string, environment: Record<string, string> = {}) =>
       compile(web(`environment: {A: '${value}'}`), {}, environment).services[0]!.TaskTemplate.ContainerSpec
         .Env;
@@ -168,7 +168,7 @@ describe('compose: forms that Docker accepts', () => {
     });
   }
 
-  it('an empty name, such as from an unset variable, counts as no name', () => {
+  it('an empty name, for example from an unset variable, is treated as a missing name', () => {
     const file = `${web('configs: [c]')}\nconfigs: {c: {content: a, name: "\${NAME-}"}}`;
     assert.deepEqual(
       compile(file).configs.map(({ Name }) => Name),

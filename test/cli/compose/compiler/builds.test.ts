@@ -104,7 +104,7 @@ describe('the platform of a build', () => {
     deployed: ServiceSpec[] = [],
   ) => buildPlatformOf(builds({ web: { build, ...service } }, deployed)[0]!, specs, nodes, native);
 
-  it('is the deployed platform, else the local engine’s, else the most common among the nodes', () => {
+  it('is chosen in this order: the deployed platform, the local engine’s platform, the nodes’ most common platform', () => {
     const deployed = [specOf(`shoal.internal/shop-web:latest@${digest}`, 'arm64')];
     assert.deepEqual(choose({}, [specOf('')], 'linux/amd64'), {
       platform: 'linux/amd64',

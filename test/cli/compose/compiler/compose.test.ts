@@ -8,7 +8,7 @@ import { describeWithCorpus } from '../../../corpus.ts';
 import { compile, complaints, stackLabels, web } from './files.ts';
 
 describe('compose: files', () => {
-  it('are merged by merging maps, joining lists, and replacing values and keyed items', () => {
+  it('are merged: maps are combined, lists are joined, and values and keyed items are replaced', () => {
     const { services } = compile([
       web(
         'command: [a, b]',

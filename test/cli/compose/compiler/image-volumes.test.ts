@@ -52,11 +52,11 @@ describe('compose: volumes that an image declares', () => {
     assert.deepEqual(withImageVolumes({ ...change, spec: listed }, unknown).refusals, []);
   });
 
-  it('no volume is added at a path where a project directory is sent as files', () => {
+  it('no volume is added at a path that gets the files of a project directory', () => {
     assert.deepEqual(sourcesOf(withImageVolumes({ spec: specOf('db'), targets: ['/data/'] }, declared)), []);
   });
 
-  it('a running service gets a volume that only its new image declares', () => {
+  it('a running service gets a new volume when its new image declares an additional volume', () => {
     const deployed = { spec: specOf('db:1'), isRunning: true, declared: [] };
     assert.deepEqual(sourcesOf(withImageVolumes({ spec: specOf('db:2'), deployed }, declared)), [data]);
   });

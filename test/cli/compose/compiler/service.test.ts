@@ -115,7 +115,7 @@ describe('compose: services as docker stack deploy creates them', () => {
     assert.deepEqual(spec.Command, ['/e', '-p', '3000']);
   });
 
-  it('reads env files first, sorts the environment, and leaves unset variables to the image', () => {
+  it('reads env files first, sorts the environment, and omits unset variables so that the image’s values apply', () => {
     const { services } = compile(
       web('env_file: [a.env, ../b.env]', 'environment: {Z: 1.5, A: , HOME: , B: over}'),
       { '/home/me/app/a.env': '# comment\n\nB=a\r\nC=c = d\n', '/home/me/b.env': 'C="quoted"\nE\n' },

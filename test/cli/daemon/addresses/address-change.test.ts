@@ -4,11 +4,11 @@ import { chooseSettings } from '../../../../cli/daemon/directory/node-settings.t
 import { sourceAddressTowards } from '../../../../cli/daemon/host-addresses.ts';
 
 const [any, old, fresh, outside] = ['0.0.0.0:2377', '10.0.0.1:2377', '10.0.0.2:2377', '203.0.113.1:2377'];
-/** The host has only its new address. */
+/** In this test, the host has only its new address, 10.0.0.2. */
 const isAbsent = (host: string): boolean => host !== '10.0.0.2';
 
 describe('the addresses of a node at its start', () => {
-  // Each row has the stored listen and advertise addresses, the previous and current flag, and the two resulting addresses.
+  // Each row has a title, the stored listen and advertise addresses, the previous and current advertise flag, and the expected addresses.
   for (const [title, listenAddress, advertiseAddress, before, advertiseFlag, expected] of [
     ['stay without a flag', any, old, '', '', [any, old]],
     ['stay when the flag was removed', any, old, '10.0.0.1', '', [any, old]],

@@ -97,7 +97,7 @@ describe('cli: the saved state of a swarm that the node left', () => {
     }
   });
 
-  it('a node whose certificate is unreadable does not mistake itself for another manager', async () => {
+  it('a node with an unreadable certificate does not list its own address among the other managers', async () => {
     mkdirSync(path('agent'));
     const write = (...ids: string[]) =>
       writeFileSync(

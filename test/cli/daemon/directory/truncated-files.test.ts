@@ -1,6 +1,6 @@
 /**
- * Truncates each file of a data directory in turn. The node must then work with all of its state, or name the file and a remedy,
- * which the test applies. The files of the kernel's data plane are tested in test/lab/hosts/truncated-files.test.ts.
+ * Tests a node with each file of its data directory truncated in turn. The node must either work with all of its state, or name the file and a remedy.
+ * The test then applies the remedy. The files of the kernel's data plane are tested in test/lab/hosts/truncated-files.test.ts.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -27,7 +27,7 @@ interface Subject {
   readonly open?: (daemon: Daemon) => Promise<void>;
   /** Resolves when the node works and has all of its state. */
   readonly works: (daemon: Daemon) => Promise<void>;
-  /** Makes a node that is in no cluster return to its cluster. */
+  /** Brings the node back into its cluster after the node has lost its membership. */
   readonly comeBack: (daemon: Daemon) => Promise<unknown>;
 }
 
@@ -133,7 +133,7 @@ describe('a data directory with a truncated file', function () {
     return subject.comeBack(hosts.running.get(port)!);
   }
 
-  /** Starts from the data directory `copy`, by default the current directory. Returns the files whose truncation needed user action. */
+  /** Truncates each file of the data directory `copy` (by default the current data) in turn. Returns the files that needed user action. */
   async function truncateEach(subject: Subject, copy = copyOf(subject.port), within = ''): Promise<string[]> {
     const { port } = subject;
     const dataDir = hosts.dataDir(port);
@@ -231,7 +231,7 @@ describe('a data directory with a truncated file', function () {
     assert.deepEqual(await truncateEach(subject, copy), ofManager);
   });
 
-  it('a manager starts with a truncated log when the user deletes the record of where the log ended', async () => {
+  it('a manager starts with a truncated log after the user deletes the file that records the end of the log', async () => {
     const { subject } = await startManager();
     await hosts.stop(subject.port);
     const raft = hosts.raftFolder(subject.port);

@@ -6,7 +6,7 @@ import { removeLog, statePaths } from '../../../../cli/daemon/directory/stored-s
 import { removeUnusedBlobs } from '../../../../cli/daemon/directory/unused-blobs.ts';
 
 describe('images: the blobs of a former manager', () => {
-  it('are kept until the node has had no Raft log for a continuous week', async () => {
+  it('are kept until the node has been without a Raft log for a whole week', async () => {
     const dataDir = mkdtempSync(join(tmpdir(), 'shoal-blobs-'));
     const { blobs, raft } = statePaths(dataDir);
     const staysOnDay = async (day: number) => {

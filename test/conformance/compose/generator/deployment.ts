@@ -70,10 +70,7 @@ const data = (key: string) =>
     },
   );
 
-/**
- * The objects that the first and the second file define. No object is in both files, because Docker would use only the later
- * definition.
- */
+/** The objects that the first file and the second file define. The files share no object, because Docker would use only the later definition. */
 const definitions = [
   {
     networks: map({ front: network('front'), back: network('back'), outside: external }),

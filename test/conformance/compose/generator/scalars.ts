@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import type { Node } from './yaml-text.ts';
 
-/** The environment of both clients. The names without a value here are not set. */
+/** The environment of both clients. Variables that have no value here are unset. */
 export const environment: Readonly<Record<string, string>> = {
   HOME: '/home/me',
   EMPTY: '',
@@ -88,12 +88,12 @@ export function words(...lines: string[]): fc.Arbitrary<string> {
   return fc.constantFrom(...lines.flatMap((line) => line.split(' ')));
 }
 
-/** A map that has any of these keys. */
+/** Generates a map with any subset of these keys. */
 export function some(values: Readonly<Record<string, fc.Arbitrary<Node>>>): fc.Arbitrary<Node> {
   return fc.record(values, { requiredKeys: [], noNullPrototype: true }) as fc.Arbitrary<Node>;
 }
 
-/** Generates a map with all keys of the first argument and any keys of the second. */
+/** Generates a map with all keys of the first argument and any subset of the keys of the second argument. */
 export function map(
   required: Readonly<Record<string, fc.Arbitrary<Node>>>,
   others: Readonly<Record<string, fc.Arbitrary<Node>>> = {},

@@ -187,7 +187,7 @@ const someKeys = fc
 
 const whole = map({ image });
 
-/** Generates a service. With `isWhole` it has an image, which the first file requires. Later files may override only parts. */
+/** Generates a service. With `isWhole` the service has an image, as the first file requires. Later files may override only some keys. */
 export function service(isWhole: boolean): fc.Arbitrary<Node> {
   const first = isWhole ? whole : fc.oneof(fc.constant<Node>({}), whole);
   const merged = pick<Node>({}, {}, {}, { '<<': '*common' });

@@ -3,7 +3,7 @@
 /** A scalar's text in YAML, a list, or a map. The key `&` of a map names its anchor. */
 export type Node = string | readonly Node[] | { readonly [key: string]: Node };
 
-/** The text of a value in block style, at this depth of indentation. */
+/** Formats a value as YAML in block style, indented to `depth`. */
 function yamlText(node: Node, depth = 0): string {
   const indent = '  '.repeat(depth);
   // Indents the lines of a block scalar.

@@ -39,8 +39,8 @@ export function describeOutcomes({ docker, shoal }: Outcomes): string {
 }
 
 /**
- * Lists that are compared as sets. Either their order and duplicates have no meaning, or docker reorders them in every update (it
- * builds some from maps), which changes the service.
+ * Lists that are compared as sets. In some, order and duplicates have no meaning. Docker reorders the others in every update (it builds some from maps),
+ * which changes the service.
  */
 const sets = new Set([
   ...['Env', 'Secrets', 'Configs', 'Mounts', 'Ulimits', 'Groups', 'GenericResources', 'Ports', 'Networks'],
@@ -117,7 +117,7 @@ export class FlagComparison {
   async update(first: Flags, flags: Flags): Promise<Outcomes | undefined> {
     const before = await this.#create(runShoal, first);
     if (before.refusal !== undefined) return undefined;
-    // The docker CLI panics without this field, because it always sets the field in the services that it creates.
+    // The docker CLI panics without this field. Services that the CLI creates itself always have it.
     before.sent.TaskTemplate.Placement ??= {};
     return {
       docker: await this.#update(runDocker, before.sent, flags),

@@ -17,7 +17,7 @@ const given =
   (flags, before) =>
     [...flags, ...before].some((flag) => form.test(flag));
 
-/** Matches an update with a flag that matches `form`, on a service that was created with a flag that matches `created`. */
+/** Matches when the update has a flag that matches `form`, and the service was created with a flag that matches `created`. */
 const updated =
   (form: RegExp, created = /^/): Test =>
   (flags, before) =>

@@ -1,6 +1,6 @@
 /**
- * Values for the flags of `service create` and `service update`. Usual values come from small sets, so that an update often
- * touches what an earlier command line has set. Unusual values are limits, other spellings and mistakes.
+ * Values for the flags of `service create` and `service update`. Usual values come from small sets, so that an update often changes a value that an
+ * earlier command line set. Unusual values are boundary values, other spellings and mistakes.
  */
 
 /** The values to try for a flag. A boolean flag is also given without a value. */

@@ -4,7 +4,7 @@ import type { Flags } from './comparison.ts';
 import { createFlags, type FlagValues, updateFlags } from './flag-values.ts';
 
 const mostFlags = 5;
-/** The create and update lines share at most this many flag names, so that the update changes what the create has set. */
+/** A pair of create and update lines draws from at most this many flag names, so that the update changes values that the create line set. */
 const mostNames = 4;
 
 /** A command line. For an update, `before` has the flags that create the service. */
@@ -15,7 +15,7 @@ export interface Line {
 
 type Table = ReadonlyMap<string, FlagValues>;
 
-/** Picks an unusual value only occasionally, because a line with many unusual values would be refused at the first of them. */
+/** Picks an unusual value only occasionally, because a refusal of one value would leave the line's other values untested. */
 function mixedValue({ usual, unusual }: FlagValues): fc.Arbitrary<string> {
   return fc.oneof(
     { arbitrary: fc.constantFrom(...usual), weight: 8 },

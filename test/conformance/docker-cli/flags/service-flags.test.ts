@@ -19,7 +19,7 @@ const samples = {
 };
 const clientsAtOnce = 3;
 
-/** Returns the lines whose outcomes differ without an exception that explains it. Several lines run in parallel. */
+/** Returns the command lines for which the clients differ and no exception applies. Several lines run in parallel. */
 async function differences(
   lines: readonly Line[],
   run: (line: Line) => Promise<Outcomes | undefined>,

@@ -1,4 +1,4 @@
-/** Command lines with `--format` that both clients have to answer with the same text. */
+/** Command lines with `--format` for which both clients must print the same text. */
 
 /** The fields that docker's documentation names for the templates of each list. */
 const listFields: Readonly<Record<string, string>> = {
@@ -39,7 +39,7 @@ const lists = Object.entries(listFields).flatMap(([command, names]) => {
   return formats.map((format): readonly string[] => [...command.split(' '), '--format', format]);
 });
 
-/** The functions of templates, and the forms of Go's syntax that formats use. */
+/** Template functions, and the parts of Go's template syntax that are used with `--format`. */
 const expressions = [
   '{{json .}}',
   '{{json .Name}}',

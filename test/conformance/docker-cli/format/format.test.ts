@@ -1,6 +1,6 @@
 /**
- * `--format` of `ls`, `ps`, `inspect`, `info` and `version` prints the same text as the docker CLI 28, for each field that docker
- * documents and for each field of an object. Both clients talk to one simulated daemon.
+ * Tests that `--format` of `ls`, `ps`, `inspect`, `info` and `version` prints the same text as the docker CLI 28. It covers each field that docker
+ * documents and each field of an object. Both clients talk to one simulated daemon.
  */
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';

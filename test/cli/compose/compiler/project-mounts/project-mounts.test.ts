@@ -1,4 +1,4 @@
-/** Tests decisions about mounts in situations that are slow to set up. lab/volumes/compose-mounts tests with real engines. */
+/** Tests decisions about mounts in situations that are slow to set up. The tests in lab/volumes/compose-mounts use real engines. */
 
 import assert from 'node:assert/strict';
 import type { Project, ProjectService } from '../../../../../cli/compose/project/project.ts';
@@ -27,7 +27,7 @@ interface Situation {
   readonly removed?: string[];
   /** The stack's volume records that no mount refers to. */
   readonly strays?: string[];
-  /** The mounts of the deployed service `app`, and the node to which that service is tied. */
+  /** The mount of the deployed service `app`, and the node that the service is pinned to. */
   readonly deployed?: readonly [Partial<Mount>, string?];
 }
 
@@ -152,14 +152,14 @@ describe('mounts of a Compose project: relative paths', () => {
     }
   });
 
-  it('refuses a new volume when docker compose has run the project on a node, in an unknown directory', () => {
+  it('refuses a new volume when docker compose has run the project on a node and its directory there is unknown', () => {
     const left = 'h2';
     assert.match(
       decide({ app }, { left }).refusal,
       /on node h2, where docker compose has left volume shop_db/,
     );
     assert.equal(decide({ app }, { left, records: { [volume]: 'h1' } }).refusal, '');
-    // There is no refusal when other data reveals the directory, or when an already deployed service only gets one more mount.
+    // The deploy is accepted when another mount's data reveals the directory, or when a deployed service only gets one more mount.
     const paths = { h2: { '/app/db': 'directory' as const } };
     assert.equal(decide({ app: `${app} ./db:/db` }, { left, paths }).refusal, '');
     assert.equal(decide({ app }, { left, deployed: [{ Target: '/other' }] }).refusal, '');
@@ -169,7 +169,7 @@ describe('mounts of a Compose project: relative paths', () => {
     assert.match(decide({ app }, { records: { 'slot:shop_app.1': 'gone' } }).refusal, /has left the cluster/);
   });
 
-  it('does not send a local file in place of the data on a node that is down', () => {
+  it('does not send a local file when the data is on a node that is down', () => {
     const local = { '/app/data': { Kind: 'file', isText: true, files: [file] } } as const;
     const { refusal } = decide({ app }, { local, down: 'h2', copies: { h2: [`${volume}.at-0badcafe`] } });
     assert.match(refusal, /on node h2, which is down/);
@@ -195,7 +195,7 @@ describe('mounts of a Compose project: relative paths', () => {
     assert.match(notes[0]!, /mounted in place: \/srv\/app\/data/);
   });
 
-  it('refuses to use another node’s directory when the directory that the service used is gone', () => {
+  it('refuses to use a directory on another node when the service’s previous directory is gone', () => {
     const deployed = [{ Type: 'volume', Source: `${volume}.at-0badcafe` }, 'h1'] as const;
     const { refusal } = decide({ app }, { deployed, paths: { h2: { '/app/data': 'directory' } } });
     assert.match(
@@ -230,7 +230,7 @@ describe('mounts of a Compose project: relative paths', () => {
     assert.match(decide({ app: `${app}:ro`, other: './data/sub:/sub' }, { local }).refusal, /holds data/);
   });
 
-  it('sends the files of a read-only directory that is no longer empty, although an empty volume exists for it', () => {
+  it('sends the files of a read-only directory that used to be empty, even though an empty volume was created for it', () => {
     const deployed = [{ Type: 'volume', Source: volume, ReadOnly: true }] as const;
     const situation = { local: { '/app/data': smallDirectory }, copies: { h1: [volume] }, deployed };
     assert.equal(decide({ app: `${app}:ro` }, situation).app.configs?.length, 1);
@@ -376,7 +376,7 @@ describe('mounts of a Compose project: a directory that has a volume record', ()
     records: { [name]: 'h2', 'slot:shop_app.1': 'h1' },
   } as const;
 
-  it('uses the node in the record, even when the path, the pin and the deployed constraint point to the former node', () => {
+  it('uses the recorded node, even when the path, the pin and the deployed constraint all point to the previous node', () => {
     for (const deployed of [{}, { deployed: [{ Source: '/srv/data' }, 'h1'] } as const]) {
       const { node, refusal } = decide({ app: '/srv/data:/data' }, { ...moved, ...deployed });
       assert.deepEqual([node, refusal], ['h2', '']);
@@ -394,7 +394,7 @@ describe('mounts of a Compose project: a directory that has a volume record', ()
     assert.match(refusal('gone'), /has left the cluster.*restore \S+0badcafe --node NODE --force/);
   });
 
-  it('does not offer a directory left behind by a move in place of the recorded directory', () => {
+  it('does not offer the leftover directory of a move as a replacement for the recorded directory', () => {
     const records = { 'shop_data-d888200a.at-0badcafe': 'h2' };
     const left: Situation[] = [
       { local: { '/app/data': { Kind: 'directory' } } },
@@ -409,7 +409,7 @@ describe('mounts of a Compose project: a directory that has a volume record', ()
     }
   });
 
-  it('looks for a file that a service mounts on the node that has the service’s directory', () => {
+  it('requires a mounted file to be on the same node as the service’s directory', () => {
     const app = '/srv/data:/data /srv/app.db:/app.db';
     const both = { '/srv/data': 'directory', '/srv/app.db': 'file' } as const;
     const records = { [name]: 'h2' };
@@ -417,7 +417,7 @@ describe('mounts of a Compose project: a directory that has a volume record', ()
     assert.match(decide({ app }, { records, paths: moved.paths }).refusal, /app.db is missing on node h2/);
   });
 
-  it('refuses to create a path while a stopped project has a recorded directory that it no longer mounts', () => {
+  it('refuses to create a new path when a stopped project no longer mounts one of its recorded directories', () => {
     const situation = { records: { [name]: 'h2' }, strays: [name] };
     const app = '/srv/next:/data';
     assert.match(decide({ app }, situation).refusal, /no longer mounts.* on node h2.*`mkdir -p \/srv\/next`/);
