@@ -1,6 +1,6 @@
 /**
- * shoal-pause, which pauses containers for a backup and resumes them whatever happens to shoald. In: `--engine ADDRESS --limit-ms
- * NUMBER CONTAINER…`. Closing standard input ends the pause. Out: see agent/engine/docker/docker-pauses.ts.
+ * shoal-pause pauses containers for a backup, and resumes them even if shoald fails. In: `--engine ADDRESS --limit-ms NUMBER CONTAINER…`. Closing
+ * standard input ends the pause. Out: see agent/engine/docker/docker-pauses.ts.
  */
 import { parseArgs } from 'node:util';
 import { connectEngine } from '../agent/engine/docker/connection.ts';
@@ -22,7 +22,7 @@ if (engine === undefined || !(limitMs > 0)) {
 setProcessName('shoal-pause');
 // Ignore write errors, which occur when shoald has been killed and no longer reads the output.
 process.stdout.on('error', () => {});
-// A signal ends the pause early. Nothing is reported then, so that shoald doesn't use the copy that it was making.
+// A signal ends the pause early. The program then reports nothing, so that shoald discards the copy that it was making.
 let isInterrupted = false;
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
   process.on(signal, () => {

@@ -1,6 +1,6 @@
 /**
- * The client. In: the words of a command line. Out: requests to one daemon, and lines for a person or a script. It has no
- * state and decides nothing. Exit status: 0 done, 1 failed, 2 wrong usage.
+ * The `shoal` command-line client. In: command-line arguments. Out: requests to one daemon, and output for users or scripts. It has no state and decides
+ * nothing. Exit status: 0 success, 1 failure, 2 wrong usage.
  */
 import { CommanderError } from 'commander';
 import { messageOf } from '../proto/runtime/errors.ts';

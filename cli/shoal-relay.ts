@@ -1,6 +1,6 @@
 /**
- * shoal-relay, which keeps the Docker socket of a node's tasks open: a process that shoald starts, and that runs on
- * while shoald restarts or is upgraded. In: `--directory PATH`. Out: see agent/docker-socket/relay.ts.
+ * shoal-relay keeps the Docker socket for a node's tasks open. shoald starts this process, which keeps running while shoald restarts or is upgraded. In:
+ * `--directory PATH`. Out: see agent/docker-socket/relay.ts.
  */
 import { parseArgs } from 'node:util';
 import { startRelay } from '../agent/docker-socket/relay.ts';

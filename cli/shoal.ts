@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** shoal, the client's program: see shoal-program.ts. */
+/** Entry point of the `shoal` client; see shoal-program.ts. */
 import { bundledProgram } from './bundled-program.ts';
 
 const bundle = bundledProgram('shoal-program');

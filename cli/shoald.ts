@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** shoald, the daemon's program: see shoald-program.ts. deploy/shoald runs it, with options for V8. */
+/** Entry point of the `shoald` daemon; see shoald-program.ts. deploy/shoald runs this file with options for V8. */
 import { bundledProgram } from './bundled-program.ts';
 
 const bundle = bundledProgram('shoald-program');

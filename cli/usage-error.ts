@@ -15,8 +15,8 @@ export class UsageError extends ShoalError {
 }
 
 /**
- * Refuses flags that docker's command has and Shoal's lacks. `flags` are in commander's notation. `reason` follows the flag's
- * name in the message.
+ * Refuses flags that the docker command supports and Shoal doesn't. `flags` are in commander's notation. In the error message, `reason` follows the
+ * flag's name.
  */
 export function refuseFlags(
   command: Command,

@@ -1,9 +1,9 @@
 /**
- * `npm run demo` shows what Shoal does. Five daemons on the one engine of this machine form a cluster of three managers
- * and two workers. A stack is deployed and scaled, the leader and a worker are killed, and a service is updated.
+ * `npm run demo` shows what Shoal does. Five daemons share this machine's engine and form a cluster of three managers and two workers. A stack is
+ * deployed and scaled, the leader and a worker are killed, and a service is updated.
  *
- * In: flags. Out: lines and a live picture on the terminal. It stops everything that it started, unless --keep is given.
- * It uses the cluster as any client does, through the API.
+ * In: flags. Out: text and a live picture in the terminal. The demo stops everything that it started, unless --keep is given. It uses the cluster
+ * through the API, like any other client.
  */
 import { parseArgs } from 'node:util';
 import { messageOf } from '../proto/runtime/errors.ts';

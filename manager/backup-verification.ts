@@ -1,7 +1,7 @@
 /**
- * Verifies a backup by restoring it in memory: its state is loaded and checked, and becomes the state of a Raft group
- * with one member whose log is in memory. That member becomes the leader, is stopped, and starts again from its log.
- * In: an opened backup. Out: its contents and what is wrong with it. No disk, network or cluster is used.
+ * Verifies a backup by restoring it in memory. The backup's state is loaded and checked, and then starts a one-member Raft group with an in-memory log.
+ * The member becomes the leader, stops, and restarts from its log. In: an opened backup. Out: its contents and faults. No disk, network or cluster is
+ * used.
  */
 
 import { retryOnConflict } from '../proto/api/conflict-retry.ts';
@@ -38,10 +38,7 @@ export async function verifyBackup(backup: Backup, context: Runtime): Promise<Co
   }
 }
 
-/**
- * Returns the difference between a member's state after the restore and after a restart; undefined when there is
- * none.
- */
+/** Compares the member's state after the restore with its state after a restart. Returns the difference, or undefined if they match. */
 async function restoreAndRestart(
   backup: Backup,
   { clock, random, log }: Runtime,
@@ -100,7 +97,7 @@ async function restoreAndRestart(
     : undefined;
 }
 
-/** Migrates the state of an older release to this release. The leader migrates too, but only logs a failure. */
+/** Migrates an older release's state to this release. The leader would migrate it too, but would only log a failure. */
 async function migrate(manager: Manager): Promise<void> {
   for (;;) {
     const changes = upgradeStep(manager.store, manager.raft.status());

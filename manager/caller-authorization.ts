@@ -1,9 +1,8 @@
 /**
- * Authorizes callers on the cluster's port beyond TLS. A certificate stays valid after a node's removal or a manager's demotion,
- * but the node must lose its rights.
+ * Authorizes callers on the cluster's port. TLS is not enough, because a removed node or a demoted manager still has a valid certificate.
  *
- * In: calls, the store, the Raft group. Out: the caller's identity, or an error. A follower may be behind, so it rejects only
- * callers that it knows have lost their rights. It must not reject a node that has just joined or was just promoted.
+ * In: calls, the store, the Raft group. Out: the caller's identity, or an error. A follower's store may be behind, so a follower rejects a caller only
+ * if it knows that the caller has lost its rights. It must not reject a node that has just joined or was just promoted.
  */
 import { X509Certificate } from 'node:crypto';
 import { asId, type ClusterId, type NodeId } from '../proto/objects/ids.ts';
@@ -26,9 +25,8 @@ export interface CallersOptions {
 }
 
 /**
- * Like requireRole, but also rejects certificates of other clusters. The leader also rejects removed nodes with 'not-found',
- * which tells an agent of its removal, and rejects non-managers in calls between managers. Followers apply these two checks only
- * to former managers.
+ * Like requireRole, but also rejects certificates of other clusters. The leader makes two more checks. It rejects removed nodes with 'not-found', which
+ * tells an agent of its removal. It also rejects non-managers in calls between managers. Followers make these two checks only for former managers.
  */
 export function callerAuthorization({ clusterId, store, raft, isLeading }: CallersOptions): RequireCaller {
   return (call, ...roles) => {
@@ -60,8 +58,8 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
 }
 
 /**
- * Whether a node that this manager knows as a former manager may be a manager again: either its desired role is manager, or its
- * certificate is newer than the last certificate recorded here.
+ * Whether a former manager may have been promoted again. This is assumed if its desired role is manager, or if its certificate is newer than the last
+ * certificate in this manager's store.
  */
 export function mayReEnrol(store: View, call: AuthenticatedCall, nodeId: string): boolean {
   const node = store.get('node', asId<NodeId>(nodeId));

@@ -15,7 +15,7 @@ export interface KeySealerOptions extends Runtime {
   readonly dataKeys: DataKeys;
   /** The unlock key that currently seals the data key file; undefined when the file is not sealed. */
   readonly sealedUnder?: string | undefined;
-  /** Seals the node's own key on disk, and calls `alongside` to seal the data keys too. When absent, only the data keys are sealed. */
+  /** Seals the node's private key on disk, and calls `alongside` to seal the data keys too. If absent, only the data keys are sealed. */
   readonly sealIdentity?:
     | ((unlockKey: string | undefined, alongside: () => Promise<void>) => Promise<void>)
     | undefined;

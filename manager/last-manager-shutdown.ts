@@ -1,6 +1,6 @@
 /**
- * Delays the exit of a cluster's only manager when its host shuts down. Its tasks are replaced on other nodes, and the
- * replacements get DNS names and connections only if a manager sees them run.
+ * Delays the exit of a cluster's only manager when its host shuts down. The manager's tasks are replaced on other nodes. The new tasks get DNS names and
+ * connections only after a manager has seen them running.
  */
 import type { NodeId } from '../proto/objects/ids.ts';
 import { compareTaskStates } from '../proto/objects/task-state.ts';

@@ -1,6 +1,6 @@
 /**
- * Changes a manager's address in the Raft group. In: the address that the manager advertises now. Out: a membership
- * change, from which the other managers, the agents and the join commands get that address.
+ * Changes a manager's address in the Raft group. In: the address that the manager advertises now. Out: a membership change, which gives the new address
+ * to the other managers, the agents and the join commands.
  */
 import type { RequireCaller } from '../proto/rpc/caller-identity.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
@@ -15,7 +15,7 @@ import type { Manager } from './manager.ts';
 const callTimeoutMs = 5_000;
 const retryMs = 500;
 const warnEveryMs = 30_000;
-/** How long the operator has to tell the workers the new address of a cluster's only manager. Their tasks are kept meanwhile. */
+/** How long workers' tasks are kept after the only manager's address has changed, so that the operator can give workers the new address. */
 const awaitWorkersMs = 10 * 60_000;
 
 /** Registers shoal.v1.ManagerAddress. A manager can change its own address only. */
@@ -70,8 +70,8 @@ export interface AddressAnnouncerOptions extends ClockAndLog {
   readonly address: string;
   readonly identity: () => NodeIdentity;
   /**
-   * Returns the address of the leader with which this node's agent has a session. A manager at a new address gets no Raft
-   * messages, so it can't learn the leader from Raft. The leader refuses sessions from a clone of a running manager.
+   * Returns the leader's address as known from the agent's session. A manager at a new address gets no Raft messages, so it can't learn the leader from
+   * Raft. The leader refuses sessions from a clone of a running manager.
    */
   readonly sessionLeader: () => string | undefined;
   /** Whether the manager still runs. */

@@ -83,7 +83,7 @@ const bootstrapIndex = 1;
 const raftIdBytes = 6;
 const applyPollMs = 5;
 const selfIssueTimeoutMs = 10_000;
-/** How often a proposal is retried with new addresses when its addresses were assigned to other objects meanwhile. */
+/** The maximum number of allocation attempts for a proposal whose addresses are taken by concurrent proposals. */
 const maxAllocations = 10;
 
 export class Manager {
@@ -294,8 +294,8 @@ export class Manager {
   }
 
   /**
-   * Issues this manager's own certificate with the cluster's key. This is needed when the certificate expired while the manager
-   * was stopped, because the other managers, whose certificates may have expired too, would reject the connection.
+   * Issues this manager's own certificate with the cluster's key. This is needed when the certificate expired while the manager was stopped. The other
+   * managers would reject its connections, and their certificates may have expired too.
    */
   async issueToSelf(): Promise<NodeIdentity> {
     const { clock, random } = this.#options;
@@ -430,7 +430,7 @@ function raftOptionsOf(
     timeoutFactor: () => timeoutFactorOf(view),
     hostnameOf: (nodeId) => view.get('node', nodeId as NodeId)?.Description.Hostname,
     isAutolocked: () => view.cluster()?.Spec.EncryptionConfig?.AutoLockManagers === true,
-    // If the replaced manager may not leave yet, it is demoted after the promotion, in a separate membership change.
+    // If the replaced manager may not leave yet, promote its successor first and demote it in a later membership change.
     replacedBy(nodeId) {
       const replaced = view.get('node', nodeId as NodeId)?.Private.Replaces;
       return replaced !== undefined && mayLeave(replaced) ? replaced : undefined;

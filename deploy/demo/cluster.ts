@@ -182,8 +182,8 @@ export class Cluster {
 }
 
 /**
- * Removes the stack, makes every node leave its cluster, and stops the daemons. The workers leave in parallel. The managers leave
- * one at a time, because the remaining managers have to remove each leaver.
+ * Removes the stack, makes every node leave its cluster, and stops the daemons. The workers leave in parallel. The managers leave one at a time, because
+ * the remaining managers must remove each manager that leaves.
  */
 async function takeDownDaemons(): Promise<void> {
   const up = daemonNames.filter((name) => pidsOf(name).length > 0);

@@ -42,7 +42,7 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
-/** Process ids of the shoald with this data directory, in whatever pid namespace it runs. */
+/** Returns the process ids of the shoald that uses this data directory, in any pid namespace. */
 export function daemonPids(dataDir: string): number[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))

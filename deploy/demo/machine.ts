@@ -83,7 +83,7 @@ export async function releaseEngine(): Promise<void> {
   await stopOwnEngine();
 }
 
-/** Removes the containers and networks of daemons that the demo killed permanently, because no daemon is left to remove them. */
+/** Removes the containers and networks of daemons that the demo killed and did not restart. Nothing else would remove them. */
 function removeContainers(socket: string): void {
   const filters = ['1', '2'].flatMap((tag) => ['--filter', `ancestor=${imageName}:${tag}`]);
   const containers = docker(socket, 'ps', '-aq', ...filters)
@@ -162,7 +162,7 @@ function networkState(): NetworkState {
   };
 }
 
-/** Starts an engine for the demo alone; returns its socket. Everything that it adds to the host is removed when it stops. */
+/** Starts a dedicated engine for the demo and returns its socket. The engine's changes to the host are undone when it stops. */
 async function startEngine(screen: Screen): Promise<string> {
   if (process.getuid?.() !== 0) {
     throw new ShoalError(

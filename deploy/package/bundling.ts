@@ -15,7 +15,7 @@ export interface BundleOptions {
   readonly programs: readonly string[];
   /** The folder for the bundles, relative to `root`. */
   readonly folder: string;
-  /** Whether modules that only some commands need are loaded on demand, from files of their own. */
+  /** Whether to put rarely needed modules into separate files that are loaded on demand. */
   readonly splitting: boolean;
   /** Whether to leave out white space, which makes stack traces hard to read. */
   readonly minify: boolean;
@@ -60,7 +60,7 @@ export async function bundle({
 /** The modules that the dashboard's page imports on demand. */
 const loadedLater = ['parts/chart.ts', 'actions/compose-compiler.ts', 'actions/terminal-session.ts'];
 
-/** Bundles these modules separately. Code splitting would add shared files, and so another round of requests before the first view. */
+/** Bundles these modules separately. Code splitting would create shared files, which cost an extra round trip on the first load. */
 const separateBundles: Plugin = {
   name: 'separate-bundles',
   setup({ onResolve }) {
@@ -103,8 +103,8 @@ function asAscii(code: string): string {
 }
 
 /**
- * Loads node:http with `require`, which reads only the exports that are used. An import reads all exports, and so loads Node's
- * whole `fetch` library for `WebSocket`. That costs a sixth of the time of a `shoal` command.
+ * Loads node:http with `require`, which evaluates only the exports that are used. An import evaluates all exports, and the export `WebSocket` loads
+ * Node's whole `fetch` library. That takes a sixth of the run time of a `shoal` command.
  */
 const requiredHttp: Plugin = {
   name: 'required-http',

@@ -20,7 +20,7 @@ import { bundle, bundleFolder, bundlePage, mainPrograms } from './bundling.ts';
 import { collectLicences } from './licences.ts';
 import { manualPages } from './manual.ts';
 
-/** Compiled programs and threads that are started by their path, besides the two main programs. */
+/** The programs and worker threads that are started by file path, in addition to the two main programs. */
 const startedByPath = [
   'dist/agent/network/probe/probe-program.js',
   'dist/agent/volumes/transfer/digest-program.js',

@@ -176,7 +176,7 @@ shoal: unstripped-binary-or-object [usr/lib/shoal/bin/node]
 shoal: hardening-no-pie [usr/lib/shoal/bin/node]
 `;
 
-/** HAProxy is only suggested, because its package starts a process that a cluster without routes has no use for. */
+/** HAProxy is only a suggested package, because installing it starts a process that a cluster without routes doesn't need. */
 function control({ version }: Manifest, architecture: Architecture, sizeKiB: number): string {
   return `Package: shoal
 Version: ${version}

@@ -3,7 +3,7 @@ import { makeProgram } from '../../cli/commands/commands.ts';
 import { optionDescriptions } from '../../proto/options/service-options.ts';
 import { code, page, plain, table } from './markdown.ts';
 
-/** The flag of `swarm update` that sets each label of the cluster. */
+/** Maps each cluster label to the `swarm update` flag that sets it. */
 const clusterFlags = {
   'shoal.acme.agreed': '--acme-agree',
   'shoal.acme.ca': '--acme-ca',

@@ -3,7 +3,7 @@ import { commandsPage, daemonPage } from './commands.ts';
 import { labelsPage } from './labels.ts';
 import { metricsPage } from './metrics.ts';
 
-/** The function that makes each page, by the page's path in the repository. */
+/** Maps each page's path in the repository to the function that generates the page. */
 export const pages: Record<string, () => string> = {
   'docs/reference/api.md': apiPage,
   'docs/reference/commands.md': commandsPage,

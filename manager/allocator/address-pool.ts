@@ -53,7 +53,7 @@ export class AddressPool {
     return true;
   }
 
-  /** Adds an address (CIDR form) that its holder releases in the same log entry. */
+  /** Adds an address (CIDR form) that is reclaimed from its current holder in the same log entry. */
   addReclaimed(address: string): void {
     this.#reclaimed[familyOf(address)].push(address);
   }

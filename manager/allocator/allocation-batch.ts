@@ -50,7 +50,7 @@ export class AllocationBatch {
   readonly #ports = new Set<string>();
   /** The port at which the search for a free port continues, by protocol. */
   readonly #nextPorts = new Map<string, number>();
-  /** Subnets that are in use. The stored ones are added when a subnet is first allocated. */
+  /** Subnets that are in use. The subnets in the store are added when the batch allocates its first subnet. */
   readonly #usedSubnets: Subnet[] = [];
   #includesStored = false;
   #hostRanges: Subnet[][] | undefined;
@@ -250,8 +250,8 @@ export class AllocationBatch {
   // ---------------------------------------------------------------- nodes
 
   /**
-   * Returns the assignment if the task and its node can both have an address on each of the task's networks. Otherwise returns a
-   * change that keeps the task waiting and stores the reason, or undefined when that reason is already stored.
+   * Returns the assignment if both the task and its node can get an address on each of the task's networks. Otherwise returns a change that keeps the
+   * task waiting and stores the reason. Returns undefined if that reason is already stored.
    */
   allocateForAssignment(change: Assignment): Assignment | undefined {
     const task = this.#view.get('task', change.id);
@@ -343,8 +343,8 @@ export class AllocationBatch {
   // ---------------------------------------------------------------- addresses
 
   /**
-   * Calls `allocate` and lets it take addresses from waiting tasks when a network is full. Only the leader's reconcile loop may
-   * call this, because no task is assigned to a node while that loop has a proposal in progress.
+   * Calls `allocate` and lets it take addresses from waiting tasks when a network is full. Only the leader's reconcile loop may call this method: while
+   * that loop has a proposal in progress, no waiting task can be assigned to a node.
    */
   reclaiming<T>(allocate: () => T): T {
     this.#mayReclaim = true;

@@ -1,14 +1,12 @@
 /**
- * The allocator: assigns subnets and vxlan ids to networks, ports and virtual addresses to services, and addresses to
- * tasks and their nodes.
+ * The allocator assigns subnets and vxlan ids to networks, ports and virtual addresses to services, and addresses to tasks and their nodes.
  *
- * In: the store and a batch of changes that is about to be proposed (allocate), or the store alone for missing
- * allocations (networkReconciler). Out: the completed batch, so that a task is created together with its address; or
- * further changes. When something can't be allocated, the waiting task's status gives the reason. On a full
- * network, tasks that get a node take the addresses of tasks that have none (model/networks/address-supply.ts).
+ * In: the store and a batch of changes that is about to be proposed (allocate), or only the store (networkReconciler, for missing allocations). Out: the
+ * completed batch, so that a task is created together with its address; or further changes. When an allocation fails, the waiting task's status gives
+ * the reason. On a full network, tasks that are assigned to a node take addresses from unassigned tasks (model/networks/address-supply.ts).
  *
- * The allocator has no state: the store's claims say what is in use, and refuse a log entry that assigns something
- * which a concurrent entry has assigned already.
+ * The allocator has no state. The store's claims record what is in use, and the store refuses a log entry that assigns a value that a concurrent entry
+ * has already taken.
  */
 
 import { dataPlaneOf, hasRoutingMesh } from '../../proto/networks/data-plane.ts';
@@ -39,9 +37,9 @@ import { AllocationBatch, isAssignment } from './allocation-batch.ts';
 import { isAllocated } from './ipam.ts';
 
 /**
- * Adds allocations to the changes of new networks, services and tasks, keeps their order, and appends the resulting changes of
- * nodes. When a node can't get an address, its task's assignment is replaced by a change that stores the reason, or dropped when
- * that reason is already stored. `now` is in ms since the epoch.
+ * Adds allocations to the changes of new networks, services and tasks, and appends the resulting node changes. The order is kept. If a task's node can't
+ * get an address, the assignment is replaced by a change that stores the reason. If that reason is already stored, the assignment is dropped. `now` is
+ * in ms since the epoch.
  */
 export function allocate(view: View, changes: readonly Change[], now: number): Change[] {
   const batch = new AllocationBatch(view, changes, now);
@@ -168,8 +166,8 @@ function keysFor(event: StoreEvent, view: View): string[] {
 }
 
 /**
- * Whether a service is the first one that publishes a port in ingress mode or on an address. From then on every node
- * with a routing mesh needs an address on the ingress network.
+ * Whether this service is the first to publish a port in ingress mode or on an address. Once such a port exists, every node with a routing mesh needs an
+ * address on the ingress network.
  */
 function isFirstIngressService(service: Service, previous: Service | undefined, view: View): boolean {
   const needsMesh = ({ Spec }: Service) => needsIngress(Spec) || hasPortAddresses(Spec);
@@ -255,7 +253,7 @@ function allocateForWaiting(
   return [...batch.reclaimChanges(), ...services, ...tasks];
 }
 
-/** Whether the scheduler reports why the task waits. Once the subnets exist, the scheduler reports a lack of addresses. */
+/** Whether the scheduler explains why the task waits. The scheduler reports missing addresses once the task's networks have subnets. */
 function isExplainedByScheduler(
   view: View,
   batch: AllocationBatch,
@@ -279,9 +277,9 @@ function endpointChange(batch: AllocationBatch, service: Service): Change[] {
 }
 
 /**
- * Updates a node's own addresses. The node keeps its addresses on the networks of its tasks. Unless the network is full, it also
- * keeps an address for a while after a task has ended, because the replacement often runs on the same node. When `batch` is
- * given, missing addresses are allocated too.
+ * Updates a node's own addresses. The node keeps its addresses on the networks of its tasks. It also keeps an address for a while after a task has
+ * ended, because the replacement task often runs on the same node; full networks are an exception. When `batch` is given, missing addresses are
+ * allocated too.
  */
 function nodeChange(view: View, id: NodeId, batch: AllocationBatch | undefined, now: number): Reconciliation {
   const node = view.get('node', id);

@@ -157,7 +157,7 @@ export interface ManagedCluster {
     ): Promise<VolumeResponseOf<Kind>>;
   };
   readonly volumeTransfers: {
-    /** Returns all nodes except the owner of `volumes`, best first, each with the reason (if any) why a move there is refused. */
+    /** Returns all nodes except the owner of `volumes`, best target first. A node that can't be a target comes with the reason. */
     targets(
       volumes: readonly Volume[],
       isForced: boolean,
@@ -210,7 +210,7 @@ export interface ContainerNetwork {
   readonly addresses: readonly string[];
   /** DNS servers that resolve the network's names. */
   readonly nameservers: readonly string[];
-  /** Call this after creating the container, which then keeps the addresses until its removal. Await it before the start. */
+  /** Call this after creating the container, and await it before starting the container. The addresses then stay reserved until the container is removed. */
   made(): Promise<void>;
   /** Frees the addresses. Call this if the container could not be created. */
   release(): void;
@@ -233,9 +233,8 @@ export interface ApiHost extends Runtime {
   /** Opens a connection to the local engine's API. Rejects with a ShoalError when that fails. */
   connectEngine(): Promise<Duplex>;
   /**
-   * Reserves addresses on a cluster network (id or name) for a standalone container of the local engine. Other containers resolve
-   * that container by `names`. Rejects with 'not-found' when there is no such network, and otherwise with the reason why the
-   * container can't be attached.
+   * Reserves addresses on a cluster network (id or name) for a standalone container of the local engine. `names` are the container's DNS names. Rejects
+   * with 'not-found' when there is no such network. Other errors say why the container can't be attached.
    */
   attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork>;
   /** Releases the addresses of removed containers at once. Resolves with the ids of the remaining attachments, if known. */

@@ -5,7 +5,7 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 /** The first file descriptor that systemd passes on. */
 const firstDescriptor = 3;
 
-/** Returns the file descriptors of listening sockets by path. `env` says how many there are, and which process they are for. */
+/** Returns the file descriptors of the listening sockets, by path. `env` has the number of sockets and the pid they are meant for. */
 export function inheritedSockets(
   env: Readonly<Record<string, string | undefined>>,
   pid: number,
@@ -25,7 +25,7 @@ export function withInherited(hosts: readonly string[], paths: readonly string[]
   return [...paths.map((path) => `unix://${path}`), ...others];
 }
 
-/** Node can't query the path of a unix socket, so this reads the kernel's list, where each line ends with inode and path. */
+/** Node can't query the path of a unix socket, so this function reads the kernel's socket list. Each line ends with inode and path. */
 function pathOf(descriptor: number): string {
   const line = new RegExp(` ${fstatSync(descriptor).ino} (/.*)$`, 'm');
   const path = line.exec(readFileSync('/proc/net/unix', 'utf8'))?.[1];

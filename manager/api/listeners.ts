@@ -1,7 +1,6 @@
 /**
- * The API's listeners: unix sockets for members of the engine's user group, and TCP for clients with a certificate.
- * TCP always has TLS, because full access to the API is root access to all nodes. A listener looks at
- * the first bytes of a connection before it is served as HTTP, because some connections are hijacked.
+ * The API's listeners: unix sockets for members of the engine's user group, and TCP for clients with a certificate. TCP always uses TLS, because full
+ * API access means root access to all nodes. Some connections are hijacked, so a listener inspects a connection's first bytes before serving it as HTTP.
  */
 
 import { chmodSync, chownSync, existsSync, readFileSync, rmSync, statSync, unlinkSync } from 'node:fs';
@@ -44,15 +43,15 @@ export interface ListenOptions {
 export interface ApiListener {
   /** The listeners' addresses as configured, with port 0 replaced by the chosen port. */
   readonly addresses: readonly string[];
-  /** Refuses new requests. Resolves once all changes in progress have their responses, so that clients know the results. */
+  /** Refuses new requests. Resolves once all write requests in progress have been answered, so that clients know the results. */
   finish(): Promise<void>;
   /** Closes all listeners and connections, and removes the socket files. */
   close(): Promise<void>;
 }
 
 /**
- * Serves `api` on every address: `unix:///path` or `tcp://host:port`. Rejects with a ShoalError that says which
- * address can't be served and why; no listener is open then.
+ * Serves `api` on every address: `unix:///path` or `tcp://host:port`. If an address can't be served, closes all listeners and rejects with a ShoalError
+ * that gives the address and the reason.
  */
 export async function listen(
   api: Api,
@@ -97,8 +96,8 @@ async function openOne(api: Api, address: string, options: ListenOptions): Promi
     if (fd === undefined) await openUnix(server, unixPath);
     else await listening(server, address, () => server.listen({ fd }));
     admitGroup(unixPath, options.log);
-    // Only the socket file is removed, so that queued connections still get a response; closing the server would drop them. A
-    // socket of the service manager is closed instead, and its connections wait for the next daemon.
+    // Remove only the socket file, because closing the server would drop queued connections. A socket inherited from the service manager can be closed,
+    // because its queued connections wait for the next daemon.
     return boundListener(address, server, http, () => {
       if (fd === undefined) rmSync(unixPath, { force: true });
       else server.close();
@@ -111,7 +110,7 @@ async function openOne(api: Api, address: string, options: ListenOptions): Promi
       `can't listen on "${address}": an address is unix:///path/of/socket or tcp://host:port`,
     );
   }
-  // A key that doesn't match its certificate is reported at startup, instead of failing the first client.
+  // Report a key that doesn't match its certificate at startup, not when the first client connects.
   if (options.tls) tls.createSecureContext(options.tls);
   const host = tcp[1]!.replace(/^\[|\]$/g, '') || '0.0.0.0';
   const server = tlsServer(api.tlsWith(options.tls), http, options.log);
@@ -281,10 +280,7 @@ function admitGroup(path: string, log: Log): void {
   }
 }
 
-/**
- * Removes the socket file that an earlier run left behind. Throws ShoalError when another process serves it, or when
- * it is not a socket.
- */
+/** Removes a socket file left by an earlier run. Throws ShoalError if another process listens on it, or if the file is not a socket. */
 export async function removeStaleSocket(path: string): Promise<void> {
   if (!existsSync(path)) return;
   if (!statSync(path).isSocket()) {

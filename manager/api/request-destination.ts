@@ -50,8 +50,8 @@ export function isEngineRequest(path: string): boolean {
 const handledWhileLocked = /^\/(_ping|version|info|events|networks|swarm\/unlock|swarm\/leave)(\/|$)/;
 
 /**
- * Whether a locked manager handles requests for `path`. It handles status requests, unlocking and leaving. For resources that it
- * shares with the engine, it refuses only the cluster's part.
+ * Whether a locked manager handles requests for `path`. A locked manager handles status requests, unlocking and leaving. For resources that both the
+ * cluster and the engine have, it refuses only the cluster's part.
  */
 export function isHandledWhileLocked(path: string): boolean {
   return handledWhileLocked.test(path);

@@ -85,8 +85,8 @@ export interface Api {
   /** Hijacks the connection if its first bytes, `first`, request a raw stream. Returns whether it did. */
   hijack(connection: Duplex, first: Buffer): boolean;
   /**
-   * Handles a request with the header `Upgrade`. Either hijacks the connection and returns undefined, or returns the request's
-   * bytes without that header, to be served as an ordinary request. HTTP allows a server to ignore an upgrade.
+   * Handles a request with the header `Upgrade`. If it hijacks the connection, it returns undefined. Otherwise it returns the request's bytes without
+   * that header, to be served as an ordinary request. HTTP allows a server to ignore an upgrade.
    */
   upgrade(request: IncomingMessage, connection: Duplex, rest: Buffer): Buffer | undefined;
   /** Creates a TCP listener's TLS setup. Without `material`, it presents a cluster certificate and accepts only cluster users. */
@@ -110,7 +110,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     if (execOf(path) || remoteTask(host, path)) return false;
     return isEngineRequest(path) && (!version || versionFault(version) === undefined);
   };
-  /** Returns the exec session that a path refers to, if this manager and not its engine created the session. */
+  /** Returns the exec session that a path refers to. Returns undefined unless this manager created the session. */
   const execOf = (path: string): { id: string; commands: TaskExec } | undefined => {
     const id = parseExecId(path);
     const commands = id === undefined ? undefined : taskCommands(host);
@@ -128,8 +128,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
       const unknown = { Result: 'failed', Reason: 'the client did not wait for the result' } as const;
       admitted.scope.record(response.headersSent ? { Result: 'done' } : unknown);
     });
-    // Drop the version prefix: old engines refuse the version that Shoal's clients send, and this response is the same in all
-    // versions.
+    // Drop the version prefix, because old engines refuse the version that Shoal's clients send. This response is the same in all versions.
     if (path.startsWith('/distribution/') && admitted.isForEngine) request.url = url.slice(url.indexOf(path));
     if (!admitted.isForEngine) app(request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
@@ -159,7 +158,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
       });
     },
     hijack(connection, first) {
-      // Users' streams start only through `Upgrade`, because their headers must be checked first.
+      // A user can start a raw stream only through `Upgrade`, because the request's headers must be checked first.
       if (peerOf(connection)?.kind === 'user') return false;
       const match = /^([A-Z]+) (\S+) HTTP\/1\.[01]\r\n/.exec(first.toString('latin1', 0, maximumLineBytes));
       if (!match || !isHijacked(match[1]!, readTarget(match[2]!).path) || !isForEngine(match[2]!))
@@ -314,8 +313,8 @@ function refuseWhileLocked(host: ApiHost): RequestHandler {
 }
 
 /**
- * Returns Docker's message for an unsupported API version. The upper limit is Shoal's newest version; an older engine refuses too
- * new requests itself.
+ * Returns Docker's message for an unsupported API version. The upper limit is Shoal's newest version. An older engine applies its own lower maximum to
+ * forwarded requests.
  */
 function versionFault({ major, minor }: { major: number; minor: number }): string | undefined {
   const asked = `${major}.${minor}`;

@@ -1,10 +1,9 @@
 /**
- * Plans the restoration of a cluster on a new host: with its state, certificate authority and tokens, and a new
- * manager that is alone in the Raft group.
+ * Plans the restore of a cluster on a new host. The cluster keeps its state, certificate authority and tokens, and gets a new manager as the only Raft
+ * member.
  *
- * In: an opened backup. Out: the first entry of the new group and the new manager's certificate; nothing is stored.
- * The old managers are marked as down and become workers if they return. The new manager waits for the workers
- * before it replaces their tasks.
+ * In: an opened backup. Out: the first entry of the new group and the new manager's certificate; nothing is stored. The old managers are marked as down
+ * and become workers if they return. The new manager waits for the workers before it replaces their tasks.
  */
 
 import type { Backup, BackupFacts } from '../../proto/backup/backup-file.ts';
@@ -18,8 +17,8 @@ import type { Change } from '../model/change.ts';
 import { Store } from '../store/store.ts';
 
 /**
- * The gap between the backup's last index and the restored cluster's first index. The old cluster may have continued after the
- * backup. Because of the gap, an update based on a version from that period fails instead of overwriting other changes.
+ * The gap between the backup's last index and the restored cluster's first index. The old cluster may have kept running after the backup, so clients may
+ * hold newer object versions. The gap makes updates with such versions fail instead of overwriting other changes.
  */
 const indexGap = 1_000_000;
 

@@ -179,7 +179,7 @@ function nonEmpty(given: readonly string[] | undefined, fallback: readonly strin
   return given !== undefined && given.length > 0 ? given : fallback;
 }
 
-/** Docker's CLI sends every section of a spec, with zeros for unset values, which mean the default. */
+/** Docker's CLI sends every section of a spec, with zeros for unset values. A zero therefore selects the default. */
 function mergeSpec(defaults: SwarmSpec, given: Partial<SwarmSpec>): SwarmSpec {
   return {
     Name: given.Name || defaults.Name,

@@ -1,10 +1,9 @@
 /**
- * The certificate authority's service: returns the root, and issues certificates to nodes with a join token or a
- * certificate of the cluster. Works on every manager, as all have the CA's key.
+ * The certificate authority's service, which returns the root and issues certificates to nodes that have a join token or a cluster certificate. It works
+ * on every manager, because all managers have the CA's key.
  *
- * In: requests, the store, and how to commit changes to it. Out: signed certificates, and node objects created or
- * changed by proposals. It does not decide a node's role, puts no secret into errors, and has no state besides the
- * store. certificate-service.ts is the gRPC side.
+ * In: requests, the store, and a function that commits changes. Out: signed certificates, and proposals that create or change nodes. It does not decide
+ * a node's role, puts no secret into errors, and has no state besides the store. The gRPC bindings are in certificate-service.ts.
  */
 
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
@@ -43,7 +42,7 @@ export interface CertificateServiceOptions extends ComponentOptions<WatchedView>
 export type Authority = Issuer & CertificateReader;
 export const x509Authority: Authority = { ...x509Issuer, ...x509Reader };
 
-/** How many certificates to remember per node that were issued but may never have reached the node. */
+/** The number of possibly undelivered certificates that are remembered for each node. */
 const maxLostCertificates = 4;
 /** Maximum signing attempts for one request. An attempt is repeated when the node was changed concurrently. */
 const maxAttempts = 10;
@@ -148,7 +147,7 @@ export class CertificateIssuer {
     return nodeId;
   }
 
-  /** Finds the node that was created by an identical earlier request whose response was lost. */
+  /** Finds the node that an identical earlier request created. A node repeats its request when the response is lost. */
   #nodeOfRequest(requestPem: string, role: NodeRole): ClusterNode | undefined {
     return this.#options.store.find('node', 'request', requestPem).find((node) => node.Spec.Role === role);
   }
@@ -196,12 +195,10 @@ export class CertificateIssuer {
   }
 
   /**
-   * Signs the request of a node that already has a certificate, for the role that `authorize` returns, and replaces the stored
-   * certificate.
+   * Signs the request of a node that already has a certificate, and replaces the stored certificate. `authorize` returns the role.
    *
-   * The digest of the certificate that the node presented (`certificateDigest`) is kept, however many responses get lost. Older
-   * digests are dropped. When another manager changes the node concurrently, all checks are repeated, so the later of two
-   * requests takes the earlier request into account.
+   * The digest of the presented certificate (`certificateDigest`) is always kept, even if many responses are lost. Older digests are dropped. If another
+   * manager changes the node concurrently, all checks are repeated, so that the later request sees the result of the earlier request.
    */
   async #replace(
     nodeId: string,
@@ -233,14 +230,14 @@ export class CertificateIssuer {
     }
   }
 
-  /** Returns the digests of all certificates that a node may hold after it presented `digest`, allowing for a delayed request. */
+  /** Returns the digests of all certificates that a node may hold after presenting `digest`. The request may have been delayed. */
   #possibleDigests(node: ClusterNode, digest: string): string[] {
     const { Pem, FormerDigests = [] } = node.Private.Certificate ?? {};
     const issued = [...FormerDigests, ...(Pem ? [this.#authority.digest(Pem)] : [])];
     const at = issued.lastIndexOf(digest);
     const [oldest, ...later] = at < 0 ? issued : issued.slice(at);
-    // The node certainly has the oldest certificate. If a manager presented a self-issued certificate, the certificates that were
-    // issued to it stay on record too.
+    // The oldest certificate is always kept, because the node certainly has it. If a manager presented a self-issued certificate, its earlier
+    // certificates stay on record too.
     const known = [...(oldest === undefined ? [] : [oldest]), ...later.slice(-maxLostCertificates)];
     return at < 0 ? [...known, digest] : known;
   }
@@ -285,7 +282,7 @@ export class CertificateIssuer {
   #cluster(): Cluster {
     const cluster = this.#options.store.cluster();
     if (cluster) return cluster;
-    throw new ShoalError('unavailable', 'this manager has not received the cluster yet: try again shortly');
+    throw new ShoalError('unavailable', "this manager has not received the cluster's state yet: try again shortly");
   }
 
   #node(nodeId: string): ClusterNode {

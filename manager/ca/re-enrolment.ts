@@ -97,8 +97,8 @@ export function authorizeReEnrolment(
 }
 
 /**
- * Throws 'unavailable' when this manager's clock is earlier than the certificate's known time of issue. With such a clock, the
- * manager can't judge how long ago the certificate expired. The node tries the next manager, and retries this manager later.
+ * Throws 'unavailable' if this manager's clock is earlier than the certificate's known time of issue. Such a clock is wrong, and can't tell how long ago
+ * the certificate expired. The node tries the next manager, and retries this manager later.
  */
 function requireValidClock(node: ClusterNode, now: number): void {
   const after = node.Private.Certificate?.IssuedAfter;
@@ -111,9 +111,8 @@ function requireValidClock(node: ClusterNode, now: number): void {
 }
 
 /**
- * Returns when a certificate expired, corrected for an issuer whose clock was behind: the certificate can't have been issued
- * before the cluster's creation or before Certificate.IssuedAfter. Future times come from a clock that was ahead, and are
- * ignored.
+ * Returns when a certificate expired. The time is corrected if the issuer's clock was behind: a certificate can't have been issued before the cluster's
+ * creation or before Certificate.IssuedAfter. These two times are ignored if they are in the future, because they then come from a clock that was ahead.
  */
 function expiryOf(
   { notBeforeMs, notAfterMs }: NodeCertificate,
@@ -126,7 +125,7 @@ function expiryOf(
   return Math.max(notAfterMs, issuedMs + notAfterMs - notBeforeMs - backdateMs);
 }
 
-/** Computes Certificate.IssuedAfter: the latest time in the cluster's record. The field is set only if `now` is before that time. */
+/** Computes Certificate.IssuedAfter, the latest timestamp in the cluster object. The field is set only if that timestamp is after `now`. */
 export function issuedAfter(
   { CreatedAt, UpdatedAt, Private }: Cluster,
   now: number,

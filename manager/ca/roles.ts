@@ -18,7 +18,7 @@ export type RoleStep =
   /** Set Private.Role. The node learns it from its session and renews its certificate. */
   | { readonly kind: 'set-certified-role'; readonly role: NodeRole };
 
-/** The leader's next step for one node, given the nodes in the Raft group (including learners). */
+/** Returns the leader's next step for a node's role. `raftMemberNodeIds` includes learners. */
 export function roleStep(node: ClusterNode, raftMemberNodeIds: readonly string[]): RoleStep {
   const isMember = raftMemberNodeIds.includes(node.ID);
   if (node.Spec.Role === 'worker' && isMember) return { kind: 'remove-from-raft', nodeId: node.ID };

@@ -1,6 +1,6 @@
 /**
- * The cluster's certificate authority, whose key is in the Cluster object: creates the root and signs certificates
- * for nodes. Subjects, names and backdating by an hour are those of SwarmKit, whose agents check them.
+ * Creates the cluster's root certificate and signs node certificates with the CA key in the Cluster object. Subjects, names and the one-hour backdating
+ * match SwarmKit, because SwarmKit's agents check them.
  */
 import type { ClusterId, NodeId } from '../../proto/objects/ids.ts';
 import type { Cluster, NodeRole } from '../../proto/objects/objects.ts';
@@ -13,8 +13,8 @@ const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 const rootLifetimeMs = 20 * 365 * dayMs;
 /**
- * A root is valid from a date long ago. It expires 20 years after its creation or after this date, whichever is later. The
- * creator's clock may be wrong, and a cluster can't be recovered once TLS refuses its root.
+ * A root is valid from a fixed date in the past. It expires 20 years after its creation or after this date, whichever is later. The wide range is needed
+ * because the creator's clock may be wrong, and a cluster can't be recovered once TLS refuses its root.
  */
 const rootBeginsMs = Date.UTC(2000, 0, 1);
 const earliestTodayMs = Date.UTC(2026, 0, 1);

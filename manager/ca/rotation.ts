@@ -1,12 +1,12 @@
 /**
- * Replaces the cluster's root (`docker swarm ca --rotate`) while the cluster runs. The steps are SwarmKit's, so that Docker
- * Engine workers can follow. First the current root cross-signs the next root, so that all nodes accept the next root's
- * certificates. Then every node gets such a certificate. Finally the next root becomes the trusted root, with new join tokens.
+ * Replaces the cluster's root (`docker swarm ca --rotate`) while the cluster runs. The steps are SwarmKit's, so that Docker Engine workers can follow.
+ * First the current root cross-signs the next root, so that all nodes accept the next root's certificates. Then every node gets such a certificate.
+ * Finally the next root becomes the trusted root, with new join tokens.
  *
- * A node is done when its description names the next root as its certificate's issuer. The rotation does not wait for Shoal
- * workers that are down, because they can re-enrol with their old certificate (re-enrolment.ts). Docker Engine workers can return
- * only by TLS with the root that they trust, so the rotation waits until their certificate has expired. It always waits for
- * managers, because managers that are needed for the quorum could not return otherwise.
+ * A node is done when its description names the next root as its certificate's issuer. The rotation does not wait for Shoal workers that are down,
+ * because they can re-enrol with their old certificate (re-enrolment.ts). A Docker Engine worker can reconnect only with the root that it trusts, so the
+ * rotation waits for it until its certificate expires. The rotation always waits for managers, because a manager that is needed for the quorum could not
+ * re-enrol.
  */
 import { type Id, newId } from '../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
@@ -71,7 +71,7 @@ function progressOf(node: ClusterNode, cluster: Cluster, crossSignedPem: string)
   return certificate?.Pem.includes(crossSignedPem) ? 'issued' : 'to-ask';
 }
 
-/** Returns until when the rotation waits for a node, in ms since the epoch, or 0 if it doesn't wait. */
+/** Returns the time (ms since the epoch) until which the rotation waits for a node, or 0 if the rotation doesn't wait. */
 function awaitedUntilMs(node: ClusterNode, canReturn: boolean, now: number): number {
   const isManager = node.Spec.Role === 'manager' || node.Private.Role === 'manager' || !!node.ManagerStatus;
   const pem = node.Private.Certificate?.Pem;

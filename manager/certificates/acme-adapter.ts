@@ -11,7 +11,7 @@ import { type Acme, AuthorityError, type Problem, type RemoteOrder, type Session
 
 const requestTimeoutMs = 20_000;
 const longestResponse = 256 * 1024;
-/** These limits apply when searching the authority for an order whose URL was not stored. */
+/** These limits apply when the authority's order list is searched for an order whose URL was not stored. */
 const mostPages = 50;
 const mostCandidates = 25;
 
@@ -138,7 +138,7 @@ function requests(options: {
     signal.throwIfAborted();
     const unused = nonce;
     nonce = undefined;
-    // The library requests a new nonce before each call, although each response already contains a nonce.
+    // Reuse the nonce from the previous response. The library would otherwise request a new nonce before each call.
     if (method === 'head' && unused) return { status: 200, headers: { 'replay-nonce': unused }, data: '' };
     const response = await withTimeout(options, requestTimeoutMs, 'late', async (limit) => {
       try {

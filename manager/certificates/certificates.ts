@@ -42,7 +42,7 @@ export class CertificateOrders {
   readonly #options: CertificateOrdersOptions;
   readonly #account: Account;
   readonly #attempts = new Map<CertificateId, Attempt>();
-  /** When each name's back-off ends, on the monotonic clock. For the leader's repeated checks, this time is not in the store. */
+  /** The end of each name's back-off, on the monotonic clock. The store doesn't have this time for the leader's own repeated checks. */
   readonly #waits = new Map<CertificateId, number>();
   /** A fault that affects all names. Until `endMs`, every name gets this fault without making an attempt. */
   #general: { readonly fault: Fault; readonly endMs: number } | undefined;
@@ -160,8 +160,8 @@ export class CertificateOrders {
   }
 
   /**
-   * Copies a general fault, found while ordering another name, to this record. Keeps a fault about the record's own name, which
-   * is more informative.
+   * Copies a fault that affects all names to this record. If the record already has a fault about its own name, that fault is kept, because it is more
+   * informative.
    */
   #share(record: HostCertificate, fault: Fault, waitMs: number): Change[] {
     if (record.Failure?.Kind === 'name') return [];
@@ -237,7 +237,7 @@ export class CertificateOrders {
     return true;
   }
 
-  /** A failed proposal may still be applied. Once a later empty proposal is applied, the store shows the outcome. */
+  /** A failed proposal may still be applied. This method commits an empty proposal, after which the store shows the outcome. */
   async #settle(error: unknown): Promise<void> {
     const { propose, clock, log } = this.#options;
     if (!this.#isStopped)

@@ -15,7 +15,7 @@ export interface Fault {
   readonly endsOrder?: boolean;
 }
 
-/** The results of the leader's own checks of a host name that the authority has refused. */
+/** The results of the checks that the leader runs after the authority has refused a host name. */
 export interface Findings {
   readonly addresses: readonly string[];
   readonly allowedIssuers: readonly string[];

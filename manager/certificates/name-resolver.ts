@@ -1,7 +1,4 @@
-/**
- * The adapter that looks host names up. It doesn't use getaddrinfo, which has no time limit and shares its few threads
- * with the Raft log's writes.
- */
+/** Resolves host names. It avoids getaddrinfo, which has no time limit and shares a small thread pool with the Raft log's writes. */
 import { Resolver } from 'node:dns/promises';
 import { readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';

@@ -49,18 +49,17 @@ export function nextStep(
 function renewalTime(issued: NonNullable<HostCertificate['Issued']>, now: number): number {
   const [from, to] = [Date.parse(issued.NotBefore), Date.parse(issued.NotAfter)];
   const thirdMs = (to - from) / 3;
-  // A certificate is not renewed right after it was received, because every new certificate looks old to a clock that is far
-  // ahead.
+  // Don't renew a certificate right after receiving it. If the clock is far ahead, every new certificate looks due for renewal.
   const received = Date.parse(issued.ReceivedAt ?? '');
   return Math.max(to - thirdMs, received <= now ? received + Math.min(thirdMs, 2 * dayMs) : 0);
 }
 
-/** Whether the leader found the fault without calling the authority, so that it can check again soon. */
+/** Whether the leader found the fault without calling the authority. Such a check can be repeated soon. */
 function isOwnCheck(kind: OrderFailure['Kind']): boolean {
   return kind === 'name' || kind === 'nodes';
 }
 
-/** Returns the failure to record after the earlier failure `before`, with the time of the next attempt. */
+/** Returns the failure to record, including the time of the next attempt. `before` is the previous failure. */
 export function failureAfter(
   before: OrderFailure | undefined,
   { kind, Message, Remedy, retryAfterMs = 0 }: Fault,

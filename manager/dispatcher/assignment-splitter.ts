@@ -10,9 +10,8 @@ import { groupBySize } from '../../proto/runtime/grouping.ts';
 const assignmentLimitBytes = 3 * 1024 * 1024;
 
 /**
- * Splits a message into parts of at most about `limitBytes`; a larger change gets its own part. The first part of a COMPLETE
- * message has all started tasks, because a worker stops any task that is missing from it. Tasks that have not started can wait
- * for secrets in later parts.
+ * Splits a message into parts of at most about `limitBytes`; a larger change gets its own part. The first part of a COMPLETE message has all started
+ * tasks, because a worker stops any task that is missing from that part. Tasks that have not started can wait for their secrets in later parts.
  */
 export function splitAssignments(
   message: WireAssignments,

@@ -17,7 +17,7 @@ export interface AssignmentStreamOptions {
   readonly nodeId: NodeId;
   readonly sink: Sink<WireAssignments>;
   readonly queue: SendQueue;
-  /** Whether the order to stop the task must be held back; see AssignmentSet. */
+  /** Whether the request to stop the task must be delayed; see AssignmentSet. */
   readonly isWithheld: (id: TaskId) => boolean;
   readonly onError: (error: unknown) => void;
 }

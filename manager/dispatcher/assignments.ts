@@ -1,9 +1,9 @@
 /**
  * Computes a node's assignments and their changes since the last message. Pure.
  *
- * In: the store's view and the node's tasks that changed. Out: assignment messages, first a COMPLETE one, then
- * INCREMENTAL ones, each of which names the message that it applies to. Secrets and configs are sent with the first
- * task that uses them and removed with the last. The work is proportional to the number of changed tasks.
+ * In: the store's view and the node's changed tasks. Out: one COMPLETE assignment message, followed by INCREMENTAL messages that each refer to the
+ * previous message. Secrets and configs are sent with the first task that uses them, and removed with the last such task. The work is proportional to
+ * the number of changed tasks.
  */
 
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
@@ -49,7 +49,7 @@ export class AssignmentSet {
   #users = new Map<string, Set<TaskId>>();
   #sequence = 0;
 
-  /** `isWithheld` returns whether the order to stop a task must still be held back. */
+  /** `isWithheld` returns whether the request to stop a task must still be delayed. */
   constructor(nodeId: NodeId, isWithheld: (id: TaskId) => boolean = () => false) {
     this.#nodeId = nodeId;
     this.#isWithheld = isWithheld;
@@ -173,7 +173,7 @@ function volumesToCheck(view: View, task: Task): TaskVolume[] {
     });
 }
 
-/** Whether the node should know the task, which holds from the task's assignment until it is removed or orphaned. */
+/** Whether the task belongs in the node's assignments. It does from its assignment until it is removed or orphaned. */
 function isAssignedTo(task: Task, nodeId: NodeId): boolean {
   return (
     task.NodeID === nodeId &&
@@ -182,7 +182,7 @@ function isAssignedTo(task: Task, nodeId: NodeId): boolean {
   );
 }
 
-/** Whether a change of a task may alter its node's assignments. State changes while the task starts never do. */
+/** Whether a task's change may alter its node's assignments. State changes during the task's startup never alter them. */
 export function concernsAgent(before: Task, after: Task): boolean {
   const isOnlyProgress =
     after.NodeID !== undefined &&
@@ -192,7 +192,7 @@ export function concernsAgent(before: Task, after: Task): boolean {
   return !isOnlyProgress || matters(before, after);
 }
 
-/** Whether a task changed in a way that matters to its node. Status changes don't, because the node itself reports them. */
+/** Whether a task's change must be sent to its node. Status changes are not sent, because the node itself reported them. */
 function matters(before: Task, after: Task): boolean {
   return (
     before.DesiredState !== after.DesiredState ||

@@ -23,7 +23,7 @@ export interface Connection {
   readonly claims: SessionClaims;
   /** Whether the agent has closed its session stream or is about to. Its node is marked as down unless it reconnects in time. */
   hasLeft: boolean;
-  /** Whether the content of the session message has changed since that message was last built. */
+  /** Whether the session message is outdated and must be built again. */
   isStale: boolean;
   assignments: AssignmentStream | undefined;
 }

@@ -183,9 +183,8 @@ function callingAgent(call: Call, requireCaller: RequireCaller): Agent {
 }
 
 /**
- * Sends the list of managers to a stock engine before the error. The engine can't read Shoal's metadata, and may know only this
- * manager's address. The message replaces the engine's list, so it includes all managers, in case the leader has just failed. The
- * leader has the highest weight.
+ * Sends a stock engine the list of managers before the error. The engine can't read Shoal's metadata, and may know only this manager's address. The
+ * message replaces the engine's whole list, so it includes all managers in case the leader has just failed. The leader has the highest weight.
  */
 function sendManagers(call: grpc.ServerWritableStream<unknown, object>, leadership: Leadership): void {
   const leader = leadership.leader();

@@ -1,10 +1,9 @@
 /**
- * The dispatcher: the leader's side of the agents' sessions.
+ * The dispatcher is the leader's side of the agents' sessions.
  *
- * In: agents' registrations, heartbeats and task reports; commits of the store. Out: proposals that set the status of
- * nodes and tasks; to each agent, its node, the managers and its assignments. It does not decide where tasks run, and
- * does not depend on a transport: dispatcher-service.ts binds it to gRPC, and the simulator calls it directly. It
- * runs on the leader only.
+ * In: agents' registrations, heartbeats and task reports; commits of the store. Out: proposals that set the status of nodes and tasks; messages that
+ * give each agent its node object, the managers and its assignments. The dispatcher runs only on the leader and does not decide where tasks run. It does
+ * not depend on a transport: dispatcher-service.ts binds it to gRPC, and the simulator calls it directly.
  */
 
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
@@ -59,7 +58,7 @@ const retryDownMs = 1_000;
 
 export interface DispatcherOptions extends ComponentOptions<WatchedView> {
   readonly random: Random;
-  /** Receives the time from a network change until a node reports that it has programmed the change. */
+  /** Receives the delay between a network change and a node's report that it has programmed the change. */
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
@@ -158,10 +157,9 @@ export class Dispatcher {
   }
 
   /**
-   * Registers an agent: stores its description, sets its node to ready, and sends it a session message, now and
-   * whenever its node, the managers or the keys change. Rejects with `not-found` when the node is no longer in the
-   * cluster, and with `failed-precondition` for a stock engine with a manager's certificate. Another host can't take an
-   * open session over: see session-claims.ts.
+   * Registers an agent: stores its description, sets its node to ready, and sends it a session message. A new message is sent whenever the node, the
+   * managers or the keys change. Rejects with `not-found` when the node is no longer in the cluster, and with `failed-precondition` for a stock engine
+   * with a manager's certificate. Another host can't take over an open session: see session-claims.ts.
    */
   async session(agent: Agent, request: WireSessionRequest, sink: Sink<WireSession>): Promise<SessionHandle> {
     this.#requireStarted();
@@ -178,8 +176,7 @@ export class Dispatcher {
       await this.#registrar.storeReady(node, agent, request);
     } catch (error) {
       if (this.#isCurrent(connection)) {
-        // The description was not stored, so the node keeps its state and gets the same time to reconnect as after a leader
-        // change.
+        // Storing the description failed. The node keeps its state, and gets as long to reconnect as after a leader change.
         this.#connections.delete(agent.nodeId);
         this.#table.forget(agent.nodeId);
         if (node.Status.State === 'ready') this.#table.expect(agent.nodeId, downAfterMs(this.#periodMs()));
@@ -257,8 +254,8 @@ export class Dispatcher {
   }
 
   /**
-   * Ends a session whose agent is about to stop, so that missed heartbeats have no effect. `announce` stores the reason. Throws
-   * when the session is not the node's current session.
+   * Ends the session of an agent that is about to stop, so that missed heartbeats are ignored. `announce` stores the reason. Throws when the session is
+   * not the node's current session.
    */
   async leave(nodeId: NodeId, sessionId: string, announce: () => Promise<unknown>): Promise<void> {
     const connection = this.#requireSession(nodeId, sessionId);
@@ -274,7 +271,7 @@ export class Dispatcher {
     this.#table.forget(nodeId);
   }
 
-  /** Whether the order to stop the task must be held back, because a node may still send connections to the task. */
+  /** Whether the request to stop the task must be delayed, because a node may still send connections to the task. */
   isWithheld(taskId: TaskId): boolean {
     return this.endpoints.isWithheld(taskId);
   }
@@ -315,7 +312,7 @@ export class Dispatcher {
     return new SlowDaemons({
       time: this.#loopTime,
       hasDisconnected: (nodeId) => this.#connections.get(nodeId)?.hasLeft === true,
-      // A slow former leader has no connection to the new leader, but its port still accepts connections.
+      // For a manager without a session, such as a slow former leader, check whether its port still accepts connections.
       probe: async (nodeId) => {
         if (this.#connections.has(nodeId)) return isHostUp(nodeId);
         return this.#store.get('node', nodeId)?.ManagerStatus !== undefined && isHostUp(nodeId, 'daemon');

@@ -1,7 +1,7 @@
 /**
- * Tracks nodes whose daemon is restarting. Their containers keep running, so their tasks are kept for the cluster's grace period,
- * or until the host itself stops responding. In: agents' announcements, commits, probes of hosts. Out: nodes marked as
- * `disconnected` during the wait, so that the next leader can continue it, and nodes marked as down. It runs on the leader only.
+ * Tracks nodes whose daemon is restarting. Their containers keep running, so their tasks are kept for the cluster's grace period, or until the host
+ * stops responding. In: agents' announcements, commits, probes of hosts. Out: nodes marked as `disconnected` or down. The state `disconnected` lets the
+ * next leader continue the wait. This module runs only on the leader.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
 
@@ -58,9 +58,8 @@ export class NodeRestarts {
   }
 
   /**
-   * Records that the session's daemon is about to stop; `hostStops` means that its host stops too. `leaves` means that the node
-   * leaves the cluster, which ends its tasks as `hostStops` does. Resolves with the grace period in ms after the commit. Throws
-   * when the session is not current.
+   * Records that the session's daemon is about to stop. `hostStops` means that the host stops too, and `leaves` means that the node leaves the cluster.
+   * Either flag ends the node's tasks. Resolves with the grace period in ms after the commit. Throws when the session is not current.
    */
   async announce(nodeId: NodeId, sessionId: string, hostStops: boolean, leaves = false): Promise<number> {
     const { store, propose, dispatcher, clock, log } = this.#options;

@@ -26,7 +26,7 @@ export class Registrar {
     this.#log = log;
   }
 
-  /** Throws when `open`, the node's current session, belongs to another host and `agent` must not replace it. */
+  /** Throws if the node's current session (`open`) belongs to another host and `agent` may not replace that session. */
   refuseSecondHost(node: ClusterNode, agent: Agent, open: Connection | undefined): void {
     if (open === undefined || open.hasLeft) return;
     const verdict = open.claims.claim(agent.address);

@@ -43,7 +43,7 @@ export function sessionMessage(view: View, node: ClusterNode, sessionId: string)
   };
 }
 
-/** A manager's own agent connects over loopback, so a manager's node gets the address of its cluster port instead. */
+/** Returns a node's address. For a manager it is the address of the cluster port, because its agent connects over loopback. */
 function addressOf(node: ClusterNode, source: string): string {
   const address = peerAddress(source);
   const isLoopback = address === '::1' || address.startsWith('127.');

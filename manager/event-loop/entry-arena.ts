@@ -1,11 +1,10 @@
 /**
- * Memory for log entries. An entry arrives as part of a larger buffer, such as Node's pool or a socket read, and would keep that
- * whole buffer alive until the next snapshot. So entries are copied into contiguous blocks.
+ * Provides the memory for log entries. An entry arrives as part of a larger buffer, such as Node's pool or a socket read, and would keep that whole
+ * buffer alive until the next snapshot. So entries are copied into contiguous blocks.
  *
- * Large entries, such as the deployment of a few thousand tasks, go into shared memory, as snapshots do (shared-memory.ts). V8
- * marks its whole heap for each additional 64 MB of buffers, but does not count shared memory. During marking, each new buffer
- * takes 5 ms or more, and one change needs several buffers. Unused memory is freed by V8's next marking, which the objects
- * changed by these entries trigger anyway.
+ * Large entries, such as the deployment of a few thousand tasks, go into shared memory, as snapshots do (shared-memory.ts). V8's garbage collector marks
+ * the whole heap for each additional 64 MB of buffers, but does not count shared memory. During marking, allocating a buffer takes 5 ms or more, and one
+ * change needs several buffers. The next marking frees unused shared memory. Applying these entries changes enough objects to trigger that marking.
  */
 const largeBlockBytes = 2 ** 22;
 const smallBlockBytes = 2 ** 16;
@@ -17,7 +16,7 @@ export class EntryArena {
     Buffer.from(new SharedArrayBuffer(Math.max(largeBlockBytes, bytes))),
   );
 
-  /** Returns the same entries, with their data copied here. A block is freed when none of its entries is in use. */
+  /** Returns the same entries with their data copied into the arena. A block is freed when none of its entries is in use. */
   copy<E extends { readonly data: Uint8Array }>(entries: readonly E[]): readonly E[] {
     return entries.map((entry) => {
       const copy = entry.data.length < minLargeBytes ? this.#copySmall : this.#copyLarge;

@@ -1,20 +1,23 @@
 /**
  * Allocates shared memory for large snapshots, which worker threads can read without a copy.
  *
- * V8 marks its whole heap for each additional 64 MB of ordinary buffers, which blocks the event loop once there are a million
- * objects. Shared memory is not counted, but for the same reason nothing makes V8 collect unused snapshots. So this module
- * triggers a marking when too much shared memory remains uncollected.
+ * V8's garbage collector marks the whole heap for each additional 64 MB of ordinary buffers. With a million objects, that blocks the event loop. Shared
+ * memory does not count towards this limit, so unused snapshots never trigger a collection either. This module therefore triggers a collection when too
+ * much shared memory is uncollected.
  */
 const minSharedBytes = 2 ** 22;
-/** Allowed memory use, as a multiple of the largest buffer. It covers the previous snapshot and the smaller buffer that it grew from. */
+/**
+ * The limit for uncollected memory, as a multiple of the largest buffer. It allows for the previous snapshot and that snapshot's earlier, smaller
+ * buffer.
+ */
 const maxLeftOverFactor = 2.5;
 const alwaysAllowedBytes = 2 ** 28;
 /** Allocating an ordinary buffer of this size makes V8 start marking its heap. */
 const triggerBytes = 2 ** 27;
 
 /**
- * The sizes of all buffers that have not been collected yet. Weak references would not do: reading them keeps the buffers alive
- * for one more collection.
+ * The sizes of all buffers that have not been collected yet. Weak references are unsuitable, because reading them keeps the buffers alive for one more
+ * collection.
  */
 const sharedBytes: number[] = [];
 const collected = new FinalizationRegistry<number>((bytes) => {

@@ -9,8 +9,8 @@ import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { allocateShared } from './shared-memory.ts';
 
 /**
- * With a million objects, slices of 5 ms make the longest stall about 10 ms longer than slices of 1 to 3 ms, and more on a busy
- * machine.
+ * Slices are short to limit stalls. With a million objects, the longest stall is about 10 ms longer with 5 ms slices than with slices of 1 to 3 ms. The
+ * difference is larger on a busy machine.
  */
 const sliceMs = 1;
 const copiedBytes = 2 ** 20;
@@ -42,7 +42,7 @@ export async function runInSlices(
   }
 }
 
-/** Waits only until the event loop has handled pending events. Even the shortest timer would use up a quarter of the total time. */
+/** Waits only until the event loop has handled pending events. With even the shortest timer, pauses would take a quarter of the time. */
 export function pause(clock: Clock): Promise<void> {
   if (clock.soon === undefined) return delay(clock, 0);
   return new Promise((resolve) => clock.soon?.(resolve));
@@ -106,15 +106,15 @@ export class BufferAssembler {
   }
 
   /**
-   * Returns the size of the next buffer. The full expected size is allocated only after the first slice, so that work uses little
-   * memory if it is cancelled early.
+   * Returns the size of the next buffer. The full expected size is allocated only after the first slice, so that a job that is cancelled early uses
+   * little memory.
    */
   #nextBufferBytes(bytes: number): number {
     const expectedBytes = bytes > firstSliceBytes ? this.#expectedBytes : 0;
     return Math.max(bytes, 2 * this.#buffer.length, expectedBytes);
   }
 
-  /** Continues in an additional buffer. Copying at each doubling would leave as much garbage as the result's own size. */
+  /** Continues in an additional buffer. Growing one buffer by doubling would create as much garbage as the size of the result. */
   #startNextBuffer(minBytes: number): void {
     this.#full.push(this.#buffer.subarray(0, this.#filledBytes));
     this.#buffer = allocateShared(Math.max(maxCopiedBufferBytes, minBytes), lengthOf(this.#full));

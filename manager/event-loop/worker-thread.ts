@@ -40,7 +40,7 @@ function withUsualPriority<T>(begin: () => T): T {
   }
 }
 
-/** Restores the priority. A process that lacks the right to raise its priority again continues at normal priority. */
+/** Restores the priority. If the process is not permitted to raise its priority again, it continues at normal priority. */
 function restorePriority(priority: number): void {
   try {
     setPriority(priority);

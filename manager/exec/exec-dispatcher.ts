@@ -1,7 +1,6 @@
 /**
- * The leader's part in exec sessions: it tells a node's agent which manager to connect to. In: agents' listening
- * streams, requests of managers. Out: a dispatch to the agent, or the reason why that is impossible. The command
- * itself does not pass through the leader.
+ * The leader's part in exec sessions, which is to tell a node's agent which manager to connect to. In: agents' listening streams, and managers'
+ * requests. Out: a message to the agent, or the reason why it can't be sent. The command's data does not pass through the leader.
  */
 import type { ExecRequest } from '../../proto/generated/shoal/v1/ExecRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';

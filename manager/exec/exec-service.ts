@@ -1,6 +1,6 @@
 /**
- * gRPC bindings of exec sessions on the cluster's port, and the call with which a follower asks the leader to notify an agent.
- * The bindings check roles and have no state.
+ * gRPC bindings for exec sessions on the cluster's port. A follower also uses this file to ask the leader to notify an agent. The bindings check roles
+ * and have no state.
  */
 import * as grpc from '@grpc/grpc-js';
 import type { ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';

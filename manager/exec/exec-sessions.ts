@@ -1,8 +1,7 @@
 /**
- * Exec sessions that clients started at this manager, whether or not it is the leader. In: a client's command, and the agent that
- * connects to run it. Out: the command's data in both directions with backpressure, and its exit code. This module does not
- * depend on an engine and does not interpret the data. Sessions are lost when the manager stops, but their commands keep running,
- * as with an engine.
+ * Manages the exec sessions that clients started at this manager, which need not be the leader. In: a client's command, and the agent that connects to
+ * run it. Out: the command's data in both directions with backpressure, and its exit code. This module does not depend on an engine and does not
+ * interpret the data. Sessions are lost when the manager stops, but their commands keep running, as in Docker.
  */
 
 import type { ExecCommand } from '../../proto/engine/exec-command.ts';

@@ -16,7 +16,7 @@ import { type DiskSpace, lackOfSpace } from './disk-reserve.ts';
 
 const pieceBytes = 256 * 1024;
 /**
- * After this many bytes, free space is checked and the file is flushed. Other programs fill the disk too, and one large flush
+ * Free space is checked and the file is flushed each time this many bytes are written. Other programs may fill the disk meanwhile, and one large flush
  * would delay the Raft log's flushes.
  */
 const stepBytes = 16 * 2 ** 20;
@@ -53,7 +53,7 @@ export class BlobFiles {
     return (await stat(this.#pathOf(digest)).catch(ignoreMissing))?.size;
   }
 
-  /** Throws 'disk-full' rather than use the disk's reserve, and 'invalid-argument' when the bytes don't match the blob. */
+  /** Throws 'disk-full' if the blob would use the disk's reserved space, and 'invalid-argument' if the bytes don't match the blob. */
   async write({ Digest, Size }: ImageBlob, pieces: AsyncIterable<Uint8Array>): Promise<void> {
     const path = this.#pathOf(Digest);
     if (await mkdir(this.#directory, { recursive: true, mode: 0o700 })) {
@@ -72,8 +72,8 @@ export class BlobFiles {
   }
 
   /**
-   * Throws 'not-found' at once for a missing blob. A read from offset 0 verifies the blob: a damaged blob is removed, and
-   * 'corrupted' is thrown instead of the last piece.
+   * Throws 'not-found' at once for a missing blob. A read from offset 0 verifies the blob. If the blob is damaged, it is removed, and the read throws
+   * 'corrupted' before the last chunk.
    */
   async read(digest: string, offset = 0): Promise<AsyncGenerator<Buffer>> {
     const size = await this.sizeOf(digest);

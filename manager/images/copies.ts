@@ -15,7 +15,7 @@ export type Copies = NonNullable<ListedImage['Copies']>;
 
 export class BlobCopies {
   readonly #local: LocalBlobs;
-  /** Blob hand-overs, keyed by the node that is being demoted. `endMs` is absent while the node's blobs are being copied. */
+  /** The state of copying each demoted node's blobs to other managers, by node id. `endMs` is absent while the copy is running. */
   readonly #handOvers = new Map<string, { readonly endMs?: number; readonly isDone?: boolean }>();
 
   constructor(local: LocalBlobs) {
@@ -46,8 +46,8 @@ export class BlobCopies {
   }
 
   /**
-   * Whether a manager can be demoted without losing blobs that the other managers lack. If not, starts copying those blobs, and a
-   * later call returns true. Doesn't wait for a manager that is down, which keeps its blobs for a week. Called on the leader.
+   * Whether a manager can be demoted without losing blobs that the other managers lack. If not, starts copying those blobs, and a later call returns
+   * true. A manager that is down can be demoted at once; it keeps its blobs for a week. Only the leader calls this method.
    */
   mayLeave(nodeId: string): boolean {
     const { store, members, clock, log } = this.#local.options;

@@ -89,7 +89,7 @@ export class LocalBlobs {
 
   async upload(blob: ImageBlob, pieces: AsyncIterable<Uint8Array>, user: string): Promise<void> {
     await this.#write(blob, pieces).catch((error) => {
-      // The push has failed. Its earlier layers are released here, because no command could remove them.
+      // The push has failed. Release its earlier layers now, because users have no command to remove them.
       if (isShoalError(error, 'disk-full')) {
         this.#leases.release(user);
         this.sync();
@@ -106,8 +106,8 @@ export class LocalBlobs {
   }
 
   /**
-   * Works like `obtain`, and leases the blobs for a push. Blobs that an image record lists get no lease, because a lease would
-   * keep them after the record is removed.
+   * Works like `obtain`, and leases the blobs for a push. Blobs of existing image records get no lease, because the lease would keep them after the
+   * record is removed.
    */
   obtainForPush(blobs: readonly ImageBlob[], from: string): Promise<void> {
     const recorded = this.#recorded();

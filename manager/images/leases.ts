@@ -4,14 +4,14 @@ import { pushGraceMs } from '../model/images/image-changes.ts';
 interface Lease {
   readonly untilMs: number;
   readonly senders: ReadonlySet<string>;
-  /** Whether an image record has listed the blob since the lease began. If so, the blob may be removed with that record. */
+  /** Whether an image record has listed the blob since the lease began. If so, removing that record may remove the blob too. */
   readonly isRecorded: boolean;
 }
 
 export class Leases {
   readonly #leases = new Map<string, Lease>();
 
-  /** Leases a blob. `sender` is the user who has just proved to have the blob's bytes. */
+  /** Leases a blob. `sender` is the user who has just uploaded the blob, and so has proved to have its content. */
   take(digest: string, nowMs: number, sender?: string): void {
     const senders = new Set([...(this.#leases.get(digest)?.senders ?? []), ...(sender ? [sender] : [])]);
     this.#leases.set(digest, { untilMs: nowMs + pushGraceMs, senders, isRecorded: false });

@@ -1,6 +1,6 @@
 /**
- * Decides which clock differences between a manager and the leader are stored in the manager's node object, where users see them.
- * Certificates, schedules and task timestamps depend on these clocks. Pure.
+ * Decides which clock differences between a manager and the leader to store in the manager's node object. Users need to see them, because certificates,
+ * schedules and task timestamps depend on these clocks. Pure.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
@@ -28,9 +28,8 @@ export interface ClockDifference {
 }
 
 /**
- * Returns the stored clock differences that need updating, given `readings` (by node id). A manager without a reading keeps its
- * stored difference. Nodes that are not in `members` have no difference, and neither has the leader, whose clock is the
- * reference.
+ * Returns the stored clock differences that need updating, given `readings` (by node id). A manager without a reading keeps its stored difference. The
+ * leader's clock is the reference, so the leader has no difference. Nodes that are not in `members` have none either.
  */
 export function changedDifferences(
   view: View,

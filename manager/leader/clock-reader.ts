@@ -1,6 +1,6 @@
 /**
- * Reads the clock of another manager over the network. When the clocks differ so much that certificates are invalid
- * for one side, no request is possible; the difference is then estimated from the dates of the presented certificate.
+ * Reads the clock of another manager over the network. If the clocks differ so much that one side rejects the other's certificate, no request is
+ * possible. The difference is then estimated from the dates in the other manager's certificate.
  */
 import { connect } from 'node:tls';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
@@ -15,7 +15,7 @@ import type { ClockReader } from './clock-monitor.ts';
 
 const timeoutMs = 3_000;
 const exactEnoughMs = 10;
-/** TLS errors of certificates that are signed by the root and are invalid only because of their dates. */
+/** TLS errors for certificates that have a valid signature but are expired or not yet valid. */
 const dateErrors: ReadonlySet<unknown> = new Set(['CERT_NOT_YET_VALID', 'CERT_HAS_EXPIRED']);
 
 /**
@@ -63,13 +63,13 @@ async function readClock(channel: RpcChannel, clock: Clock): Promise<ClockReadin
     return { aheadMs: Number(now_ms) - now - halfMs, withinMs: halfMs };
   };
   const first = await measure();
-  // A slow call may have included the time for a new connection.
+  // A slow call may have included the connection setup, so measure again.
   return first.withinMs <= exactEnoughMs ? first : measure();
 }
 
 /**
- * Estimates a manager's clock from the start of its certificate's validity. This works because a manager issues itself a new
- * certificate when its certificate is expired or not yet valid.
+ * Estimates a manager's clock from the start date of its certificate. This works because a manager issues itself a new certificate whenever its own
+ * clock says that the certificate is expired or not yet valid.
  */
 function estimateClock(address: string, ca: string, clock: Clock): Promise<ClockReading | undefined> {
   return new Promise((resolve) => {

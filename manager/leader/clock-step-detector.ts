@@ -1,9 +1,9 @@
 /**
- * Detects jumps of the leader's wall clock. Stored times come from the clocks of earlier leaders, and any clock may be reset. So
- * when a period must really have elapsed, only the time since the last jump is counted.
+ * Detects jumps of the leader's wall clock. Stored times come from the clocks of earlier leaders, and any clock may be reset. So decisions that need a
+ * period to have really elapsed count only the time since the last jump.
  */
 
-/** Smaller differences come from NTP's gradual corrections and the time between reading both clocks. */
+/** Smaller differences are not jumps. They come from NTP's gradual corrections, or from the delay between reading the two clocks. */
 const steppedMs = 500;
 
 export class ClockStepDetector {

@@ -1,7 +1,6 @@
 /**
- * All components that run only on the leader. They start when this manager has become the leader and has applied all earlier
- * entries, and stop when it loses the leadership. No state outlives them: everything is in the store, so that the next leader
- * continues where this leader stopped.
+ * Runs the components that exist only on the leader. They start when this manager has become the leader and has applied all earlier entries, and stop
+ * when it loses the leadership. They keep all lasting state in the store, so that the next leader continues where this leader stopped.
  */
 
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
@@ -64,7 +63,7 @@ export interface LeaderOptions extends Runtime {
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
-  /** Whether a demoted manager may leave, which requires that it holds no data that other managers lack. Polled until true. */
+  /** Whether a demoted manager may leave, which requires that the other managers have all its data. Polled until it returns true. */
   readonly mayLeave?: (nodeId: string) => boolean;
   /** Creates the reconcilers. Defaults to `decisions`. */
   readonly decide?: (usage: UsageOf) => Decisions;

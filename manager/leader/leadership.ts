@@ -50,7 +50,7 @@ export class Leadership {
         return this.#leadsIn(term);
       } catch (error) {
         if (!this.#leadsIn(term)) return false;
-        // Catching up is slow because of a long log or a slow disk. No other manager takes over, because all follow this leader.
+        // A long log or a slow disk can make catching up slow. No other manager takes over meanwhile, because this leader is still active.
         const { appliedIndex, lastIndex } = this.#options.raft.status();
         const fields = { term, appliedIndex, lastIndex, error: messageOf(error) };
         log.warn(
@@ -69,7 +69,7 @@ export class Leadership {
     this.#startingTerm = term;
     const { store, clock, log } = this.#options;
     const hasCaughtUp = await this.#catchUpToLead(term);
-    // Objects are decoded in slices first. The components read all objects at once, and decoding a million would block the event
+    // Decode the objects in time slices first. The components read all objects at once, and decoding a million objects in one step would block the event
     // loop.
     if (hasCaughtUp) await runInSlices(clock, store.readSteps(), () => !this.#leadsIn(term));
     if (this.#startingTerm === term) this.#startingTerm = undefined;

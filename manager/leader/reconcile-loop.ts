@@ -29,9 +29,8 @@ export interface LoopOptions extends ComponentOptions<Store> {
    */
   readonly finish?: (view: View, changes: readonly Change[], now: number) => readonly Change[];
   /**
-   * Resolves when every earlier proposal is either stored or certain never to be stored. Called at the start and after each
-   * failed proposal, because a failed proposal or a proposal of an earlier term may still be applied, and the reconcilers would
-   * then duplicate it.
+   * Resolves when every earlier proposal is either stored or certain never to be stored. The loop calls this at the start and after each failed
+   * proposal. A failed proposal or a proposal of an earlier term may still be applied, and the reconcilers must not duplicate it.
    */
   readonly settle: () => Promise<unknown>;
 }
@@ -40,10 +39,7 @@ export interface LoopOptions extends ComponentOptions<Store> {
 const maximumChanges = 2_000;
 /** How long a reconciler may handle keys before it yields to the event loop. */
 const sliceMs = 20;
-/**
- * A reconciliation that takes longer is followed by a pause of the same length, because heartbeats and requests come
- * first.
- */
+/** After a reconciliation that takes longer than this, the loop pauses for as long again, so that heartbeats and requests are handled. */
 const longReconciliationMs = 100;
 const maximumPauseMs = 1_000;
 /** After a round, events are collected for this long. The first event after an idle period is handled at once. */
@@ -79,7 +75,7 @@ export class ReconcileLoop {
   readonly #dirty: Set<string>[];
   /** Each reconciler's keys for the current round, in reverse order. */
   readonly #due: string[][];
-  /** Each reconciler's remaining batches, by key. They run before that key is reconciled again, taking turns with other keys. */
+  /** Each reconciler's remaining batches, by key. A key's batches finish before the key is reconciled again. They alternate with other keys. */
   readonly #nextBatches: Map<string, NextBatch>[];
   /** The reconcilers that processed a remaining batch in their last turn. */
   readonly #continued = new Set<number>();
@@ -201,7 +197,7 @@ export class ReconcileLoop {
     try {
       for (;;) {
         while (this.#isUnsettled && this.#isStarted) await this.#settle();
-        // Keys whose wake-up time has passed are marked here too: the timer is set only after a round, and rounds can be long.
+        // Also mark the keys whose wake-up time has passed, because the timer is set only after a round, and rounds can be long.
         this.#markDue();
         const batch = this.#nextChanges();
         if (!batch || !this.#isStarted) break;
@@ -284,7 +280,7 @@ export class ReconcileLoop {
     return { reconciler: at, keys, changes, rest, tookMs: clock.monotonicMs() - startedMs };
   }
 
-  /** Whether a reconciler continues with a remaining batch in this turn. If other keys are due too, it does so every second turn. */
+  /** Whether a reconciler handles a remaining batch in this turn. If other keys are due too, batches and keys get alternate turns. */
   #shouldContinue(at: number): boolean {
     if (this.#nextBatches[at]!.size === 0) return false;
     if (!this.#continued.delete(at) || this.#takeDue(at).length === 0) this.#continued.add(at);

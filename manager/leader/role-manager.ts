@@ -13,8 +13,8 @@ import type { RaftStatus } from '../raft/raft-node.ts';
 export interface RolePlan {
   readonly changes: readonly Change[];
   /**
-   * Changes to the role for a node's next certificate, and to the role of a replaced manager. Each inner list is a separate log
-   * entry. It is refused if the node has changed meanwhile, so that it can't overwrite a concurrently issued certificate.
+   * Changes to the role for a node's next certificate, and to the role of a replaced manager. Each inner list is a separate log entry. An entry is
+   * refused if its node has changed meanwhile, so that it can't overwrite a concurrently issued certificate.
    */
   readonly roles: readonly (readonly Change[])[];
   /** Demoted nodes to remove from the group, in order. */
@@ -58,7 +58,10 @@ export function planRoles(view: View, status: RaftStatus): RolePlan {
   return { changes, roles, removals };
 }
 
-/** This check is a fast path: nearly all nodes of a large cluster pass it, and every node is checked twice a second. */
+/**
+ * Whether a node is a worker with no role change pending. This fast path matters because every node is checked twice a second, and nearly all nodes of a
+ * large cluster are such workers.
+ */
 export function isSettledWorker({ Spec, Private, ManagerStatus }: ClusterNode): boolean {
   return (
     Spec.Role === 'worker' && Private.Role === 'worker' && !ManagerStatus && Private.Replaces === undefined

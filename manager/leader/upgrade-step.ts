@@ -1,6 +1,6 @@
 /**
- * Upgrades the stored state to this release. In: the store and the Raft group on the leader. Out: the next entry, which completes
- * the migration for the current feature version or raises that version. Pure.
+ * Upgrades the stored state to this release. In: the store and the Raft group on the leader. Out: the next log entry, which either completes the current
+ * feature version's migration or raises the feature version. Pure.
  */
 import { userMigration } from '../model/access/users.ts';
 import type { Change } from '../model/change.ts';

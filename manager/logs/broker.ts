@@ -1,10 +1,10 @@
 /**
- * The log broker: forwards the log lines of services and tasks from their nodes to readers.
+ * The log broker forwards the log lines of services and tasks from their nodes to readers.
  *
- * In: readers' subscriptions, and agents that listen for them and publish lines. Out: lines as they arrive, and at
- * the end the reasons why some are missing. It stores nothing and queues nothing: an agent may publish its next lines
- * when the reader has received the last ones. A node that sends nothing within a time limit is reported, and the rest
- * continues without it. The broker runs on the leader only and does not depend on a transport.
+ * In: readers' subscriptions, and agents that listen for subscriptions and publish lines. Out: lines as they arrive, and at the end the reasons for any
+ * missing lines. The broker stores and queues nothing: an agent may publish more lines only after the reader has received the previous lines. A node
+ * that sends nothing within a time limit is reported, and the stream continues without that node. The broker runs only on the leader and does not depend
+ * on a transport.
  */
 import type { LogMessage__Output as WireLine } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
 import type { PublishLogsMessage__Output as WirePublish } from '../../proto/generated/docker/swarmkit/v1/PublishLogsMessage.ts';
@@ -36,7 +36,7 @@ export const nodeTimeoutMs = 10_000;
 
 /** A reader's subscription. */
 export interface LogSubscription extends StreamHandle {
-  /** Messages for users that explain why lines are missing so far, such as `node alpha is not available`. */
+  /** Messages that tell users why lines are missing, such as `node alpha is not available`. */
   readonly problems: readonly string[];
 }
 
@@ -137,7 +137,7 @@ export class LogBroker {
   /** Handles one PublishLogs stream of a node. */
   publisher(nodeId: NodeId): Publisher {
     this.#requireStarted();
-    /** The subscriptions for which this stream has sent lines but no final message yet. */
+    /** The subscriptions that have received lines from this stream, but no final message yet. */
     const open = new Set<string>();
     return {
       publish: async (message) => {
@@ -380,8 +380,8 @@ export class LogBroker {
 }
 
 /**
- * Returns the options for a node that reconnects. The node restarts some time before its last received line, because lines of
- * different tasks are not ordered. Duplicate lines are dropped.
+ * Returns the log options for a node that reconnects. The node resumes some time before the last line that it delivered, because lines of different
+ * tasks are not ordered. Duplicate lines are dropped.
  */
 function resumeOptions({ request }: Subscription, { progress, isNew }: Source) {
   const sinceMs = progress.resume();

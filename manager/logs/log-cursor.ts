@@ -15,7 +15,7 @@ interface Mark {
 
 /** A resumed read starts this much earlier, because nodes' clocks differ and the loss of a leader is noticed late. */
 const resumeMarginMs = 60_000;
-/** A reader with `follow` is assumed to have all past lines after a pause of this length, or this long after it started reading. */
+/** A reader with `follow` is assumed to have all past lines after it was idle for `quietMs`, or `maximumCatchUpMs` after its start. */
 const quietMs = 3_000;
 const maximumCatchUpMs = 60_000;
 
@@ -44,8 +44,8 @@ export class LogCursor {
   }
 
   /**
-   * Returns whether `line` is new to the reader. `skipsPast` means that the reader asked only for the last lines. In that case,
-   * lines from before the reader started are dropped if their stream has not delivered any line yet.
+   * Returns whether `line` is new to the reader. `skipsPast` means that the reader asked only for the last lines. In that case, a stream that has
+   * delivered nothing yet skips the lines from before the reader started.
    */
   take(line: LineMark, skipsPast: boolean): boolean {
     this.#idleSinceMs = undefined;
@@ -68,8 +68,8 @@ export class LogCursor {
   }
 
   /**
-   * Prepares for a new subscription after an interruption. Returns the time (ms since the epoch) from which it has to
-   * start, or undefined when everything has to be requested again.
+   * Prepares to resubscribe after an interruption. Returns the start time (ms since the epoch) for the new subscription, or undefined when everything
+   * must be requested again.
    */
   resume(): number | undefined {
     this.#isResumed = true;

@@ -15,7 +15,7 @@ export interface LogOptions {
   readonly since?: WireTimestamp | undefined;
 }
 
-/** Converts to SwarmKit's options, where a `tail` of 0 selects all lines and -(n+1) the last n lines, so -1 selects none. */
+/** Converts to SwarmKit's options. There, a `tail` of 0 selects all lines, -1 selects none, and -(n+1) selects the last n lines. */
 export function wireLogOptions(options: LogOptions): WireLogOptions {
   const streams: WireLogStream[] = [];
   if (options.stdout) streams.push('LOG_STREAM_STDOUT');

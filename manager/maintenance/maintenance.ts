@@ -1,6 +1,6 @@
 /**
- * The leader's part in checking and cleaning hosts. In: agents' streams, the cluster's settings and revisions. Out: the cleanup
- * policy and requests to agents, and what agents must not remove. No timer runs while no request is pending.
+ * The leader's part in checking and cleaning up hosts. In: agents' streams, the cluster's settings and revisions. Out: messages to agents with the
+ * cleanup policy, requests, and the items that they must keep. Timers run only while a request is pending.
  */
 
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
@@ -99,7 +99,7 @@ export class Maintenance {
     }
     const stream = this.#streams.byNode.get(nodeId);
     const prune = () => this.#ask(nodeId, { prune_images: true }, pruneTimeoutMs);
-    // Retries the prune, because a node replaces its session and stream to report that its disk is full or no longer full.
+    // Retry the prune once, because a node reopens its session and stream whenever its disk becomes full or stops being full.
     const response = await prune().catch((error) =>
       this.#streams.byNode.get(nodeId) === stream ? Promise.reject(error) : prune(),
     );

@@ -3,8 +3,8 @@ import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { fullImageName } from '../../proto/images/references.ts';
 
 /**
- * Returns a predicate that says whether an engine's name for an image (its id, a name with a tag, or a name with a digest)
- * matches any of `references`, which are the images as users wrote them in specs.
+ * Returns a predicate that tests whether an engine's image name matches any of `references`. The name may be an id, or have a tag or a digest.
+ * `references` are the images as users wrote them in specs.
  */
 export function imageMatcher(references: readonly string[]): (name: string) => boolean {
   const keys = new Set(references.map(engineImageName).flatMap(keysOf));

@@ -1,6 +1,6 @@
 /**
- * Runs one check of the networks from inside tasks. In: the store, and a way to send requests to agents. Out: the probes that
- * failed twice, and the contents of the hosts' firewalls. A single failure may come from a task or a rule that was just changing.
+ * Runs one check of the networks from inside tasks. In: the store, and a function that sends requests to agents. Out: the probes that failed twice, and
+ * the hosts' firewall rules. A single failure is ignored, because a task or a rule may have been changing just then.
  */
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';

@@ -21,7 +21,7 @@ export interface Member {
   readonly address: string;
 }
 
-/** The probe of one node on one network. */
+/** A probe that one node sends on one network. */
 export interface PlannedProbe {
   readonly network: Network;
   readonly source: Member;
@@ -126,7 +126,7 @@ export function failuresOf(
       .filter(({ task }) => !reached.has(task.NodeID) && isAlive(task))
       .map(({ task, address }) => [task.NodeID as NodeId, address]),
   );
-  // The virtual address leads to other nodes too, so its failure is a separate fault only if all those nodes are reachable.
+  // The virtual address also forwards to other nodes, so its failure counts as a separate fault only if all those nodes are reachable.
   const isVirtualBroken = !hasArrived(peers.length) && peers.every((_, at) => hasArrived(at));
   // An unknown name is not a failure: the DNS server responded, and may not yet know a task that has just started.
   const isDnsBroken = ['timeout', 'refused', 'failed'].includes(result.lookup ?? '');
@@ -137,7 +137,7 @@ export function failuresOf(
   ];
 }
 
-/** Returns the names of the probed networks that have outside access but whose IPv4 subnet is not masqueraded. */
+/** Returns the names of the probed networks that need NAT for outside access, but whose IPv4 subnet is not masqueraded. */
 export function networksWithoutNat(
   probes: readonly PlannedProbe[],
   masqueraded: readonly string[],

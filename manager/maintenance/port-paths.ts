@@ -76,9 +76,8 @@ export function routePaths(testers: readonly ClusterNode[]): PortPath[] {
 }
 
 /**
- * Returns the node's closed route ports. `paths` were probed, and `blocked` lists the failed paths. The firewall's rules count
- * too, because they may admit only other nodes. Behind trusted proxies, a blocked path or a missing rule alone may be
- * intentional.
+ * Returns the node's closed route ports. `paths` were probed, and `blocked` lists the failed paths. A port without a firewall rule counts as closed too,
+ * because the firewall may admit only other nodes. Behind trusted proxies, either sign alone may be intentional, so both are required.
  */
 export function closedRoutePorts(
   view: View,

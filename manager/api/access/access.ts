@@ -1,6 +1,6 @@
 /**
- * Access control of the API. In: a request on a connection that a listener registered. Out: the caller's scope for the handlers,
- * or a refusal. Both outcomes are recorded in the audit log. The rules are in request-rights.ts and in model/access.
+ * Access control for the API. In: a request on a connection that a listener has registered. Out: the caller's scope for the handlers, or a refusal. Both
+ * outcomes are recorded in the audit log. The rules are in request-rights.ts and in model/access.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
@@ -99,7 +99,7 @@ export class Access {
     } else if (name !== undefined && user.Role !== 'admin') {
       scope.require(refusalOfTarget(store, user, { resource, name, isRead }));
     }
-    // A change of a user's rights closes that user's streams, but admins who renew their own certificate need the response.
+    // Changing a user closes that user's connections. The request that made the change is exempt, so that admins can renew their own certificates.
     const isOwnChange = () => resource === 'users' && scope.isRecorded;
     const stop = store.onCommit(() => {
       if (!sameValue(currentUser(), user) && !isOwnChange()) socket.destroy();

@@ -12,7 +12,7 @@ import type { AuditTrail } from './audit-trail.ts';
 import { authenticate } from './authentication.ts';
 import type { Peer } from './connections.ts';
 
-/** Contents of PEM files: the server's certificate chain and key, and the authority of clients with full access. */
+/** The contents of PEM files: the server's certificate chain and key, and the CA whose clients get full access. */
 export interface TlsMaterial {
   readonly ca?: string;
   readonly cert: string;
@@ -33,7 +33,7 @@ export class ApiTls {
     this.#material = material;
   }
 
-  /** Returns the TLS options for the next connection. Unchanged options are the same object. Rejects without a certificate. */
+  /** Returns the TLS options for the next connection, as the same object while they are unchanged. Rejects if there is no certificate. */
   async context(): Promise<SecureContextOptions> {
     const material = this.#material;
     if (material) return this.#cached('', async () => material);

@@ -6,7 +6,7 @@ import { auditedChanges } from '../../model/access/audited-changes.ts';
 import type { Change } from '../../model/change.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 
-/** Who sent which request. */
+/** The user and address that sent a request, and the request itself. */
 export type Origin = Pick<AuditRecord, 'User' | 'Address' | 'Request'>;
 export type Outcome = Pick<AuditRecord, 'Result' | 'Reason'> & Partial<Pick<AuditRecord, 'Changes'>>;
 

@@ -1,6 +1,6 @@
 /**
- * Finds the user that a certificate belongs to. Pure. A certificate is valid because the cluster has a record of it, not because
- * a root signed it. So removing a user needs no revocation list, and the key of a replaced root can't be used to forge users.
+ * Finds the user that a certificate belongs to. Pure. A certificate is valid only if the cluster has a record of it; a root's signature is not enough.
+ * So removing a user needs no revocation list, and the key of a replaced root can't be used to forge users.
  */
 import type { User } from '../../../proto/objects/access.ts';
 import { findUser } from '../../model/access/users.ts';

@@ -26,7 +26,7 @@ export class CallerScope implements RequestScope {
     this.#isRead = isRead;
   }
 
-  /** Throws 'permission-denied' with the message `refusal`, unless it is undefined. */
+  /** Throws 'permission-denied' with the message `refusal`. Does nothing if `refusal` is undefined. */
   require(refusal: string | undefined): void {
     if (refusal === undefined) return;
     this.record({ Result: 'refused', Reason: refusal });

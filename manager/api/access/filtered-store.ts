@@ -7,8 +7,8 @@ import { watchCommits } from '../../store/watch-queue.ts';
 import type { ApiStore } from '../api-host.ts';
 
 /**
- * With the purpose `changing`, only confidential kinds are filtered. Names, ports and subnets must be checked against all
- * objects, but a plan must not reveal whether a guessed value equals another stack's secret.
+ * With the purpose `changing`, only confidential kinds are filtered, because names, ports and subnets must be checked against all objects. Confidential
+ * kinds stay hidden so that a plan can't confirm a guess of another stack's secret.
  */
 export function filteredStore(store: ApiStore, caller: Caller, purpose: 'reading' | 'changing'): ApiStore {
   const shown = <K extends Kind>(kind: K, object: ObjectOf[K] | undefined): ObjectOf[K] | undefined => {

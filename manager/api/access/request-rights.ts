@@ -1,4 +1,4 @@
-/** The right that each handler needs, and whether a caller has it. Pure. A handler that is not listed is for admins. */
+/** Lists the right that each handler needs, and checks whether a caller has it. Pure. Unlisted handlers are for admins only. */
 import { clusterHost } from '../../../proto/images/cluster-images.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
 import { missingGrant, needsRole } from '../../model/access/change-rights.ts';
@@ -181,7 +181,7 @@ export function findHandler(method: string, path: string): Handler | undefined {
   return undefined;
 }
 
-/** Matches the request with which the docker CLI gets an image's digest from the engine before a deploy. */
+/** Matches the request that the docker CLI sends before a deploy to look up an image's digest. */
 const digestPath = /^\/distribution(\/\w[\w.:@-]*)+\/json$/;
 
 /** Returns the right that an ordinary request needs in order to be forwarded to the engine. */
@@ -192,8 +192,8 @@ export function rightForEngine(method: string, path: string): Right {
 }
 
 /**
- * Returns the 404 message for a caller without access to the engine who inspects an image, plugin or volume; undefined for other
- * requests. `docker inspect` tries these kinds before services, and stops at any other error.
+ * Returns a 404 message when a caller without engine access inspects an image, plugin or volume, and undefined for other requests. `docker inspect`
+ * tries these kinds before services, and would stop at any error other than 404.
  */
 export function missingEngineObject(method: string, path: string): string | undefined {
   const match = /^\/(?:(image|plugin)s\/(.+)\/json|(volume)s\/(.+))$/.exec(path);
@@ -205,7 +205,7 @@ export function mayUseEngine({ Role, Grants }: Caller): boolean {
   return Role === 'admin' || (Role === 'deploy' && Grants.includes('engine'));
 }
 
-/** Why the caller may not send `request`, which needs `right`; undefined when the caller may. */
+/** Returns the reason for refusing `request` if the caller lacks `right`, and undefined otherwise. */
 export function refusalOfRight(caller: Caller, right: Right, request: string): string | undefined {
   if (caller.Role === 'admin' || right === 'view') return undefined;
   if (right === 'view-all') {

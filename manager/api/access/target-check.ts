@@ -1,6 +1,6 @@
 /**
- * Checks the caller's access to the object that a path names. Pure. Without this check, another stack's object would be reported
- * as missing, and a plan would reveal whether a guess equals that object's spec.
+ * Checks the caller's access to the object in a request's path. Pure. Without this check, another stack's object would be reported as missing, and a
+ * caller could use plans to test guesses of that object's spec.
  */
 
 import type { Caller } from '../../../proto/objects/access.ts';

@@ -1,6 +1,6 @@
 /**
- * GET /events: past and future events of the cluster, in the format of Docker's swarm events, and of this node's
- * engine. Past events of the cluster come from the store, which keeps the most recent ones (see EventLog).
+ * GET /events: past and future events of the cluster and of this node's engine. Cluster events have the format of Docker's swarm events. The store keeps
+ * the most recent cluster events (see EventLog).
  */
 import { type Request, Router } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -61,9 +61,9 @@ export function eventHandlers(host: ApiHost, engine: EngineClient): Router {
 }
 
 /**
- * Sends the past events of the cluster and the engine sorted by time, then the future events of both as they happen. A node that
- * is not a manager sends only the engine's events, and a node without an engine only the cluster's. The response ends when the
- * engine's stream ends, so that the client doesn't mistake the silence for an idle engine.
+ * Sends the past events of the cluster and the engine sorted by time, and then new events as they happen. A node that is not a manager sends only the
+ * engine's events. A node without an engine sends only the cluster's events. The response ends when the engine's stream ends, so that the client doesn't
+ * mistake a lost stream for an idle engine.
  */
 async function sendEvents(
   host: ApiHost,
@@ -158,8 +158,8 @@ function readEventQuery(request: Request): EventQuery {
 }
 
 /**
- * Yields the matching events after `index` as lines, until `commits` is closed. If this manager fell behind and caught up from a
- * snapshot, the missed events come from that snapshot, as far as it contains them.
+ * Yields the matching events after `index` as lines, until `commits` is closed. If this manager fell behind and caught up from a snapshot, it sends the
+ * missed events that the snapshot contains.
  */
 async function* futureClusterEvents(
   store: ApiStore,

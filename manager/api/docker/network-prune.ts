@@ -18,7 +18,7 @@ import {
 import { commit, managedCluster } from '../http/request.ts';
 import { networkUser } from '../validation/removal-check.ts';
 
-/** Removes the engine's networks without containers and the cluster's unused ones. Returns their names. */
+/** Removes engine networks without containers, and unused cluster networks. Returns their names. */
 export async function pruneNetworks(
   host: ApiHost,
   engine: EngineClient,
@@ -27,7 +27,7 @@ export async function pruneNetworks(
   const filters = readFilters(request);
   checkFilters(filters, ['label', 'label!', 'until']);
   const until = parseUntilFilter(filters, host.clock.now());
-  // The engine must not prune the networks that implement cluster networks, because the agent removes those.
+  // The engine must not prune the local networks that implement cluster networks, because the agent removes them.
   const engineFilters = {
     ...Object.fromEntries(filters),
     'label!': [...filterValues(filters, 'label!'), networkIdLabel],

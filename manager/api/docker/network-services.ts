@@ -1,4 +1,4 @@
-/** The services and tasks on a network, as `docker network inspect --verbose` shows them, for the whole cluster. */
+/** Lists a network's services and tasks across the cluster, in the format of `docker network inspect --verbose`. */
 import type { Network, PortConfig, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
@@ -8,7 +8,7 @@ import type { View } from '../../model/view.ts';
 interface ServiceOnNetwork {
   VIP: string;
   Ports: string[];
-  /** The service's firewall mark on one engine. The cluster doesn't know the mark, so this is always 0. */
+  /** In Docker, this is the service's firewall mark on the local engine. The cluster doesn't know the mark, so it is always 0. */
   LocalLBIndex: number;
   Tasks: { Name: string; EndpointID: string; EndpointIP: string; Info: Record<string, string> }[];
 }

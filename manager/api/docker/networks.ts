@@ -74,7 +74,7 @@ export function networkHandlers(host: ApiHost, engine: EngineClient): Router {
   return router;
 }
 
-/** Returns the cluster's networks; undefined on a non-manager, which knows only the networks that its engine implements. */
+/** Returns the cluster's networks, or undefined on a non-manager. Such a node knows only the networks on its own engine. */
 async function clusterNetworks(
   host: ApiHost,
   request: Request,
@@ -213,7 +213,7 @@ async function inspectNetwork(
   const scope = query(request, 'scope');
   const predefined = predefinedNetworks.find((network) => network.name === input);
   if (predefined && scope === 'swarm') {
-    // With scope=swarm, the client wants the predefined network that services can refer to by this name.
+    // With scope=swarm, return the predefined network that services use under this name.
     response.json({ ...localNetwork(predefined.name, predefined.driver), Scope: 'swarm' });
     return;
   }

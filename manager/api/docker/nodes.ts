@@ -1,4 +1,4 @@
-/** /nodes */
+/** Handlers for /nodes. */
 
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';

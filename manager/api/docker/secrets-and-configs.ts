@@ -1,4 +1,4 @@
-/** /secrets and /configs: the same handlers and rules for both kinds; `differences` lists what differs. */
+/** Handlers for /secrets and /configs. Both kinds share the same rules, except for those in `differences`. */
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigId, SecretId } from '../../../proto/objects/ids.ts';

@@ -1,4 +1,4 @@
-/** /services */
+/** Handlers for /services. */
 
 import { type Request, Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
@@ -171,7 +171,7 @@ function listServices(view: View, filters: Filters): Service[] {
   );
 }
 
-/** Uses the store's index to find the services of the stack in the label filter. Returns all services if no stack is named. */
+/** If the label filter names a stack, returns that stack's services from the store's index. Otherwise returns all services. */
 function candidates(view: View, filters: Filters): Service[] {
   const stacks = filterValues(filters, 'label')
     .map(splitLabel)

@@ -245,7 +245,7 @@ function checkBackupTarget(view: View, before: Labels, after: Labels): void {
   if (settings) backupCredentials(view, settings);
 }
 
-/** Checks the heartbeat period; 0 selects the default. The stored period always passes, so it can't block other changes. */
+/** Checks the heartbeat period; 0 selects the default. An unchanged period is always accepted, so that it can't block other changes. */
 function checkHeartbeat(periodNs: number | undefined, storedNs?: number): void {
   if (!periodNs || periodNs === storedNs || periodNs >= minimumHeartbeatNs) return;
   throw new ShoalError(

@@ -38,7 +38,7 @@ export function systemHandlers(host: ApiHost, engine: EngineClient): Router {
   return router;
 }
 
-/** Queries the engine. Returns undefined if the engine doesn't respond in time, because the rest of the response doesn't need it. */
+/** Queries the engine. Returns undefined if the engine doesn't respond in time, so that the rest of the response can still be sent. */
 async function engineFacts(host: ApiHost): Promise<EngineFacts | undefined> {
   return within(host.clock, engineTimeoutMs, host.engine());
 }

@@ -1,4 +1,4 @@
-/** /tasks */
+/** Handlers for /tasks. */
 
 import { Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';

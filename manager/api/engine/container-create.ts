@@ -145,9 +145,9 @@ export async function attachOne(
 }
 
 /**
- * Returns the requested endpoint configuration with the reserved addresses added. The MAC address is derived from the IP address,
- * because engines since 28 would choose a new MAC address at each start and announce it only once. After a reboot, that
- * announcement comes before the network reaches other hosts, so their containers would keep using the old MAC address.
+ * Returns the requested endpoint configuration with the reserved addresses added. The MAC address is derived from the IP address. Otherwise engine 28
+ * and later would choose a new MAC address at each start and announce it only once. After a reboot, other hosts miss that announcement because the
+ * network is not up yet, and their containers would keep using the old MAC address.
  */
 export function endpointConfigFor(network: ContainerNetwork, requested: EndpointConfig): EndpointConfig {
   const bare = network.addresses.map(hostOf);
@@ -167,7 +167,7 @@ function requestedNetworks({ HostConfig, NetworkingConfig }: ContainerCreate): s
   return [...new Set(names)].filter((name) => !engineModes.has(name) && !name.startsWith('container:'));
 }
 
-/** Rewrites the request so that it refers to cluster networks as the engine knows them. */
+/** Rewrites the request to use the engine's names for cluster networks. */
 function withNetworks(
   body: ContainerCreate,
   attached: ReadonlyMap<string, ContainerNetwork>,

@@ -1,6 +1,6 @@
 /**
- * Keeps the engine's containers consistent with the cluster's networks for clients: containers show the same network ids as
- * /networks, and removed containers don't keep a network in use.
+ * Gives clients a consistent view of engine containers and cluster networks. Containers show the same network ids as /networks, and removed containers
+ * don't keep a network in use.
  */
 import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -37,8 +37,8 @@ export class ContainerNetworkIds {
 }
 
 /**
- * Waits until the store no longer lists this node's removed containers on their networks. By itself, the agent would notice the
- * removal only after some seconds, and `docker compose down` removes a network right after its containers.
+ * Waits until the store no longer lists this node's removed containers on their networks. `docker compose down` removes a network right after its
+ * containers, but the agent would need several seconds to notice that the containers are gone.
  */
 export async function forgetRemovedContainers(
   host: ApiHost,

@@ -1,7 +1,7 @@
 /**
- * The container engine's part of /networks. In: a client's request. Out: the engine's networks, and the engine's responses about
- * a single network. A cluster network that has tasks on this node also exists in the engine, with the cluster's id in the label
- * networkIdLabel. Clients must see both as one network, so this file distinguishes such networks from the engine's own.
+ * The container engine's part of /networks. In: a client's request. Out: the engine's networks, and the engine's responses about a single network. A
+ * cluster network that has tasks on this node also exists in the engine, with the cluster's id in the label networkIdLabel. Clients must see the two as
+ * one network, so this file tells such networks apart from ordinary engine networks.
  */
 
 import type { Request, Response } from 'express';
@@ -18,7 +18,7 @@ export function clusterNetworkId(network: NetworkResource): string | undefined {
   return network.Labels?.[networkIdLabel];
 }
 
-/** Returns an engine network's name for clients. Agents append an id to `ingress`, because Docker Swarm needs the plain name. */
+/** Returns the name under which clients see an engine network. In the engine, `ingress` has an id appended, because Docker Swarm needs the plain name. */
 export function shownName(network: NetworkResource): string {
   return network.Name === `ingress.${clusterNetworkId(network)?.slice(0, 12)}` ? 'ingress' : network.Name;
 }
@@ -65,8 +65,8 @@ export async function engineNetworks(
 }
 
 /**
- * Describes a cluster network on a node that is not a manager, from what the node's engine knows. The response has the cluster's
- * id, and omits the details of the engine's network.
+ * Describes a cluster network on a non-manager, using only the local engine's data. The response has the network's cluster id, and omits the details of
+ * the engine's network.
  */
 export function clusterNetworkResponse(
   network: NetworkResource,

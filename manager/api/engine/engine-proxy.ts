@@ -109,7 +109,7 @@ function requestHeaders(request: IncomingMessage): string[] {
   const isSized =
     request.headers['content-length'] !== undefined || request.headers['transfer-encoding'] !== undefined;
   const mayHaveBody = !['GET', 'HEAD', 'DELETE', 'OPTIONS'].includes(request.method ?? '');
-  // Engines distinguish an empty body from none. Without this header Node would announce a chunked body.
+  // Engines distinguish an empty body from a missing body. Without this header, Node would use chunked encoding.
   return isSized || !mayHaveBody ? headers : [...headers, 'Content-Length', '0'];
 }
 

@@ -52,9 +52,9 @@ export async function hijackConnection(client: Duplex, sent: Buffer, engine: Eng
 }
 
 /**
- * Closes both connections in the right order. A client may close its sending side and still receive. When the engine has sent
- * everything, the client gets the end of the stream and has `lingerMs` to close its side, because a client sees an error if the
- * connection closes while it still writes. When either side fails, both are closed at once.
+ * Closes both connections in the right order. A client may close its sending side and still receive. When the engine has sent everything, the client
+ * gets the end of the stream and has `lingerMs` to close its side. Closing earlier would cause an error in a client that is still writing. When either
+ * side fails, both are closed at once.
  */
 function linkConnections(client: Duplex, engine: Duplex, clock: Clock): void {
   const end = (): void => {

@@ -32,7 +32,7 @@ export function auditHandlers(host: ApiHost): Router {
   return router;
 }
 
-/** Records of refused requests list no changes, so the request and the reason are also searched for the object's name. */
+/** Records of refused requests list no changes, so also search the request and the reason for the object's name. */
 function mentions({ Changes, Request, Reason = '' }: AuditRecord, text: string): boolean {
   const objects = Changes.flatMap(({ Kind, Name }) => [`${Kind}/${Name}`, `${Kind} ${Name}`]);
   return [...objects, Request, Reason].some((one) => one.includes(text));

@@ -18,7 +18,7 @@ import { lookup } from '../http/lookup.ts';
 import { idMaker, jsonBody, managedCluster, pathParameter } from '../http/request.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
-/** How often a rotation is retried when one of its services changed at the same time. */
+/** The maximum number of attempts for a rotation that conflicts with a concurrent change of a service. */
 const maximumAttempts = 5;
 
 export function dataVersionHandlers(host: ApiHost): Router {

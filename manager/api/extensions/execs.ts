@@ -40,8 +40,8 @@ export function parseExecId(path: string): string | undefined {
 }
 
 /**
- * Returns the task for a container name in the path that this node's engine can't resolve. Either the task runs on another node
- * (`web.3.TASKID`, its container's name), or the name is just the task's id.
+ * Returns the task that the path names if this node's engine doesn't know that container name. The name is either a task id, or the container name
+ * (`web.3.TASKID`) of a task on another node.
  */
 export function remoteTask(host: ApiHost, path: string): Task | undefined {
   const name = /^\/containers\/([^/]+)\/(?:exec|json)$/.exec(path)?.[1];
@@ -262,8 +262,7 @@ async function startAttached(commands: TaskExec, id: string, onEnd: (release: ()
   const write = async (bytes: Uint8Array): Promise<void> => {
     if (output.writable && !output.write(bytes)) await waitForDrain(output);
   };
-  // Docker's clients accept an error in a separate frame, which is only possible without a terminal: terminal output has no
-  // frames.
+  // Errors are sent in a separate frame, which Docker's clients understand. Terminal output has no frames, so it can't carry errors.
   const end = (error?: Error) =>
     output.end(error && !tty ? frame(streamNumbers.system, Buffer.from(error.message)) : undefined);
   const handle = await commands.start(id, { write, end }, { detach: false });

@@ -1,4 +1,4 @@
-/** /services/{id}/history, /stacks/{name}/history and rollbacks to an entry of either. Not part of Docker's API. */
+/** Handlers for /services/{id}/history, /stacks/{name}/history and rollbacks to a history entry. Not part of Docker's API. */
 
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';

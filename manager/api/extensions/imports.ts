@@ -1,4 +1,4 @@
-/** /swarm/import: creates the objects of another cluster here, in one log entry. Not part of Docker's API. */
+/** /swarm/import: imports another cluster's objects in one log entry. Not part of Docker's API. */
 
 import { Router, raw } from 'express';
 import * as z from 'zod';

@@ -106,7 +106,7 @@ function endpointOn(
 
 type ReportedNode = { readonly node: ClusterNode; readonly report: ProgrammedNode };
 
-/** Returns which nodes have programmed an item. `revisionOf` names the update that sent the item to a node. */
+/** Returns which nodes have programmed an item. `revisionOf` returns the revision in which a node was sent the item. */
 function programmingOf(
   nodes: readonly ReportedNode[],
   revisionOf: (report: ProgrammedNode) => string,

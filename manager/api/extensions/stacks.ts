@@ -1,6 +1,6 @@
 /**
- * /stacks: does in one request what `docker stack` does in many. Not part of Docker's API. A stack that the docker CLI deployed
- * has no stack object, only labels on its services and other objects. Such a stack is listed and removed like any other.
+ * Handlers for /stacks, which do in one request what `docker stack` needs many requests for. Not part of Docker's API. A stack that the docker CLI
+ * deployed has no stack object, only labels on its services and other objects. Such a stack is listed and removed like any other.
  */
 
 import { type Request, Router } from 'express';
@@ -41,7 +41,7 @@ import { readServiceSpec } from '../validation/service-schema.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
 
 const maxAttempts = 10;
-/** The errors with which the store refuses a log entry whose objects were changed, created, removed or used since planning. */
+/** The store returns these errors when an entry's objects were changed, created, removed or used after the entry was planned. */
 const conflicts: readonly ErrorCode[] = ['out-of-sequence', 'already-exists', 'not-found', 'in-use', 'taken'];
 /** Kinds of objects that belong to stacks, in the order in which they are removed. */
 const parts = ['service', 'network', 'secret', 'config'] as const;
@@ -88,9 +88,8 @@ async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
 }
 
 /**
- * Removes a stack. The store accepts the removal even if a concurrent deploy has added objects since it was planned, so a second
- * pass removes those objects. They are leftovers only if the stack object is missing, because a later deploy would have recreated
- * it.
+ * Removes a stack. A concurrent deploy may add objects after the removal was planned, so a second pass removes those objects. The second pass is skipped
+ * if the stack object exists, because that means the stack was deployed again after the removal.
  */
 async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
   const name = pathParameter(request, 'name');
@@ -271,9 +270,8 @@ function contents(view: View, name: string): Record<string, unknown> {
 }
 
 /**
- * Runs `plan` for the stack in the request's path, commits the result and returns it. After a conflict with another writer it
- * plans again, unless the request names a plan version, because that user wants to confirm each plan. Errors of `plan` are not
- * retried.
+ * Runs `plan` for the stack in the request's path, commits the result and returns it. After a conflict with another writer, `plan` runs again. There is
+ * no retry if the request names a plan version, because the user then wants to confirm each plan. Errors of `plan` are not retried.
  */
 async function commitPlanned<Planned extends { readonly changes: readonly Change[] }>(
   host: ApiHost,
@@ -282,7 +280,7 @@ async function commitPlanned<Planned extends { readonly changes: readonly Change
 ): Promise<Planned> {
   const hasVersion = query(request, 'planVersion') !== '';
   for (let attempt = 1; ; attempt += 1) {
-    // This waits until the store has the other writer's entry.
+    // This call waits until the local store has the conflicting writer's entry.
     const cluster = await managedCluster(host, request);
     const planned = plan(cluster);
     try {

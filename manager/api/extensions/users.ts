@@ -127,7 +127,7 @@ function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Cal
   if (Role === 'admin' && Stacks.length > 0)
     throw invalid("an admin can't be limited to stacks: specify no stacks, or use the role deploy");
   if (Role !== 'deploy' && Grants.length > 0)
-    throw invalid(`grants are for the role deploy, not for ${Role}: remove the grants`);
+    throw invalid(`only the role deploy can have grants, not the role ${Role}: remove the grants`);
   return { Role, Stacks: [...new Set(Stacks)], Grants: [...new Set(Grants)] };
 }
 

@@ -87,7 +87,7 @@ function clockProblems(view: View): string[] {
   });
 }
 
-/** Returns the reason for the current number of replicas, plus the last scaling change if it had a different reason. */
+/** Returns the reason for the current number of replicas. Also returns the last scaling change if its reason was different. */
 function scalingReasons({ Private }: Service): string[] {
   const { Reason, Change } = Private.Autoscale ?? {};
   if (!Reason) return [];

@@ -1,6 +1,6 @@
 /**
- * Drops fields that the API version in a request's path does not have yet. Pure. Docker ignores such fields, too;
- * here the client also gets a warning. Source: Docker's API version history.
+ * Drops the fields that are newer than the request's API version. Pure. Docker ignores such fields too, but Shoal also sends a warning. Source: Docker's
+ * API version history.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 

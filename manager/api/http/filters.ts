@@ -1,4 +1,4 @@
-/** The `filters` parameter of lists: parsed, checked and matched as the Docker Engine does. */
+/** Parses, checks and matches the `filters` parameter of list requests, as the Docker Engine does. */
 import { createContext, Script } from 'node:vm';
 import type { Request } from 'express';
 import type { Labels } from '../../../proto/objects/objects.ts';
@@ -120,10 +120,7 @@ const unitsMs: Record<string, number> = {
   ns: 1e-6,
 };
 
-/**
- * The time of the filter `until`, in ms since the epoch. Clients give a time, or a duration before `nowMs` such as
- * 1h30m.
- */
+/** Returns the time in the `until` filter, in ms since the epoch. Clients send a time, or a duration before `nowMs` such as 1h30m. */
 export function parseUntilFilter(filters: Filters, nowMs: number): number | undefined {
   const [text, ...others] = filterValues(filters, 'until');
   if (text === undefined) return undefined;

@@ -29,9 +29,8 @@ export function search<K extends Kind>(view: View, kind: K, input: string): Obje
 }
 
 /**
- * Finds a task by its id, the beginning of its id, or its name: `web.3`, or `web.HOSTNAME` or `web.NODEID` for a
- * global service, also with the task's id appended as in its container's name. Among the tasks of a slot it prefers
- * the running one, then the newest.
+ * Finds a task by its id, an id prefix, or its name. A name is `web.3`, or `web.HOSTNAME` or `web.NODEID` for a global service. The task's id may be
+ * appended, as in the container's name. If a slot has several tasks, the running task is preferred, then the newest.
  */
 export function lookupTask(view: View, input: string): ObjectOf['task'] {
   const found = search(view, 'task', input);

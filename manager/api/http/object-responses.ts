@@ -1,4 +1,4 @@
-/** Converts stored objects to the API's format: removes manager-only fields, and adds what Docker includes from other objects. */
+/** Converts stored objects to the API's format. Manager-only fields are removed, and data of related objects is added as in Docker. */
 
 import { isIP } from 'node:net';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
@@ -101,7 +101,7 @@ function iterationResponse(iteration: Version): Partial<Version> {
   return iteration.Index === 0 ? {} : iteration;
 }
 
-/** Networks are returned in the field in which the client sent them, so that editing that field takes effect. */
+/** Returns the networks in the same field that the client used, so that the client's edits to that field take effect. */
 function specResponse(spec: ServiceSpec): ServiceSpec {
   const { Networks, ...template } = templateResponse(spec.TaskTemplate);
   const isNamedOutside = spec.Networks !== undefined || Networks === undefined;

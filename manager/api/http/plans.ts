@@ -1,4 +1,4 @@
-/** Plans say what a request would do. A request can pass a plan's version to require that its effect is still the same. */
+/** A plan describes what a request would do. A request that passes a plan's version is refused if its effect has changed since. */
 
 import { createHash } from 'node:crypto';
 import type { Request } from 'express';
@@ -20,7 +20,7 @@ import { query } from './request.ts';
 
 /** Describes the effect of an operation on a volume, or of removing an object that has no tasks. */
 export interface Intent {
-  /** Ids, versions or generations that distinguish the objects from later objects with the same names. Must contain no secrets. */
+  /** Ids, versions or generations that distinguish these objects from later objects of the same name. They must contain no secrets. */
   readonly identity: unknown;
   readonly effects: readonly string[];
 }
@@ -29,7 +29,7 @@ function versionOf(...parts: unknown[]): string {
   return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 16);
 }
 
-/** Throws when the request names the version of another plan. Clients rely on the error code of each kind of plan. */
+/** Throws if the request's plan version doesn't match the current plan. Each kind of plan has an error code that clients rely on. */
 export function requireShownPlan(request: Request, makePlan: () => Plan | Intent): void {
   const shown = query(request, 'planVersion');
   if (shown === '') return;
@@ -62,15 +62,15 @@ export function actionPlan(intent: Intent, check: () => unknown = () => {}): Act
 
 const maxNames = 10;
 
-/** Returns the sentence about `names`, or nothing if there are no names. A long list ends with the count of omitted names. */
+/** Returns a sentence that lists `names`, or nothing if `names` is empty. A long list is cut off and says how many names are omitted. */
 export function about(names: readonly string[], sentence: (list: string) => string): string[] {
   const sorted = [...new Set(names)].sort();
   return sorted.length === 0 ? [] : [sentence(shortList(sorted, maxNames, maxNames))];
 }
 
 /**
- * Returns the plan for `changes`. `shown` is any other data that the client sees, and is part of the plan's version. Throws the
- * error that a proposal of the changes would fail with.
+ * Returns the plan for `changes`. `shown` is any other data that the client sees; it also affects the plan's version. If proposing the changes would
+ * fail, throws the same error.
  */
 export function buildPlan(cluster: ManagedCluster, changes: readonly Change[], shown: unknown): Plan {
   const Services = plannedServices(cluster, changes);
@@ -83,8 +83,8 @@ export function buildPlan(cluster: ManagedCluster, changes: readonly Change[], s
 }
 
 /**
- * Like buildPlan, for a rollback or removal. The plan's version ignores tasks, because these actions are needed most while tasks
- * are crashing or being replaced, and the plan would otherwise be outdated before the user could confirm it.
+ * Like buildPlan, for a rollback or removal. The plan's version ignores tasks. Users need these actions most while tasks are crashing or being replaced,
+ * and each task change would outdate the plan before they could confirm it.
  */
 export function buildRemovalPlan(
   cluster: ManagedCluster,

@@ -43,7 +43,7 @@ export function scopeOf(request: IncomingMessage): RequestScope {
   return scope;
 }
 
-/** Refuses to create an object in another stack. It runs early, or the caller would only learn that the name is taken. */
+/** Refuses to create an object outside the caller's stacks. Call this early, or the caller may get a name conflict error instead. */
 export function requireOwnStack(
   request: Request,
   kind: string,
@@ -61,8 +61,8 @@ export async function managedCluster(host: ApiHost, request: Request): Promise<M
 }
 
 /**
- * Returns the cluster that this node manages, once its store has everything acknowledged before the call. Throws Docker's message
- * when this node is not a manager.
+ * Returns the cluster that this node manages, after waiting until the store has all writes acknowledged before the call. Throws an error with Docker's
+ * message when this node is not a manager.
  */
 export async function unrestrictedCluster(host: ApiHost): Promise<ManagedCluster> {
   const cluster = clusterOf(host);
@@ -183,7 +183,7 @@ export function jsonBody(request: Request): unknown {
   return parseJson(text);
 }
 
-/** Returns the spec in an update's body. dockerode repeats the query's `version` in the body, so an equal value is dropped. */
+/** Returns the spec in an update's body. dockerode repeats the query's `version` in the body, so that duplicate is removed. */
 export function specBody(request: Request): unknown {
   const body = jsonBody(request);
   if (typeof body !== 'object' || body === null || Array.isArray(body)) return body;

@@ -1,7 +1,7 @@
 /**
- * The only mechanism for streaming a response and ending it. In: a handler's function that produces the chunks. Out: the
- * response, with backpressure, and a signal that tells the handler to release its resources. A client may disconnect at any time,
- * even while its request still waits for the leader, so no handler listens for `close` itself.
+ * All handlers use this file to stream and end a response. In: a handler's function that produces the chunks. Out: the response, with backpressure, and
+ * a signal that tells the handler to release its resources. A client may disconnect at any time, even while its request still waits for the leader, so
+ * handlers must not listen for `close` themselves.
  */
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
@@ -39,8 +39,8 @@ export function whenAborted(signal: AbortSignal, action: () => void): void {
 }
 
 /**
- * Ends the response when `produce` returns. Errors of `produce` are rethrown unless the client has disconnected. For an error
- * after `begin`, the API's error handler closes the connection, so that an incomplete response does not look complete.
+ * Ends the response when `produce` returns. Errors of `produce` are rethrown unless the client has disconnected. If an error occurs after `begin`, the
+ * API's error handler closes the connection, so that the client can tell that the response is incomplete.
  */
 export async function streamResponse(
   response: ServerResponse,
@@ -89,7 +89,7 @@ export async function streamList<T>(
   });
 }
 
-/** The content type of a container's output, which has no frames when it comes from a terminal. */
+/** Returns the content type of a container's output. Terminal output is raw; other output is sent in frames. */
 export function outputType(isRaw: boolean): string {
   return `application/vnd.docker.${isRaw ? 'raw' : 'multiplexed'}-stream`;
 }

@@ -1,7 +1,6 @@
 /**
- * Building blocks of the API's schemas. Four rules apply to every field. The case of its name does not matter. `null`
- * counts as missing, as in Docker. An unknown field is an error that gives its path. A field that Docker supports and
- * Shoal does not is an error that says so, unless its value is empty.
+ * Building blocks of the API's schemas. Four rules apply to every field. Names are case-insensitive. `null` counts as missing, as in Docker. An unknown
+ * field causes an error with the field's path. A non-empty field that only Docker supports causes an error that says so.
  */
 
 import * as z from 'zod';

@@ -1,4 +1,4 @@
-/** The warnings about mounts and backups that a change of services returns. Pure. */
+/** Computes the warnings about mounts and backups in the response to a service change. Pure. */
 
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -47,8 +47,8 @@ export function mountWarningsAfter(
 }
 
 /**
- * Warns about copies that a service is about to adopt but that may be left from a removed volume. Adoption can't be refused:
- * 0.3.0 records no removals, and valid data in a restored or new cluster has unknown markers too.
+ * Warns when a service is about to adopt a copy that may be left over from a removed volume. This can't be an error, because 0.3.0 records no removals,
+ * and valid data in a restored or new cluster also has unknown markers.
  */
 function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
   const slots = Array.from(
@@ -68,7 +68,7 @@ function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
   });
 }
 
-/** Warns about lost backup labels: a deploy replaces all labels, even those set with flags. `before` is the store before the change. */
+/** Warns about lost backup labels. A deploy replaces all labels, even labels set with flags. `before` is the store before the change. */
 function endedBackups(before: View, { ID, Spec }: Service): MountWarning[] {
   const former = before.get('service', ID)?.Spec.Labels ?? {};
   const lost = Object.keys(former).filter((label) => backupLabel.test(label) && !(label in Spec.Labels));

@@ -1,4 +1,4 @@
-/** Finds what still uses an object that is to be removed. */
+/** Checks whether an object is still in use before it is removed. */
 
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { Network, Service } from '../../../proto/objects/objects.ts';
@@ -15,8 +15,8 @@ export function refuseUsedData(what: 'secret' | 'config', name: string, users: r
 }
 
 /**
- * Describes, with Docker's text, the first service, task or container that uses a network; undefined if the network is unused.
- * Tasks of a removed service don't count: they are being stopped, and `stack rm` removes the network right after the service.
+ * Returns Docker's description of the first service, task or container that uses a network, or undefined if the network is unused. Tasks of a removed
+ * service don't count: they are being stopped, and `stack rm` removes the network right after the service.
  */
 export function networkUser(view: View, network: Network): string | undefined {
   const service = view.find('service', 'network', network.ID)[0];

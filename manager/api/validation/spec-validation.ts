@@ -1,6 +1,6 @@
 /**
- * Rules for specs beyond their schemas, and checks of the objects that they refer to, with the messages of SwarmKit's
- * control API. A spec that passes is ready to be stored, with its networks resolved to ids.
+ * Validates specs beyond their schemas, and checks the objects that they refer to. Errors have the messages of SwarmKit's control API. A spec that
+ * passes is ready to be stored, with its networks resolved to ids.
  */
 
 import { isIP } from 'node:net';
@@ -110,7 +110,7 @@ function checkScale(view: View, spec: ServiceSpec): void {
   if (fault !== undefined) throw invalid(fault);
 }
 
-/** Privileges must be allowed by the cluster, and GPUs must also be reserved. */
+/** Checks that the cluster allows the service's privileges, and that a service with GPU access reserves a GPU. */
 function checkPrivileges(view: View, spec: ServiceSpec): void {
   requireGrants(view.cluster()?.Spec, spec.Labels);
   const kind = privilegesOf(spec.Labels)?.gpu;
@@ -262,8 +262,8 @@ function checkContainer(task: TaskSpec, references: 'by-id' | 'by-name'): void {
 }
 
 /**
- * Returns the error that the engine will report for this mount in every task. Docker accepts such a service, so the API only
- * warns. In a stack from our own client the fault is an error, because the user can correct the file right away.
+ * Returns the error that the engine will report for this mount in every task. Docker accepts such a service, so the API only warns. A stack from Shoal's
+ * own client is refused instead, because the user can correct the file right away.
  */
 export function mountFault(mount: Mount): string | undefined {
   if (!mount.Target.startsWith('/')) return `mount path must be absolute: ${JSON.stringify(mount.Target)}`;

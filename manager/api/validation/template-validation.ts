@@ -1,6 +1,6 @@
 /**
- * Validates templates, which agents expand for each task. If no task could expand a template, creating its service, config or
- * secret fails with the template's position.
+ * Validates the templates that agents expand for each task. If a template could never be expanded, creating its service, config or secret fails, and the
+ * error gives the position in the template.
  */
 
 import { swarmError } from '../../../proto/api/http-errors.ts';
@@ -42,7 +42,7 @@ function attempt(field: string, text: string, expand: () => void): void {
   }
 }
 
-/** Checks the data of a templated secret or config without a service, because its future services are unknown. */
+/** Checks the data of a templated secret or config with example values, because the services that will use it are unknown. */
 export function checkDataTemplate(what: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
   if (!spec.Templating) return;
   const text = textOf(spec);

@@ -26,7 +26,7 @@ export interface ContainerAttachmentsOptions {
   readonly store: View;
   /** Resolves when the change is committed. */
   readonly commit: (change: StatusChange) => Promise<void>;
-  /** Called when a request is refused. Refusals are not stored, so no commit would otherwise cause them to be sent. */
+  /** Called when a request is refused. Refusals are not stored, so no commit would trigger an update to the node. */
   readonly onRefused: (nodeId: NodeId) => void;
 }
 

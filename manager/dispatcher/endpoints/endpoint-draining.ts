@@ -1,7 +1,7 @@
 /**
- * Drains endpoints: tracks which nodes may still send new connections to a task that should stop. In: such tasks, the updates
- * sent to nodes, and the nodes' confirmations. Out: `onDrained`, after a timeout or shortly after the last confirmation, so that
- * connections being opened can still arrive. The task's agent gets the order to stop only then.
+ * Drains endpoints by tracking which nodes may still send new connections to a task that should stop. In: such tasks, the updates sent to nodes, and the
+ * nodes' confirmations. Out: `onDrained`, after a timeout or shortly after the last confirmation. The short delay lets connections in progress arrive.
+ * Only then is the task's agent told to stop the task.
  */
 import type { NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
@@ -39,10 +39,7 @@ export class EndpointDrains {
     this.#options = options;
   }
 
-  /**
-   * Starts to drain an endpoint, which each of `nodes` has to confirm within `timeoutMs`. Without nodes there is
-   * nothing to wait for.
-   */
+  /** Starts draining an endpoint. Each of `nodes` must confirm within `timeoutMs`. Does nothing if `nodes` is empty. */
   begin(task: Task, nodes: Iterable<NodeId>, timeoutMs = drainTimeoutMs): void {
     const pending = new Map([...nodes].map((nodeId) => [nodeId, undefined] as const));
     if (pending.size === 0 || this.#byTask.has(task.ID)) return;
@@ -65,7 +62,7 @@ export class EndpointDrains {
   notified(nodeId: NodeId, revision: number, isIncluded: (serviceId: ServiceId) => boolean): void {
     for (const [taskId, { task, pending }] of this.#byTask) {
       if (!pending.has(nodeId) || pending.get(nodeId) !== undefined) continue;
-      // A node that has not been sent the service sends no connections to it, and so need not confirm.
+      // A node that never received the service sends no connections to it, so that node doesn't need to confirm.
       if (isIncluded(task.ServiceID)) pending.set(nodeId, revision);
       else this.#settle(taskId, nodeId);
     }

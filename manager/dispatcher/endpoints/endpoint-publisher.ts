@@ -36,7 +36,7 @@ export const queryTimeoutMs = 8_000;
 export const maxQueriesPerNode = 16;
 
 export interface EndpointPublisherOptions extends EndpointDrainsOptions, NodeProblemsOptions {
-  /** Receives the time from a change until a node reports that it has programmed the change. */
+  /** Receives the delay between a change and a node's report that it has programmed the change. */
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
 }
 
@@ -76,8 +76,8 @@ export class EndpointPublisher {
   }
 
   /**
-   * Starts the publisher on a new leader. What the previous leader had drained is unknown, so nodes get `graceMs` to connect and
-   * must confirm again.
+   * Starts the publisher on a new leader. The new leader doesn't know which endpoints were already drained, so nodes must connect within `graceMs` and
+   * confirm again.
    */
   start(graceMs: number): void {
     for (const task of this.#options.store.list('task')) {
@@ -148,7 +148,7 @@ export class EndpointPublisher {
     return answer;
   }
 
-  /** Whether the order to stop the task must be held back, because a node may still send connections to the task. */
+  /** Whether the request to stop the task must be delayed, because a node may still send connections to the task. */
   isWithheld(taskId: TaskId): boolean {
     return this.#drains.isWithheld(taskId);
   }

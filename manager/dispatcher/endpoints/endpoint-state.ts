@@ -265,10 +265,9 @@ function containerNamesOf(view: View, service: Service, task: Task, node: Cluste
 }
 
 /**
- * Returns the node's ports that reach a task's TCP ingress ports without the ingress network, by target port. On a routing mesh
- * node this is the published port, unless that port is bound to one address or occupied by another program. On a node with a
- * proxy it is the port that the engine assigned. Returns none when the ingress network is encrypted, because such connections
- * would be unencrypted.
+ * Maps each of a task's TCP ingress target ports to a host port that reaches the task without the ingress network. On a routing mesh node, the host port
+ * is the published port, unless that port is bound to one address or used by another program. On a node with a proxy, it is the port that the engine
+ * assigned. Returns nothing if the ingress network is encrypted, because such connections would be unencrypted.
  */
 function hostPortsOf(
   view: View,
@@ -300,9 +299,8 @@ function hostPortsOf(
 }
 
 /**
- * Keeps routes working during an update that changes both the containers and their port. In: the service and its endpoints. Out:
- * the endpoints, where tasks that await replacement keep their previous ports. An update that changes only the port is treated as
- * a correction, and applies to all tasks at once.
+ * Keeps routes working during an update that changes both the containers and their port. Returns the endpoints with the previous ports for tasks that
+ * are not replaced yet. An update that changes only the port counts as a correction, and applies to all tasks at once.
  */
 function withRoutePorts(view: View, service: Service, endpoints: OverlayEndpoint[]): OverlayEndpoint[] {
   const { Labels } = service.Spec;
@@ -323,7 +321,7 @@ function withRoutePorts(view: View, service: Service, endpoints: OverlayEndpoint
   });
 }
 
-/** Returns the labels of the last revision with the task's container spec, since the port may have been corrected after the start. */
+/** Returns the labels of the newest revision that has the task's container spec. That revision may have corrected the port since the task started. */
 function labelsBeforeUpdate(view: View, service: Service, task: Task): Labels {
   const revisions = view.find('revision', 'service', service.ID);
   return (

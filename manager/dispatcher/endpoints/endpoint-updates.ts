@@ -38,7 +38,7 @@ export interface NodeProgress {
   readonly services: Map<ServiceId, SentItem>;
   dirtyNetworks: Set<NetworkId> | 'all';
   dirtyServices: Set<ServiceId>;
-  /** The last responses sent for the node's attachment requests, as text. */
+  /** The last attachment responses that were sent to the node, serialized as text. */
   attachments: string;
   isFirst: boolean;
   /** Index of the last update that was sent. */
@@ -189,7 +189,7 @@ function recordDifference<Id extends string, Item extends object>(
   changed.push(state);
 }
 
-/** Returns the revision of the update that sent the item's current state, or an empty string if that state has not been sent. */
+/** Returns the revision in which the item's current state was sent, or an empty string if that state has not been sent. */
 function revisionOf(sent: SentItem | undefined, text: string): string {
   return sent?.text === text ? String(sent.revision) : '';
 }

@@ -59,7 +59,7 @@ export function changedHostNetworks(
     return Kind ? [{ Kind, Address, ...(device ? { Device: device.slice(0, maxNameCharacters) } : {}) }] : [];
   });
   const isStored = (list: readonly HostNetwork[]) => list.length === 0 || sameValue(list, stored);
-  // Nearly all reports repeat what is stored, so addresses are parsed only after a difference.
+  // Nearly all reports match the stored networks, so compare them before parsing any address.
   if (isStored(networks)) return undefined;
   const valid = networks.filter(rangeOf);
   return isStored(valid) ? undefined : valid;

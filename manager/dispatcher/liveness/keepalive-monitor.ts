@@ -1,7 +1,7 @@
 /**
- * Detects lost nodes in clusters so large that heartbeats are rare. In: probes of hosts, and the unanswered keepalives that our
- * agents send between heartbeats. Out: sessions to expire early. A silent agent counts as merely slow while it is connected and
- * its host responds; only missed heartbeats then end its session.
+ * Detects lost nodes in large clusters, where heartbeats are infrequent. In: probes of hosts, and the one-way keepalives that Shoal's agents send
+ * between heartbeats. Out: sessions to expire early. A silent agent counts as slow, not lost, while it is connected and its host responds. In that case
+ * only missed heartbeats end its session.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
@@ -139,7 +139,7 @@ export class KeepaliveMonitor {
   }
 }
 
-/** Whether the node has a task that stops on isolation. That may take three heartbeats, so the node must not be marked down earlier. */
+/** Whether the node has a task that stops when the node is isolated. Stopping may take three heartbeats, so the node must not be marked as down earlier. */
 function hasFencedTask(view: View, nodeId: NodeId): boolean {
   return view.find('task', 'node', nodeId).some(({ Status, RevisionID }) => {
     const labels = view.get('revision', RevisionID)?.Spec.Labels ?? {};

@@ -1,9 +1,8 @@
 /**
- * Decides whether a request for a session may replace the open session of its node. In: the heartbeats of the open session, and
- * the addresses of requests. Out: a verdict for each request. Pure.
+ * Decides whether a session request may replace the node's open session. In: the heartbeats of the open session, and the addresses of requests. Out: a
+ * verdict for each request. Pure.
  *
- * A cloned host has all the identifiers of the original, so the only proof that there are two hosts is that both are active at
- * the same time.
+ * A cloned host has the same identifiers as the original, so a clone can be detected only when both hosts are active at the same time.
  */
 
 /**
@@ -11,7 +10,7 @@
  * uses the open session.
  */
 const provingHeartbeats = 2;
-/** Limits the memory that session requests from one node's certificate can consume. */
+/** Limits the memory used by session requests that present the same node certificate. */
 const maxClaimants = 64;
 
 /** 'wait' means that the node may have a new address. In that case the open session times out, and a later request succeeds. */

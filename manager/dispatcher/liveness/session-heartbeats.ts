@@ -14,8 +14,8 @@ import { type SlowDaemons, type SlownessCheck, slowDaemonMs } from './slow-daemo
 /** The heartbeat period in a small cluster whose spec does not set a period. */
 const defaultPeriodMs = 1_000;
 /**
- * The keepalive period is the base heartbeat period plus this extra. The leader then gets 700 keepalives a second from 1,000
- * nodes, and under 3,000 at any size.
+ * The keepalive period is the base heartbeat period plus this time. The leader then receives 700 keepalives a second from 1,000 nodes, and fewer than
+ * 3,000 in a cluster of any size.
  */
 const keepaliveExtra = { ms: 50, msPerNode: 0.35 };
 /** The maximum number of heartbeats that the leader handles per second. The period grows to stay within it. */
@@ -26,7 +26,7 @@ const minimumRateShare = 0.2;
 const missedHeartbeats = 3;
 /** The extra time, as a fraction of the period, that is allowed for a heartbeat in transit. */
 const deliveryPeriods = 0.25;
-/** Once `manyNodes` have reconnected, a new leader waits for the remaining nodes until none has reconnected for this long. */
+/** After `manyNodes` nodes have reconnected to a new leader, each reconnection gives the remaining nodes this much more time. */
 const returnGapMs = 5_000;
 const manyNodes = 100;
 /** A silent node's host is probed this long before the node's deadline, so that probing doesn't delay detecting a lost host. */
@@ -39,7 +39,7 @@ export function basePeriodMsOf(view: View): number {
   return nanoseconds ? nanoseconds / 1e6 : defaultPeriodMs;
 }
 
-/** Returns the remaining time to wait for nodes after a restore, or after the only manager's address has changed. */
+/** Returns how much longer to wait for nodes after a restore, or after an address change of the only manager. */
 export function awaitNodesMs(view: View, now: number): number {
   const { AwaitNodesUntilMs = 0, AwaitNodesMs = Number.POSITIVE_INFINITY } = view.cluster()?.Private ?? {};
   return Math.min(AwaitNodesUntilMs - now, AwaitNodesMs);
@@ -116,8 +116,8 @@ export class SessionTable {
   }
 
   /**
-   * Starts a node's session, which replaces an earlier one. Heartbeats are expected from the first beat() on, when
-   * the agent has the session's id.
+   * Starts a node's session, replacing any earlier session. The heartbeat deadline starts with the first beat(), when the agent has received the
+   * session's id.
    */
   register(nodeId: NodeId, sessionId: string): void {
     const expected = this.#entries.get(nodeId);
@@ -130,9 +130,9 @@ export class SessionTable {
   }
 
   /**
-   * Gives a node of the previous leader `afterMs` to connect. Does nothing for a registered node. Except after a restore, the
-   * time is no longer than the heartbeat timeout: agents already look for the new leader during the election, and a node that
-   * failed together with the old leader should not be waited for twice.
+   * Gives a node that was connected to the previous leader `afterMs` to reconnect. Does nothing for a registered node. Except after a restore, the time
+   * is at most the heartbeat timeout. Agents already look for the new leader during the election, and a longer time would delay detecting a node that
+   * failed together with the old leader.
    */
   expect(nodeId: NodeId, afterMs: number): void {
     if (this.#entries.has(nodeId)) return;
@@ -165,7 +165,7 @@ export class SessionTable {
     if (entry !== undefined) this.#extend(nodeId, entry, downAfterMs(periodMs));
   }
 
-  /** Applies a new heartbeat period. A node that still uses the old period gets at least the new period's timeout. */
+  /** Applies a new heartbeat period. Deadlines that are earlier than the new period's timeout are extended. */
   changePeriod(periodMs: number): void {
     const afterMs = downAfterMs(periodMs);
     const atMs = this.#time.ms() + afterMs;

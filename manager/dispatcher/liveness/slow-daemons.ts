@@ -18,7 +18,7 @@ const maxProbes = 250;
 export interface SlownessSigns {
   /** The time since the last heartbeat. */
   readonly silentMs: number;
-  /** Whether the daemon's connection has closed, which the kernel ensures when the daemon dies. */
+  /** Whether the daemon's connection has closed. The kernel closes it when the daemon dies. */
   readonly hasDisconnected: boolean;
   /** The time since the host last answered a probe; undefined when it has answered none. */
   readonly hostSilentMs: number | undefined;
@@ -36,7 +36,7 @@ export interface SlowDaemonsOptions {
   readonly probe: (nodeId: NodeId) => Promise<boolean>;
 }
 
-/** To be called repeatedly while a node is silent. It probes the host, and returns whether the daemon is only slow. */
+/** Call this repeatedly while a node is silent. It probes the host, and returns whether the daemon is slow rather than lost. */
 export type SlownessCheck = (silentMs: number) => boolean;
 
 export class SlowDaemons {

@@ -28,8 +28,8 @@ function wireRole(role: NodeRole): 'MANAGER' | 'WORKER' {
 }
 
 /**
- * Converts a node to the message for its agent. A stock engine always gets the role worker, because as a manager it would start
- * SwarmKit's manager, which can't join our Raft group.
+ * Converts a node to the message for its agent. A stock engine always gets the role worker. As a manager it would start SwarmKit's manager, which can't
+ * join Shoal's Raft group.
  */
 export function wireNode(node: ClusterNode, network: NetworkOf): WireNode {
   const stock = isStockEngine(node);
@@ -75,7 +75,10 @@ export interface ManagerPeer {
   readonly address: string;
 }
 
-/** Returns the list of managers that a follower sends: the presumed leader first, then the other managers in case the leader has failed. */
+/**
+ * Returns the list of managers that a follower sends to agents. The presumed leader comes first. The other managers follow, in case the leader has
+ * failed.
+ */
 export function wireLeader(leader: ManagerPeer, managers: readonly ManagerPeer[]): WirePeer[] {
   const others = managers.filter(({ nodeId }) => nodeId !== leader.nodeId);
   return [leader, ...others].map((one) => ({

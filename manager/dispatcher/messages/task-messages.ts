@@ -78,7 +78,7 @@ export function wireTask(parts: TaskParts): WireTask {
   };
 }
 
-/** The privileges that the cluster allowed when the revision was accepted. */
+/** Encodes the revision's privileges as a label. The cluster allowed these privileges when it accepted the revision. */
 function privilegesAsLabel(labels: Labels): Labels {
   const privileges = privilegesOf(labels);
   return privileges ? { [privilegesLabel]: JSON.stringify(privileges) } : {};
@@ -138,7 +138,7 @@ function wireTaskSpec(spec: TaskSpec): WireTaskSpec {
 function wireEndpoint({ task, revision, service, obeysAddresses }: TaskParts): WireEndpoint {
   const spec = revision.Spec.EndpointSpec ?? {};
   const current = service?.Private.RevisionID === task.RevisionID ? service : undefined;
-  // The scheduler avoids nodes that would open an address-bound port on all addresses, but a node can be downgraded later.
+  // Omit address-bound ports if the node would open them on all addresses. The scheduler avoids such nodes, but a node can be downgraded later.
   const sent = (ports: readonly PortConfig[] = []) =>
     (obeysAddresses ? ports : withAddresses(revision.Spec, ports).filter(({ HostIP }) => !HostIP)).map(
       wirePort,
@@ -205,7 +205,7 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
   };
 }
 
-/** Converts a worker's report. `now` (ms) is used if the report has no timestamp, like a stock Docker worker's first report. */
+/** Converts a worker's report. `now` (ms) replaces a missing timestamp; a stock Docker worker's first report has no timestamp. */
 export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatus {
   const { container, port_status: ports } = status;
   return {

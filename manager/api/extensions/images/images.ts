@@ -1,4 +1,4 @@
-/** /swarm/images: the images that the cluster keeps. In: the requests of proto/api/images.ts. Out: their responses. */
+/** Handlers for /swarm/images, the images stored in the cluster. The requests and responses are in proto/api/images.ts. */
 
 import { type Request, Router } from 'express';
 import { z } from 'zod';

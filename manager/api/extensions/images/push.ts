@@ -1,6 +1,6 @@
 /**
- * The steps of an image push. A user who is limited to stacks must upload every blob that those stacks don't have yet, so that
- * knowing a digest neither reveals other users' layers nor gives access to them.
+ * The steps of an image push. A user who is limited to stacks must upload every blob that those stacks don't have yet. Otherwise, knowing a digest would
+ * be enough to detect or access another user's layer.
  */
 import { createHash } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
@@ -136,7 +136,7 @@ function labelsOf({ Stack }: ImagePush, { Name, Stacks }: Caller): Record<string
   return { [stackLabel]: stack };
 }
 
-/** Returns a function that gets a blob's size and retains the blob for the push, if it is here and the caller may use it. */
+/** Returns a function that leases a blob for the push and returns its size. Blobs that the caller may not use count as missing. */
 function sizesFor({ store, images }: ManagedCluster, caller: Caller) {
   const own = store.list('image').filter((image) => hasStack(caller, stackByLabel(image)));
   const known = new Set(own.flatMap(blobsOf).map(({ Digest }) => Digest));

@@ -13,7 +13,7 @@ const batchSize = 500;
 export class ChangedRows {
   readonly #view: View;
   #outdated = new Map<string, RowKind>();
-  /** The last reason text of each row. A reason can change without its row's object, as time passes or other objects change. */
+  /** The last reason text of each row. A reason can change while its object stays the same, because of time or other objects. */
   readonly #reasons = new Map<string, { readonly kind: RowKind; readonly text: string }>();
   readonly #readProblems: () => readonly Problem[];
   #problems: readonly Problem[];
@@ -60,7 +60,7 @@ export class ChangedRows {
     this.#problems = this.#readProblems();
   }
 
-  /** Yields at least one message. Changes that are recorded while it runs are left for the next call. */
+  /** Yields at least one message. Changes that are recorded during the iteration are left for the next call. */
   *take(now: number): Generator<OverviewMessage> {
     const outdated = [...this.#outdated];
     this.#outdated = new Map();

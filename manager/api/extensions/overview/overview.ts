@@ -1,7 +1,6 @@
 /**
- * GET /swarm/overview. In: the store and its commits. Out: lines of JSON with a short row for each node, service,
- * task, network and secret, and with `follow` the rows that change. Not part of Docker's API, which has no events of
- * tasks.
+ * GET /swarm/overview. In: the store and its commits. Out: JSON lines with a short row for each node, service, task, network and secret. With `follow`,
+ * changed rows are streamed too. Not part of Docker's API, which has no task events.
  */
 import { type Request, Router } from 'express';
 import { type Clock, delay } from '../../../../proto/runtime/runtime.ts';
@@ -50,7 +49,7 @@ async function follow(
     const isHeartbeat = clock.monotonicMs() >= heartbeatAtMs;
     if (isHeartbeat) {
       heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
-      // The read barrier fails if this manager is cut off from the leader. Without it, the cluster would just seem idle.
+      // The read barrier fails if this manager is cut off from the leader. Without this check, the client would see an idle cluster.
       managedCluster(host, request).catch(end);
       rows.checkReasons(clock.now());
       rows.checkProblems();

@@ -114,7 +114,7 @@ function serviceRow(service: Service, view: View, now: number) {
   };
 }
 
-/** When a task keeps failing, its failure is more informative than the restart delay that its successor waits for. */
+/** When a task keeps failing, report the failure, which is more informative than the next task's restart delay. */
 function missingTasksReason(
   view: View,
   tasks: readonly Task[],

@@ -50,8 +50,8 @@ export function lookupStep(
 }
 
 /**
- * Adds connection attempts to a trace. `attempts` has the connections to tasks, by address. `entryOf` returns the connection to a
- * way's virtual address or published port, 'direct' if the way has neither, or undefined if no connection was tried.
+ * Adds connection attempts to a trace. `attempts` has the connections to tasks, by address. `entryOf` returns the connection to a path's virtual address
+ * or published port. It returns 'direct' if the path has neither, and undefined if no connection was tried.
  */
 export function withAttempts(
   trace: NetworkTrace,
@@ -63,8 +63,7 @@ export function withAttempts(
     const entry = entryOf(way);
     const direct = way.Ends.map(({ Address, Reached }) => (Reached ? attempts.get(Address) : undefined));
     const entryStep = typeof entry === 'object' ? stepOf(entry) : undefined;
-    // If a task is also unreachable directly, it may have caused the failed connection, which then says nothing about other
-    // tasks.
+    // A task that fails a direct connection may also have caused the entry's failure, so that failure says nothing about other tasks.
     const isExplained = direct.some((attempt) => attempt !== undefined && !isAccepted(attempt));
     const isEntryBroken = entryStep?.Breaks === true && !isExplained;
     const isEntryTested = entry === 'direct' || entryStep?.Breaks === false;

@@ -1,7 +1,6 @@
 /**
- * Tests a trace with a real DNS query and real TCP connections. In: a trace built from the kernels' state. Out: the same trace
- * with the results as extra steps. Only addresses that the trace found in the cluster are contacted, and only for a caller who
- * could connect to those addresses from a task anyway.
+ * Tests a trace with a real DNS query and real TCP connections. In: a trace built from the kernels' state. Out: the same trace with the results as extra
+ * steps. Probes contact only addresses that the trace found in the cluster. They run only if the caller could reach those addresses from a task anyway.
  */
 
 import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
@@ -20,7 +19,7 @@ import type { DataPlanes } from '../../api-host.ts';
 import { type Attempt, lookupStep, withAttempts, withNote } from './probe-steps.ts';
 import { type Destination, tracedPort } from './traced-port.ts';
 
-/** This timeout allows three SYN attempts, and leaves a busy node half of the query's time limit for its response. */
+/** This timeout allows three SYN attempts. It is half of the query's time limit, so that a busy node has time to respond. */
 const timeoutMs = 4_000;
 const maxConnections = 256;
 const udpNote = 'no datagram was sent, because UDP has no handshake to confirm that the path works';
@@ -83,7 +82,7 @@ export async function probeFromOutside(
   const targets = reachedAddresses(trace)
     .filter((address) => !hostAddresses.has(address))
     .slice(0, maxConnections);
-  // Other nodes probe only the node's own address. Any other address could lead to the sender or to a machine outside the
+  // Use another node as the client only for the traced node's own address. Any other address could lead back to the client, or to a machine outside the
   // cluster.
   const others = address === node.Status.Addr ? view.list('node') : [];
   const client = others.find((other) => other.ID !== node.ID && isClientFor(other, address)) ?? node;

@@ -1,7 +1,6 @@
 /**
- * /tasks/{id}/trace and /nodes/{id}/trace: the path of a connection from a task, or from outside, step by step. In: the store,
- * and diagnostic queries to the node where the connection starts and to the nodes of its possible target tasks. A real DNS query
- * and real connections then test what the nodes report (trace-probes.ts).
+ * /tasks/{id}/trace and /nodes/{id}/trace show each step of a connection from a task or from outside. In: the store, and diagnostic queries to the
+ * source node and to the nodes of the possible target tasks. A real DNS query and real connections then test what the nodes report (trace-probes.ts).
  */
 
 import { Router } from 'express';

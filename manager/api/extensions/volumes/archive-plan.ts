@@ -27,7 +27,7 @@ export interface ArchiveStart {
 }
 
 export interface ImportOptions {
-  /** Defaults to the volume's owner. A new volume defaults to the node that has data of that name, or else to `relay`. */
+  /** The target node. It defaults to the volume's owner. For a new volume, the default is the node with data of that name, or `relay`. */
   readonly node: ClusterNode | undefined;
   readonly isForced: boolean;
   /** The id to use if the volume has no record yet. */
@@ -85,7 +85,7 @@ export function importChange(
   return { op: recorded ? 'update' : 'create', kind: 'volume', object: { ...volume, Operation } };
 }
 
-/** Checks an import into a volume without a record. A new record would stop the tasks on other nodes even if the import fails. */
+/** Checks an import into an unrecorded volume. Creating the record would stop tasks on other nodes, even if the import then fails. */
 export function checkUnrecorded(
   view: View,
   name: string,

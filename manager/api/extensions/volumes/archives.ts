@@ -72,7 +72,7 @@ function startOf(host: ApiHost, { store, nodeId }: ManagedCluster, request: Requ
   return { name, id: idMaker(host)(), relay: nodeId, now: host.clock.now() };
 }
 
-/** Resolves when the node has unpacked everything, so that errors in the archive are errors of this request. */
+/** Resolves only when the node has unpacked everything, so that a faulty archive makes this request fail. */
 async function upload(request: Request, socket: Duplex, transfer: ClientTransfer): Promise<void> {
   try {
     request.pipe(socket.resume());
@@ -123,7 +123,7 @@ class ClientTransfer {
     try {
       await carry(await this.during(connected));
     } catch (error) {
-      // The node's own error is more informative than the error of the connection that the node closed.
+      // Prefer the node's own error, which is more informative than the error about the closed connection.
       const cause = await within(this.#clock, outcomeWaitMs, this.ended).catch((failure: unknown) => failure);
       await cancelOperation(cluster, this.#id).catch(() => {});
       throw cause ?? error;

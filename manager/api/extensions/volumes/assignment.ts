@@ -56,7 +56,7 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
     return [
       { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
     ];
-  // If the managers have never seen the volume in a report, only its node can know whether the volume was lost.
+  // If no report has ever listed the volume, the managers can't tell whether the volume was lost. Only its node knows.
   const mayBeLost = damageOf(view, volume) || (!volume.Seen && !isSlotPin(name) && reportsVolumes(node));
   if (volume.NodeID === node.ID && !mayBeLost) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');

@@ -1,4 +1,4 @@
-/** POST /swarm/backups: an upload of the cluster's own backup to the backup target. */
+/** POST /swarm/backups uploads a backup of the cluster's state to the backup target. */
 import { Router } from 'express';
 import type { BackupState, RequestedCheck, UploadedBackup } from '../../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';

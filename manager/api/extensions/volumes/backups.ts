@@ -108,8 +108,8 @@ async function backUp(
 }
 
 /**
- * Returns the snapshots that were created for the caller's stacks. The name alone doesn't prove ownership: `shop_eu_db` counts as
- * a name of the stack `shop` once the stack `shop_eu` is gone.
+ * Returns the snapshots that were created for the caller's stacks. A volume's name doesn't prove ownership: after the stack `shop_eu` is removed,
+ * `shop_eu_db` looks like a volume of the stack `shop`.
  */
 async function snapshotsOf(
   host: ApiHost,
@@ -131,7 +131,7 @@ async function snapshotsOf(
   return snapshots.filter(({ stack }) => hasStack(scopeOf(request).caller, stack || undefined));
 }
 
-/** Finds the snapshots and the node. `intent` and `start` read the store when they are called. */
+/** Finds the snapshots and the node for a restore. The returned `intent` and `start` read the store each time they are called. */
 async function prepareRestore(host: ApiHost, request: Request, wanted: Required<RestoreVolumeRequest>) {
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
@@ -164,7 +164,7 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
   const start = () => {
     const now = host.clock.now();
     const started = restoreChanges(store, restored, { ...options, now });
-    // This check comes last, so that the commands suggested in its error don't then fail for another reason.
+    // This check comes last, because its error suggests commands, and those commands must not fail an earlier check.
     for (const one of wanted.Snapshot === 'latest' ? restored : [])
       requireObviousChoice(store, one, saved.get(one.from)!, wanted, now);
     return started;

@@ -1,6 +1,6 @@
 /**
- * Lists and removes copies that are not the current data of a recorded volume. The removal has a separate path, because an older
- * manager would ignore a query parameter and remove the volume itself.
+ * Lists and removes volume copies other than a recorded volume's current data. The removal has its own URL path, because an older manager would ignore a
+ * query parameter and remove the volume itself.
  */
 import { Router } from 'express';
 import type { RemoveResponse } from '../../../../proto/api/volumes.ts';

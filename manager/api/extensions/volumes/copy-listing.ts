@@ -1,4 +1,4 @@
-/** Lists the data on nodes that is not the current data of a recorded volume, and says what each copy is. Pure. */
+/** Lists and describes the volume copies on nodes, except for the current data of recorded volumes. Pure. */
 import type { OtherCopy } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Volume, VolumeCopy } from '../../../../proto/objects/objects.ts';

@@ -1,4 +1,4 @@
-/** POST /swarm/volumes/host-paths: queries all nodes for the data that they have of a compose project. It changes nothing. */
+/** POST /swarm/volumes/host-paths asks all nodes which of a compose project's data they have. It changes nothing. */
 import { Router } from 'express';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';

@@ -11,7 +11,7 @@ import { reportsVolumes } from '../../../model/volumes/copies.ts';
 
 const maxNodes = 16;
 
-/** Orders the nodes to query: those that run the service, then those that could. The starting node varies by image. */
+/** Returns the nodes to query: first the nodes that run the service, then the nodes that could run it. The first node varies by image. */
 export function nodesToAsk(
   view: View,
   { Image, Service, Constraints = [], Platforms = [] }: ImageQuestion,

@@ -17,7 +17,7 @@ import { visibleStore } from './volume-lookup.ts';
 
 const lookTimeoutMs = 5_000;
 const pullTimeoutMs = 15 * 60_000;
-/** Two nodes try to pull, since one may not reach the registry. More attempts would use up the registry's pull limit. */
+/** Two nodes may pull the image, in case the first can't reach the registry. More attempts would use up the registry's pull limit. */
 const maxPulls = 2;
 
 export function imageVolumeHandlers(host: ApiHost): Router {

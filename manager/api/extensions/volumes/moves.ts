@@ -118,7 +118,7 @@ function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest):
     throw new ShoalError('conflict', `volume ${volume.Spec.Name} is already on node ${nodeName(target)}`);
   const plan = actionPlan(volumeMove(visibleStore(cluster, request), volumes, target), () => {
     for (const one of volumes) requireNoOperation(one);
-    // Treat the planned target as chosen by the user, because the dashboard names that node in the move request that follows.
+    // Treat the planned target as the user's choice, because the dashboard sends that node in the following move request.
     requireWanted(cluster.store, request, volume, { ...move, Node: target?.ID ?? 'any' });
     requireSources(cluster.store, volumes);
     chooseTarget(targets, target, volume);

@@ -1,6 +1,6 @@
 /**
- * DELETE /swarm/volumes/NAME. The leader removes the data and then the record, and no task starts on the volume meanwhile. A
- * service that is deployed during the removal either prevents it or gets a new volume.
+ * DELETE /swarm/volumes/NAME. The leader removes the data and then the record, and no task starts on the volume meanwhile. A service that is deployed at
+ * the same time either prevents the removal or gets a new volume.
  */
 
 import { Router } from 'express';
@@ -151,8 +151,8 @@ async function remove(
 }
 
 /**
- * Records the removal if a copy of the volume may remain. Once a volume is past its first generation, even a machine that has
- * left the cluster may have a copy. Without this record, `compose up` must assume a copy on every node that is down.
+ * Records the removal if a copy of the volume may remain. After the volume's first generation, even a machine that has left the cluster may have a copy.
+ * Without this record, `compose up` must assume that every node that is down has a copy.
  */
 function removalMemo(
   host: ApiHost,

@@ -44,7 +44,7 @@ export function nodeForSnapshots(view: View, names: readonly string[], self: Nod
   return owners.find((node) => node && !refusalOfHost(node)) ?? view.get('node', self)!;
 }
 
-/** Returns the node on which volume `to` is restored when --node is absent. A recorded volume stays on its node. */
+/** Returns the node on which volume `to` is restored if the user gave no --node. A recorded volume stays on its node. */
 export function defaultTarget(view: View, from: string, to: string, self: NodeId): ClusterNode {
   const volume = volumeNamed(view, to);
   if (!volume) return nodeForSnapshots(view, [to, from], self);
@@ -74,8 +74,8 @@ export function chosenSnapshot(
 }
 
 /**
- * Throws if the automatically chosen `snapshot` may lack data that earlier snapshots have, because its volume started over, empty
- * or from an older copy. `all` lists the snapshots of the volume `name`.
+ * Throws if the automatically chosen `snapshot` may lack data that earlier snapshots have. This happens when the volume was reset to empty or to an
+ * older copy. `all` lists the snapshots of the volume `name`.
  */
 export function requireObviousChoice(
   view: View,
@@ -138,8 +138,8 @@ function loaderOf(
 }
 
 /**
- * Returns the volumes that were saved with the snapshot and that tasks still mount together with `name`. When the files of an
- * engine volume are restored on the volume's own node, only the host directories in `named` are included, as in 0.3.0.
+ * Returns the volumes that were saved with the snapshot and that tasks still mount together with `name`. If an engine volume's files are restored on the
+ * volume's own node, host directories are included only when `named` lists them, as in 0.3.0.
  */
 export function namesRestoredWith(
   view: View,
@@ -226,7 +226,7 @@ export function restoreChanges(
   return { id: Operation.ID, changes };
 }
 
-/** A node that is down may still have newer data than the snapshot. A removed node, or one that lost the volume, has none. */
+/** A node that is down may still have data newer than the snapshot. A node that was removed or has lost the volume has no data. */
 function hasData(view: View, volume: Volume): boolean {
   if (volume.IsReserved) return nodesWithData(view, volume.Spec.Name).length > 0;
   return view.get('node', volume.NodeID) !== undefined && damageOf(view, volume) !== 'missing';

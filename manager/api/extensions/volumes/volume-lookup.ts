@@ -46,8 +46,8 @@ export function visibleStore({ store }: ManagedCluster, request: Request): View 
 }
 
 /**
- * Throws unless the caller may replace or move the host directories among `names`, and has named each directory. `otherwise` is
- * an alternative that the error suggests.
+ * Throws unless the caller has named each host directory among `names` and may replace or move it. `otherwise` is an alternative that the error message
+ * suggests.
  */
 export function requireNamedDirectories(
   view: View,

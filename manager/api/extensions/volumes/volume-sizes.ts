@@ -11,7 +11,7 @@ import type { ManagedCluster } from '../../api-host.ts';
 export const listLimitMs = 2_000;
 /** Copies get a longer time limit, because users choose between copies by their sizes. */
 export const copiesLimitMs = 5_000;
-/** Each node gets several requests, so that one volume with millions of files doesn't delay the sizes of all its other volumes. */
+/** A node's volumes are split over several requests, so that a volume with millions of files doesn't delay all other sizes. */
 const requestsPerNode = 4;
 
 /** Adds a volume size to each row. `nameOf` returns the name of the volume to measure on the row's node. */

@@ -118,7 +118,7 @@ function assignHandlers(host: ApiHost): Router {
   });
 }
 
-/** Registers a host directory with its node, which reports only registered directories. --empty creates a missing directory. */
+/** Registers a host directory with its node, because nodes report only registered directories. --empty creates a missing directory. */
 async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, node, isEmpty }: Assignment) {
   const volume = volumeNamed(store, name);
   if (!volume?.Path) return;
