@@ -1,8 +1,7 @@
 /**
- * `npm run mutants` plants bugs (test/mutants/mutants.ts) one at a time into a copy of the compiled project, and runs the tests
- * of Raft, log and store on it. It prints a line for each bug. The exit code is 0 when all bugs are found, 1 when a bug is
- * missed, and 2 when the tests fail without a bug or the list is out of date. `--only WORDS` chooses the bugs whose names contain
- * the words; `--jobs N` runs N at once (two by default).
+ * `npm run mutants` plants the bugs of test/mutants/mutants.ts in a copy of the compiled project, one at a time. For each bug it runs the Raft, log and
+ * store tests, and prints a line. The exit code is 0 when all bugs are found, 1 when a bug is missed, and 2 when the tests fail without a bug or the
+ * list is out of date. `--only WORDS` chooses the bugs whose names contain the words; `--jobs N` runs N at once (two by default).
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -19,7 +18,7 @@ const root = resolve(import.meta.dirname, '../..');
 /** A bug counts as found when the tests take longer than this. See boundShare for busy machines. */
 const boundMs = 120_000;
 const intactBoundMs = 1_800_000;
-/** With a bug, the tests may take this many times as long as they take without a bug. */
+/** With a planted bug, the tests may take up to this multiple of their normal duration. */
 const boundShare = 3;
 const testTimeoutMs = 20_000;
 
@@ -53,7 +52,7 @@ function specsFor(file: string): readonly string[] {
   return file.startsWith('raft/core/') ? [...core, ...raft] : [...raft, ...core];
 }
 
-/** A copy of the files that the tests need, in which bugs are planted. */
+/** A copy of the project files that the tests need. Bugs are planted in this copy. */
 class ProjectCopy {
   readonly #folder = mkdtempSync(join(tmpdir(), 'shoal-mutants-'));
 
@@ -72,7 +71,7 @@ class ProjectCopy {
     const intact = readFileSync(path, 'utf8');
     writeFileSync(path, planted(intact, mutant));
     try {
-      // Code that does not load would fail every test.
+      // Check the syntax first, because a file that does not load would fail every test.
       const { status, stderr } = spawnSync(process.execPath, ['--check', path], { encoding: 'utf8' });
       if (status !== 0) throw new Error(`the planted bug "${mutant.name}" is no code: ${stderr}`);
       return await this.failure(specsFor(mutant.file), timeoutMs);

@@ -1,9 +1,9 @@
 /**
- * `npm test` runs lint, the type checker and the test files, and then prints the failures and one line of counts. It leaves
- * out most lab files and the longest unit tests (`workers/selection.ts`); `--all` runs everything.
- * Arguments name stages, which then run with all of their files: lint types page-types unit simulation lab installed-engine.
- * `--only=PART,PART` runs the files with such a part in their path. `--workers=N` runs N files at once, instead of as many
- * as keep the processors busy. With CI set, a skipped test is a failure, unless it needs an absent corpus (`corpus.ts`).
+ * `npm test` runs lint, the type checker and the test files, and then prints the failures and one line of counts. It leaves out most lab files and the
+ * longest unit tests (`workers/selection.ts`); `--all` runs everything. Arguments select stages, and a selected stage runs all of its files: lint types
+ * page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains a PART. `--workers=N` runs N files at once; the
+ * default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless it was skipped because the corpus is absent
+ * (`corpus.ts`).
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -64,7 +64,7 @@ async function runFiles(pool: Pool, selection: Selection): Promise<Report> {
   return report;
 }
 
-/** Reports what the tests left behind on this machine, as a separate test. */
+/** Reports resources that the tests left behind on this machine. The check counts as a separate test. */
 function checkTraces(before: ReadonlySet<string>): Report {
   const left = leftovers(before);
   for (const trace of left) console.log(`left behind: ${trace}`);

@@ -238,10 +238,7 @@ class Campaign {
 
   // ------------------------------------------------------------ resuming after an interruption
 
-  /**
-   * After an interruption, chunks that were running are run again. Their first results are then counted twice, but no
-   * violation is lost.
-   */
+  /** Chunks that were running at an interruption are run again. Some results are then counted twice, but no violation is lost. */
   #save(): void {
     const { resume, threads: _, ...range } = this.#range;
     if (resume === undefined) return;
@@ -280,7 +277,7 @@ function outcomeOf({ violation }: RunReport): string {
 }
 
 function work(job: Job): void {
-  // Stack traces make every refused call slower. Running the seed again shows them.
+  // Stack traces slow down every refused call. To see them, run the seed again by itself.
   Error.stackTraceLimit = 0;
   parentPort?.on('message', async ({ from, to }: Chunk) => {
     for (let seed = from; seed <= to; seed += 1) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { sentenceTests } from './tested-sentences.ts';
 
-describe('the search for code that tests a sentence', () => {
+describe('the search for code that depends on the wording of a message', () => {
   const writer = `fail('starting container failed: no such file', 'see shoal service why web');
     say("can't create vxlan links", 'stop it, or serve routes on other nodes', 'not running', 'A: 1 → 2');`;
 

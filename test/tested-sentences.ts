@@ -1,9 +1,9 @@
-/** Finds code that tests or parses a message, for a rule of tidy.test.ts. */
+/** Finds code that matches or parses the text of a message, for a rule in tidy.test.ts. */
 
 const text = String.raw`'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*"|\x60[^\x60]*\x60`;
 const pattern = String.raw`/(?:[^/\\\n[]|\\.|\[(?:[^\]\\\n]|\\.)*\])+/[a-z]*`;
 const methods = 'includes|startsWith|endsWith|indexOf|match|matchAll|search|split|replace|replaceAll';
-/** Each alternative captures what is searched for: a literal, or the name of a constant. */
+/** Each alternative captures the search term, which is either a literal or the name of a constant. */
 const search = new RegExp(
   String.raw`\.(?:${methods})\(\s*(${text}|${pattern}|\w+)|(?<=[\s(!])(${pattern}|\w+)\.(?:test|exec)\(|[!=]== ('[^'\n]*')`,
   'g',
@@ -28,15 +28,15 @@ function searchedLiterals(code: string): string[] {
   });
 }
 
-/** Returns a literal's phrases: runs of two or more words, and the arrow between the old and new value of a difference. */
+/** Returns the phrases in a literal. A phrase is two or more consecutive words, or the arrow between the old and new value in a diff. */
 function phrases(literal: string): string[] {
   const plain = literal.slice(1).replace(/\\.|\$\{.*?\}|['"`]$/g, '|');
   return plain.match(/[A-Za-z][a-z'’-]*(?: [A-Za-z][a-z'’-]+)+| → /g) ?? [];
 }
 
 /**
- * Returns a function that lists the violations in a file's code: searches in a field that holds a message, and searches for text
- * that one of `sources` produces.
+ * Returns a function that lists the violations in a file's code. A violation is a search in a message field, or a search for text that one of `sources`
+ * produces.
  */
 export function sentenceTests(sources: readonly string[]): (code: string) => string[] {
   const written = sources

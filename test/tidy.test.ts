@@ -59,7 +59,7 @@ function code(file: SourceFile): string {
   return file.text.replace(/\/\*[\s\S]*?\*\//g, '').replace(/(^|\s)\/\/.*$/gm, '$1');
 }
 
-/** The other folders that each folder of `manager/` may import. Unlisted folders wire the others together. */
+/** Maps each folder of `manager/` to the other folders that it may import. Folders that are not listed connect the components. */
 const managerMayImport: Record<string, string[]> = {
   model: [],
   'event-loop': [],
@@ -122,7 +122,7 @@ function mayImport(from: string, to: string): boolean {
       return below('agent') || below('proto');
     case 'cli':
       if (daemonFile.test(from)) return ['cli', 'manager', 'agent', 'proto'].some(below);
-      // `shoal backup verify` rehearses a restore without a daemon, and loads a manager only for that purpose.
+      // `shoal backup verify` runs a trial restore without a daemon, and loads a manager only for that purpose.
       if (from === 'cli/commands/backup.ts' && to === 'manager/backup-verification.ts') return true;
       return below('proto') || (below('cli') && !daemonFile.test(to));
     case 'manager':
@@ -187,7 +187,7 @@ function startsFunction(lines: readonly string[], start: number, indent: string)
   return close?.endsWith('{') ?? false;
 }
 
-/** Adapters that parse other programs' output, and the only file that parses the messages of older releases. */
+/** The files that may parse text: adapters for other programs' output, and the one file that parses messages of older releases. */
 const readersOfText = [
   /^agent\/(engine\/(docker\/docker-engine|network-refusals|pull-failures)|images\/images)\.ts$/,
   /^agent\/network\/(bridge\/iptables-chains|nftables\/nft-syntax|plan-executor|trace\/task-trace)\.ts$/,
@@ -315,14 +315,13 @@ describe('architecture rules', () => {
     );
   });
 
-  it('back-off, queues, reading the socket table, and formatting counts, sizes and nodes each have a single implementation', () => {
+  it('each of these has a single implementation: back-off, queues, reading the socket table, and formatting of counts, sizes and nodes', () => {
     const owners = [
       [
         /Math\.min\(.*(Ms \* 2\b|\b2 \* (this\.#)?(wait|retry|poll)Ms|\* 2 \*\* )/,
         ['proto/runtime/backoff.ts'],
       ],
-      // Other queues use p-limit. shoal-names keeps its own queue, because any change to that program restarts it during an
-      // upgrade.
+      // Other queues use p-limit. shoal-names keeps its own queue, because any change to its code makes an upgrade restart it.
       [/([\w.#]+) = \1\.then\(/, ['agent/network/dns/dns-process.ts']],
       [/'\/proc\/net\/tcp'/, ['cli/client/socket-owner.ts']],
       [/\? '(\w*)' : '\1s'|> 1 \? '(\w*)s' : '\2'/, []],
@@ -339,7 +338,7 @@ describe('architecture rules', () => {
     }
   });
 
-  it('no file is dead: each is imported, a test, or a program', () => {
+  it('every file is imported, or is a test or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
       /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|agent\/.*\/digest-program\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|operator|mutants|scenarios)\.ts|test\/(quick\/(run|file)|workers\/worker|warm-client\/warm-program)\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/dashboard\/screenshots\.ts|deploy\/(bundle|demo|package\/package|reference\/reference)\.ts)$/;

@@ -47,7 +47,7 @@ describe('the leader’s streams to nodes', () => {
     );
   });
 
-  it('requests on a replaced stream fail, and a response is accepted only on the stream of its request', async () => {
+  it('pending requests fail when their stream is replaced, and a response must arrive on the same stream as its request', async () => {
     const { streams, open, request } = setUp();
     const [old, other] = [open(one), open(two)];
     const lost = request();

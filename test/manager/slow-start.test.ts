@@ -1,4 +1,4 @@
-/** Tests a manager that wins an election and needs longer than a read's time limit to apply its log. */
+/** Tests a newly elected leader that takes longer to apply its log than a read may wait. */
 import assert from 'node:assert/strict';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { ManagerGroup } from './manager-group.ts';
@@ -15,7 +15,7 @@ describe('a manager that is slow after its election', () => {
     const [seat] = group.seats;
     group.kill(seat!);
     const manager = await group.start(seat!, { kind: 'restart' });
-    // Writing the term's first entry takes longer than the time limit of the read that waits for that entry.
+    // A read waits for the term's first entry, and times out because writing that entry takes too long.
     const stop = manager.raft.onChange(({ role }) => seat!.disk.slow(role === 'leader' ? 12_000 : 0));
     await group.until(() => manager.isLeader(), 'it is elected');
     await group.clock.run(11_000);

@@ -204,7 +204,7 @@ describe('data of 0.3.0, with objects of every kind', () => {
   });
 
   it('every object is read from the snapshot and the log, and is preserved in the new format', async () => {
-    // The leader itself changes the cluster and node objects. Its other work is turned off, so all other objects can be compared.
+    // The leader changes the cluster and node objects, so they are not compared. Its other work is turned off, so all other objects stay the same.
     const { cluster, node, ...unchanged } = objects;
     const options: Partial<ManagerOptions> = {
       nodeId: node![0]!.ID,

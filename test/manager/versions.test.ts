@@ -60,7 +60,7 @@ describe('managers of two versions', function () {
       'all follow a leader',
     );
 
-  it('store a new kind of object only when all managers are known to support it, and the error names the manager that does not', async () => {
+  it('store a new kind of object only when all managers support it, and otherwise name the manager that lacks support', async () => {
     const absent = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
     await managers.stop(absent);
     const { manager } = managers.leader();
@@ -99,7 +99,7 @@ describe('managers of two versions', function () {
       for (const [from, other] of managers.seats.entries()) await write(other, `config-${number}-${from}`);
     }
     const written = builds.map((build) => [...build.written].sort());
-    // The second manager is not checked, because whether it connected to the old build depends on which manager led.
+    // The second manager is not checked, because it connects to the old build only under some leaders.
     assert.deepEqual([written[0], written[2]], [[3, 4], [4]]);
   });
 

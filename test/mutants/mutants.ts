@@ -1,4 +1,4 @@
-/** The list of planted bugs, each of which must be found by a test: see mutant.ts. Pure data. */
+/** Lists the planted bugs that the tests must find (see mutant.ts), and contains only data. */
 import { elections, members, replicating } from './core-mutants.ts';
 import { answers, entries, log } from './log-mutants.ts';
 import type { Mutant } from './mutant.ts';

@@ -1,7 +1,7 @@
 /** Plants a bug into the text of a compiled file, without side effects. */
 import type { Mutant } from './mutant.ts';
 
-/** Returns `text` with the bug. Throws unless the search text occurs exactly once, because the list of bugs is then out of date. */
+/** Returns `text` with the bug planted. Throws if the search text does not occur exactly once, which means that the bug list is out of date. */
 export function planted(text: string, { name, file, search, replace }: Mutant): string {
   const parts = text.split(search);
   if (parts.length !== 2) {

@@ -11,11 +11,11 @@ type KeyUsage = 'sign' | 'verify';
 
 export interface TestRoot {
   readonly pem: string;
-  /** A certificate signed by this root, with its key and the root. */
+  /** Issues a certificate, and returns it with its key and the root certificate. */
   issue(subject: { nodeId: string; role: Role; clusterId: string }): Promise<NodeIdentity>;
 }
 
-/** A root certificate and its key, valid from 2020 to 2100, like the certificates that it issues. */
+/** Creates a root certificate and its key. The root and the certificates that it issues are valid from 2020 to 2100. */
 export async function makeRoot(name = 'swarm-ca'): Promise<TestRoot> {
   x509.cryptoProvider.set(webcrypto as unknown as Parameters<typeof x509.cryptoProvider.set>[0]);
   const notBefore = new Date('2020-01-01T00:00:00Z');

@@ -14,8 +14,8 @@ const forbidden: readonly (readonly [owner: object, methods: readonly string[], 
 ];
 
 /**
- * Makes these methods throw until the returned function is called. That function rethrows the first error, because the code under
- * test may have caught it.
+ * Makes the forbidden methods throw, and returns a function that restores them. That function rethrows the first error, because the code under test may
+ * have caught it.
  */
 export function forbidProcessesAndSockets(file: string): () => void {
   let first: Error | undefined;

@@ -12,7 +12,7 @@ const files = readdirSync('dist/test', { recursive: true, encoding: 'utf8' })
   .filter((path) => path.endsWith('.test.js') && isQuick(path.replace(/\.test\.js$/, '')))
   .map((path) => `dist/test/${path}`);
 
-/** The modification time of this stamp file is the start of the last run in which the linter found nothing. */
+/** This file's modification time records when the last lint run without findings started. */
 const lintStamp = 'dist/.linted';
 const startedAt = new Date();
 
@@ -33,7 +33,7 @@ const commands = {
   'page-types': ['tsc', '-p', 'cli/dashboard/page'],
   tests: [
     'mocha',
-    // Each job loads the product's modules again. The guard needs at least two jobs, or Mocha leaves its parallel mode.
+    // Each job loads the product's modules again. The guard needs Mocha's parallel mode, which needs at least two jobs.
     ...['--parallel', `--jobs=${Math.max(2, Math.min(4, availableParallelism()))}`],
     ...['--require=./dist/test/quick/guard.js', '--reporter=dot', '--timeout=60000', '--exit', ...files],
   ],

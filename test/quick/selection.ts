@@ -40,7 +40,7 @@ const quickFiles = [
   'proto/rpc/link-version',
 ];
 
-/** The slow files of the other folders, by folder. The simulation's files open no sockets, but they take too long. */
+/** Slow files in all other folders, grouped by folder. The simulation's files open no sockets, but they take too long. */
 const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   agent: ['execs', 'grpc', 'reconnecting-stream', 'returning'],
   'agent/engine': ['docker-engine', 'out-of-memory'],

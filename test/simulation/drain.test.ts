@@ -1,4 +1,4 @@
-/** Draining a node of a simulated cluster moves a service and its dependency together. */
+/** Tests that draining a node of a simulated cluster moves a service and its dependency together. */
 import assert from 'node:assert/strict';
 import type { Manager } from '../../manager/manager.ts';
 import { createServiceChanges } from '../../manager/model/services/service-changes.ts';
@@ -99,7 +99,7 @@ describe('simulation: draining the node of a service and its dependency', () => 
         );
         assert.ok(await cluster.passUntil(() => running(store(), 'web').length === 2, boundMs));
         await setNodes(cluster, 'active', (id) => id !== nodeId);
-        // Pulling images takes longer than a drain waits, so the dependency stops before other tasks are prepared.
+        // Pulling images takes longer than the drain timeout, so the dependency stops before the other tasks are prepared.
         if (isBound) for (const { engine } of cluster.machines) engine.slowdownMs = drainPatienceMs;
         await setNodes(cluster, 'drain', (id) => id === nodeId);
         const isEmpty = () =>

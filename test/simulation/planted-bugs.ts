@@ -25,7 +25,7 @@ import { plantsOfVolumes } from './volumes/planted-bugs.ts';
 
 /** This time is longer than the managers' safety margin. */
 const hastyMs = 15_000;
-/** How long written bytes stay in the cache of a disk that reports them as flushed. */
+/** How long written bytes stay in the disk's cache after the disk has falsely reported them as flushed. */
 const lyingCacheMs = 400;
 
 /** Reports bytes as durable before they are. */
@@ -127,7 +127,7 @@ function wordlessScheduler(): Decisions {
   };
 }
 
-/** Never takes an address back from a task without a node, as if that task were running. */
+/** Never reclaims the address of a task that has no node, as if the task were running. */
 function keptAddresses(): Decisions {
   const real = decisions(() => undefined);
   const withoutWaiting = (view: View): View =>
@@ -207,7 +207,7 @@ function ownAddressTwice(): Decisions {
   return { ...real, finish };
 }
 
-/** An engine that reports containers as removed and keeps them. */
+/** Returns an engine that reports containers as removed without removing them. */
 function lostRemove(engine: Engine): Engine {
   return new Proxy(engine, {
     get(target, name) {

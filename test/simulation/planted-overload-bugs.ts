@@ -29,7 +29,7 @@ function idleAfterSlowStart(machine: PlantedMachine): Decisions {
   return machine.appliedInMs > slowStartMs ? { ...real, reconcilers: [] } : real;
 }
 
-/** After the clock was set back, makes no decisions until the clock has caught up with its highest earlier reading. */
+/** After the clock is set back, makes no decisions until the clock reaches its highest earlier value again. */
 function waitForLatestTime(): Decisions {
   let latest = 0;
   return changed((reconciler) => ({

@@ -1,4 +1,4 @@
-/** Tests that a manager becomes a voter in the end when it is demoted and promoted again while it is disconnected and has never voted. */
+/** Tests that a disconnected manager that has never voted still becomes a voter after it is demoted and promoted again. */
 import assert from 'node:assert/strict';
 import type { NodeRole } from '../../proto/objects/objects.ts';
 import { SimulatedCluster } from './cluster/cluster.ts';

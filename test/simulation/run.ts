@@ -1,6 +1,6 @@
 /**
- * Runs a simulated cluster from one seed: it starts, serves clients while faults happen, is repaired, and has to
- * reach the desired state. The same seed gives the same run.
+ * Runs a simulated cluster from one seed. The cluster starts and serves clients while faults happen. It is then repaired, and has to reach the desired
+ * state. The same seed gives the same run.
  */
 
 import type { Change } from '../../manager/model/change.ts';
@@ -41,11 +41,11 @@ export interface RunReport {
   readonly faults: Readonly<Record<string, number>>;
   /** How often a check found a task with a reason for its state, and how often it found a task in transition. */
   readonly told: Readonly<Reasons['counts']>;
-  /** How often the list of problems was checked for a service that lacks replicas, and for a healthy cluster. */
+  /** How many checks of the problem list found a service that lacked replicas, and how many found a healthy cluster. */
   readonly listed: Readonly<Problems['counts']>;
   /** How many tasks of the simulation's own services were placed, and the longest wait for a node. */
   readonly placed: Readonly<Placement['counts']>;
-  /** Events of jobs, schedules and scaling, in runs about them. */
+  /** Event counts for jobs, schedules and scaling, in runs that test those features. */
   readonly kinds: Readonly<Kinds['counts']> | undefined;
   /** How often each case occurred, in runs with volumes. */
   readonly volumes: Readonly<Record<string, number>> | undefined;
@@ -55,15 +55,15 @@ export interface RunReport {
 const convergenceBoundMs = 180_000;
 /** Every manager has to answer a read within this time. */
 const readBoundMs = 10_000;
-/** Once the cluster has converged, no entry may be proposed for this time. */
+/** Once the cluster has converged, it must propose no entry for this long. */
 const restMs = 2_500;
 /** Replaces `restMs` in runs with autoscaling, which changes services only from time to time. */
 const scaledRestMs = 16_000;
-/** Schedules continue for this time after the faults. */
+/** Scheduled jobs keep running for this long after the faults end. */
 const scheduledMs = 14_000;
 const longLifeNs = 90 * 86_400_000 * 1e6;
 
-/** Runs one seed. Failures of the cluster are in the report and not thrown. */
+/** Runs one seed. Failures of the cluster are returned in the report instead of being thrown. */
 export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   const cluster = new SimulatedCluster(options);
   const { invariants, trace, clock } = cluster;
@@ -202,7 +202,7 @@ async function everyManagerAnswers(cluster: SimulatedCluster): Promise<void> {
     cluster.invariants.violate('everyone-answers', `${[...silent].join(', ')} answers no read in the end`);
 }
 
-/** Whether certificates are renewed so often that entries never stop. */
+/** Whether certificates are renewed so often that the log never becomes idle. */
 function hasShortCertificates(cluster: SimulatedCluster): boolean {
   const expiry = cluster.leader()?.manager.store.cluster()?.Spec.CAConfig.NodeCertExpiry;
   return expiry !== undefined && expiry < longLifeNs;
@@ -223,7 +223,7 @@ function hasFrequentJobs(cluster: SimulatedCluster): boolean {
   return store !== undefined && frequentJobs(store).length > 0;
 }
 
-/** Activates all nodes, sets the load, and gives certificates and schedules long periods, so that the cluster can become idle. */
+/** Lets the cluster become idle: activates all nodes, sets the load, and gives certificates and schedules long periods. */
 async function prepareForRest(cluster: SimulatedCluster): Promise<void> {
   const leader = cluster.leader();
   if (leader === undefined) return;

@@ -1,7 +1,6 @@
 /**
- * Derives from a seed what its run covers. Most runs are short and test only managers, because consensus bugs do the most damage,
- * and many short runs find bugs sooner than a few long runs. Each run omits some kinds of faults, so that no kind always hides
- * another.
+ * Derives the scope of a run from its seed. Most runs are short and test only managers, because consensus bugs do the most damage, and many short runs
+ * find bugs sooner than a few long runs. Each run omits some kinds of faults, so that one kind can't always mask another.
  */
 
 import type { SwarmSpec } from '../../proto/objects/objects.ts';
@@ -29,10 +28,7 @@ export interface Scope {
   readonly workers: number;
   /** Whether clients use services, networks and stacks, or only the register and node roles. */
   readonly hasServices: boolean;
-  /**
-   * Whether services must never have two tasks in a slot (`shoal.partition.stop-on-isolation`). Networks are cut for
-   * longer then.
-   */
+  /** Whether services use `shoal.partition.stop-on-isolation`, so that a slot must never have two tasks. Network cuts last longer in such runs. */
   readonly isGuarded: boolean;
   /** Whether services are jobs, scheduled jobs and autoscaled services. */
   readonly isVaried: boolean;
@@ -41,15 +37,15 @@ export interface Scope {
   /** Whether users also run services with volumes. */
   readonly hasVolumes: boolean;
   /**
-   * How long after the start of the faults the managers are upgraded, in runs with volumes. Until then they act as an earlier
-   * release, which keeps no volume records.
+   * In runs with volumes, the time from the start of the faults until the managers are upgraded. Before the upgrade they act as an earlier release,
+   * which keeps no volume records.
    */
   readonly upgradeAfterMs: number | undefined;
-  /** The action that users of volumes choose half of the time, in runs whose planted bug needs that action. */
+  /** An action that the simulated volume users choose half of the time. It is set when the run's planted bug needs that action. */
   readonly frequentAction?: FrequentAction | undefined;
   /** Settings for runs with late processes, slow starts, clocks that are wrong by years, and large services. */
   readonly overload: Overload | undefined;
-  /** The version whose state the first manager starts from; undefined for a new cluster. */
+  /** The earlier version that wrote the first manager's initial state; undefined for a new cluster. */
   readonly oldFormat: string | undefined;
   /** Whether Raft's messages are encoded and decoded in transit. */
   readonly isExact: boolean;
@@ -85,14 +81,13 @@ export interface ScopeOptions {
   /** Whether all runs (true) or no runs (false) have volumes. */
   readonly volumes?: boolean | undefined;
   readonly frequentAction?: FrequentAction | undefined;
-  /** The only kind of fault, in runs about overload. */
+  /** Limits the runs that test overload to this kind of fault. */
   readonly only?: string | undefined;
 }
 
 /**
- * The faults under which a service that stops on isolation must never have two tasks in a slot. Other faults are excluded,
- * because an agent can't ensure this when its engine hangs, when the agent stays dead, or when its files are lost while its
- * containers keep running.
+ * The faults that a stop-on-isolation service must survive without ever running two tasks in a slot. Other faults are excluded, because an agent can't
+ * guarantee this when its engine hangs, when the agent stays dead, or when its files are lost while its containers keep running.
  */
 const faultsOfGuarded: ReadonlySet<string> = new Set([
   'crash-manager',
@@ -186,9 +181,9 @@ function overloaded(drawn: Scope, { steps, only }: ScopeOptions, integer: (bound
       acceptMs: [0, 20, 60][integer(3)]!,
     },
     oldFormat: undefined,
-    // A clock that is wrong by years would permanently expire certificates that are valid for only seconds.
+    // A clock error of years would permanently expire certificates that are valid for only seconds.
     certificates: {},
-    // Keeps a log that a manager has to apply when it starts.
+    // Keeps the log long enough that a manager has entries to apply at startup.
     snapshotEntries: Math.max(200, drawn.snapshotEntries),
     faultsMs: steps === undefined ? 20_000 + 2 * drawn.faultsMs : drawn.faultsMs,
     meanGapMs: 2 * drawn.meanGapMs,

@@ -7,7 +7,7 @@ import { scopeOf } from './scope.ts';
 const strictMs = 2_000;
 const boundMs = 60_000;
 
-/** Returns the first seed with three managers whose certificates expire and can be renewed only shortly after expiry. */
+/** Returns the first seed with three managers and with certificates that expire. An expired certificate can be renewed only for a short time. */
 function strictSeed(): { seed: number; lifeMs: number } {
   for (let seed = 1; ; seed += 1) {
     const { managers, oldFormat, certificates } = scopeOf({ seed });
@@ -35,7 +35,7 @@ describe('simulation: certificates that expire while a node is away', () => {
   const isReady = (): boolean =>
     cluster.leader()?.manager.store.get('node', machine.nodeId)?.Status.State === 'ready';
 
-  it('an agent is not refused when its own manager was down too, because that manager issues its certificate', async () => {
+  it('an agent is not refused when the manager on its node was down too, because that manager issues the agent’s certificate', async () => {
     const { nodeId } = machine;
     machine.killManager();
     machine.killAgent(() => false);

@@ -7,8 +7,8 @@ import { fileURLToPath } from 'node:url';
 import { type RunReport, runSeed } from './run.ts';
 
 /**
- * Each kind of run has `fixed` seeds that start at 1, `more` seeds whose start is derived from the code, and the command line
- * flag that repeats a run.
+ * Each kind of run has `fixed` seeds that start at 1, and `more` seeds that start at a number derived from the code. It also has a command line flag for
+ * repeating a run.
  */
 const campaigns = [
   { what: 'seeds', fixed: 80, more: 20, flag: '', options: {} },
@@ -96,8 +96,8 @@ describe('simulation', () => {
     assert.notEqual(one.hash, other.hash);
   });
 
-  it('a seed gives the same events in a new process and after another seed', async () => {
-    // This seed damages a file chosen among all files of a manager, so any extra or missing file changes the run.
+  it('a seed gives the same events whether it runs in a new process or after another seed', async () => {
+    // This seed picks one of a manager's files at random and damages it, so any extra or missing file changes the run.
     const seed = 49396322;
     const script = fileURLToPath(new URL('../simulate.js', import.meta.url));
     const { stdout } = spawnSync(process.execPath, [script, '--seed', String(seed)], { encoding: 'utf8' });

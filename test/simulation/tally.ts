@@ -1,4 +1,4 @@
-/** Totals of many runs, to see how much a campaign without violations has covered. */
+/** Adds up the results of many runs, to show how much a campaign has covered. */
 import type { RunReport } from './run.ts';
 
 export interface Tally {
@@ -11,11 +11,11 @@ export interface Tally {
   readonly faults: Record<string, number>;
   /** How many tasks of the simulation's own services were placed, and the longest wait for a node. */
   readonly placed?: { placed: number; longestMs: number };
-  /** Events of jobs, schedules and scaling, in runs about them. */
+  /** Event counts for jobs, schedules and scaling, in runs that test those features. */
   readonly kinds?: Record<string, number>;
   /** How often each case occurred, in runs with volumes. */
   readonly volumes?: Record<string, number>;
-  /** The number of runs in which the list of problems was checked, for each of its two conditions. */
+  /** How many runs checked the problem list while a service lacked replicas, and how many checked it while the cluster was healthy. */
   readonly listed?: { lacking: number; healthy: number };
   readonly violations: { readonly seed: number; readonly outcome: string }[];
 }

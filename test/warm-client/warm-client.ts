@@ -29,7 +29,7 @@ function startProgram(): ChildProcess {
     execArgv: [],
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
   });
-  // The child must not keep this process alive, and exits with it. While a command runs, its timeout timer keeps this process
+  // The child must not keep this process alive, and exits when this process exits. While a command runs, the command's timeout timer keeps this process
   // alive.
   for (const handle of [child, child.channel!, child.stdout as Socket, child.stderr as Socket])
     handle.unref();

@@ -10,9 +10,9 @@ process.on('message', ({ args, env, cwd = '.' }: CommandLine) => {
   process.argv = [process.execPath, 'shoal', ...args];
   for (const name of Object.keys(process.env)) delete process.env[name];
   Object.assign(process.env, env);
-  // A command may destroy its input, and Node aborts when a later socket gets the closed descriptor 0.
+  // Give each command its own stdin. If a command closed descriptor 0, Node would abort when a later socket reused that descriptor.
   Object.defineProperty(process, 'stdin', { value: Readable.from([]), configurable: true });
-  // A command counts as finished only when its process would exit, so a leaked handle still fails the test.
+  // A command counts as finished only when nothing keeps the event loop alive, so a leaked handle still fails the test.
   process.channel?.unref();
   process.once('beforeExit', () => {
     process.channel?.ref();

@@ -18,7 +18,7 @@ describe('a pool of workers', function () {
   });
   afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-  /** Writes a test file. `body` can use `fs`, `mark(path)`, and `wait(path)` to wait for another file's mark. */
+  /** Writes a test file. `body` can use `fs`, can set a mark with `mark(path)`, and can wait for another file's mark with `wait(path)`. */
   const file = (name: string, body: string): string => {
     const head = `
       const assert = require('node:assert');
@@ -126,7 +126,7 @@ describe('a pool of workers', function () {
     assert.doesNotMatch(said.join('\n'), /no mark/);
   });
 
-  it('applies a job’s environment when it runs a file a second time, but not to the next file', async () => {
+  it('applies a job’s environment to the second run of a file, but not to the next file', async () => {
     const body = `it('notes', () => fs.appendFileSync('seen', '[' + (process.env.SEEN ?? '') + ']'));`;
     const job = (path: string) => ({ path, name: path, timeoutMs: 60_000 });
     const [first, second] = [job(file('first', body)), job(file('second', body))];

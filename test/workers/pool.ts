@@ -54,7 +54,7 @@ class Worker {
     isQuick = false,
   }: Job): Promise<Answer & { printed: string }> {
     const { limitMs, hasColor } = this.#options;
-    // A client left over from an earlier file may still reconnect, and the guard would blame the quick file for that socket.
+    // A client from an earlier file may still reconnect. The guard would then fail the quick file for opening a socket.
     if (environment || (isQuick && !this.#wasQuick)) await this.end();
     this.#wasQuick = isQuick;
     const running = this.#process ?? this.#start(environment);
@@ -98,7 +98,7 @@ class Worker {
         SHOAL_LAB_LIST: this.#labList,
         TMPDIR: join(this.#folder, 'tmp'),
       },
-      // Output goes to a file because file writes are synchronous, so no output can arrive after the report.
+      // Output goes to a file, because file writes are synchronous. All output is therefore written before the report arrives.
       stdio: ['ignore', output, output, 'ipc'],
       // The worker gets its own process group, so that it can be killed with its children.
       detached: true,
@@ -140,7 +140,7 @@ class Worker {
     endListedLabs(this.#labList);
   }
 
-  /** Lets the idle worker's process exit, and resolves when it has. The next file gets a new process. */
+  /** Tells the idle worker's process to exit, and resolves when it has exited. The next file gets a new process. */
   async end(): Promise<void> {
     const running = this.#process;
     if (running !== undefined && running.exitCode === null && running.signalCode === null) {

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { type Job, JobQueue, nextLimit } from './queue.ts';
 
 describe('the queue of test files', () => {
-  it('hands out each job once, in order and within the limit, and runs jobs that need a quiet machine last and alone', () => {
+  it('hands out each job once, in order and within the limit, and runs jobs that need an idle machine last, one at a time', () => {
     const limits = fc.infiniteStream(fc.integer({ min: 1, max: 4 }));
     fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 20 }), limits, (quiet, limit) => {

@@ -4,7 +4,7 @@
 export interface Job {
   /** Path of the compiled file, relative to the repository's root. */
   readonly path: string;
-  /** The name in reports. It differs between two runs of one file. */
+  /** The name in reports. Two runs of the same file have different names. */
   readonly name: string;
   /** The time limit of each test and hook. */
   readonly timeoutMs: number;
@@ -16,7 +16,7 @@ export interface Job {
   readonly environment?: NodeJS.ProcessEnv;
 }
 
-/** Hands out jobs in their order. Jobs that need a quiet machine come last, one at a time. */
+/** Hands out jobs in order. Jobs that need an idle machine come last, and run one at a time. */
 export class JobQueue {
   readonly #shared: Job[];
   readonly #alone: Job[];
@@ -27,7 +27,7 @@ export class JobQueue {
     this.#alone = jobs.filter((job) => job.needsQuiet);
   }
 
-  /** Returns the next job and counts it as running. Returns undefined if no job may start with at most `limit` jobs running. */
+  /** Returns the next job and counts it as running. Returns undefined if no job may start now. At most `limit` jobs run at once. */
   take(limit: number): Job | undefined {
     if (this.#running.size >= limit) return undefined;
     const job = this.#shared.shift() ?? (this.#running.size === 0 ? this.#alone.shift() : undefined);
@@ -52,8 +52,8 @@ export interface Load {
 }
 
 /**
- * Returns how many files may run at once. Many tests wait for timers or hosts most of the time, so one more file starts
- * while half a core is idle. Without idle time the limit falls, because an overloaded machine makes tests fail.
+ * Returns how many files may run at once. Many tests mostly wait for timers or hosts, so the limit rises by one while half a core is idle. The limit
+ * falls when no core is idle, because an overloaded machine makes tests fail.
  */
 export function nextLimit(limit: number, { cores, idleCores, running }: Load): number {
   const wanted = idleCores >= 0.5 ? running + 1 : idleCores < 0.1 ? limit - 1 : limit;

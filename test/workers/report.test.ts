@@ -49,7 +49,7 @@ describe('reports of tests', () => {
     ]);
   });
 
-  it('list the groups that need the absent corpus, with the reason', () => {
+  it('list the test groups that did not run because the corpus is absent, with the reason', () => {
     const needCorpus = ['test/a.test.ts: a (needs compose/)'];
     const lines = closingLines(merge([other, { ...emptyReport, needCorpus }]));
     assert.match(lines[1]!, /^SHOAL_CORPUS is not set, and \/.* does not exist\. See .* docs\/testing\.md/);
@@ -68,7 +68,7 @@ describe('reports of tests', () => {
     assert.equal(hasFailed(one, false), true);
   });
 
-  it('count only the second run of a repeated file, and list tests that failed only in the first run as unsteady', () => {
+  it('count only the second run of a repeated file, and list tests as unsteady when they failed only in the first run', () => {
     const [a, b] = ['a', 'b'].map((title) => reportOf('file', title, 'failed')) as [Report, Report];
     assert.deepEqual(withRepeated(merge([a, b]), b), { ...b, unsteady: a.failures });
   });

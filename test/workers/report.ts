@@ -38,7 +38,7 @@ export const emptyReport: Report = {
   times: [],
 };
 
-/** Returns a report of a single check outside of any test file, which passed or failed with `message`. */
+/** Returns the report of a single check that is not part of a test file. The check has failed if `message` is given. */
 export function reportOf(where: string, title: string, message?: string): Report {
   return message === undefined
     ? { ...emptyReport, passed: 1 }
@@ -88,7 +88,7 @@ export function closingLines({ passed, failures, unsteady, skipped, needCorpus }
   ];
 }
 
-/** In CI a skipped test fails the run. An absent corpus does not, because a clone doesn't include it. */
+/** In CI, a skipped test fails the run. A missing corpus does not fail the run, because a fresh clone has no corpus. */
 export function hasFailed({ failures, skipped }: Report, isCi: boolean): boolean {
   return failures.length > 0 || (isCi && skipped.length > 0);
 }

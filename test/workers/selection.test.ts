@@ -19,7 +19,7 @@ const chosen = (selection: Partial<Selection>) =>
   jobsFor(selection).map(({ name }) => name.replace(/^test\/|\.test\.ts/g, ''));
 
 describe('the selection of test files for a run', () => {
-  it('includes the short unit tests and the lab files of the main features when there are no arguments', () => {
+  it('without arguments, includes the short unit tests and the lab files for the main features', () => {
     assert.deepEqual(chosen({}), ['manager/manager', 'lab/nodes/failover']);
   });
 

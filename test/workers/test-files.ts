@@ -1,4 +1,4 @@
-/** What the runner needs to know about individual test files. A file that is short and has no special needs is not listed. */
+/** Lists the properties of individual test files for the runner. Short files without special needs are not listed. */
 
 export interface TestFile {
   /** The approximate duration in a full run. It changes only the order of the files. */
@@ -7,11 +7,11 @@ export interface TestFile {
   readonly feature?: string;
   /** `npm test` without `--all` leaves out this unit test. */
   readonly isLong?: true;
-  /** The file checks each request of a heavy load, so no other file may run at the same time. */
+  /** The file generates heavy load and checks every request, so no other file may run at the same time. */
   readonly needsQuiet?: true;
-  /** The file also runs with the installed engine. All lab files run with the newest engine that is unpacked. */
+  /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
   readonly hasTwoEngines?: true;
-  /** Why the file can fail without a bug. Only such a file runs a second time after a failure. */
+  /** Why the file can fail without a bug. Only files with this field are run again after a failure. */
   readonly repeatedBecause?: string;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A process that runs the test files that the pool sends it, one after the other, and answers each with a report.
- * The tests print to its standard output. It exits when the pool disconnects.
+ * A worker process that runs test files for the pool, one at a time, and returns a report for each file. The tests print to the worker's standard
+ * output. The worker exits when the pool disconnects.
  */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -30,8 +30,7 @@ async function runFile({ path, timeoutMs, hasColor, isQuick }: Order): Promise<R
   const mocha = new Mocha({ timeout: timeoutMs, color: hasColor, reporter: FileReporter, reporterOptions });
   const file = join(process.cwd(), path);
   try {
-    // Imports the file directly. Mocha would load it with require(), and a CommonJS import of such a module was once empty in a
-    // running worker.
+    // Imports the file directly. Mocha would use require(), which once caused an empty CommonJS import in a running worker.
     mocha.suite.emit('pre-require', globalThis, file, mocha);
     await import(pathToFileURL(file).href);
     mocha.suite.emit('post-require', globalThis, file, mocha);
@@ -56,7 +55,7 @@ process.on('message', (order: Order) => {
     process.send?.(answer);
   });
 });
-// The pool has no more files for this worker, or has died. If it has died, only this worker can remove its labs.
+// The pool has no more files for this worker, or has died. If the pool has died, the worker must remove its labs itself.
 process.on('disconnect', () => {
   endListedLabs();
   // A handle that a test left open must not keep the worker alive. The runner checks for leftover processes separately.

@@ -122,7 +122,7 @@ describe('manager/model/task-reason', () => {
     );
   });
 
-  it('the reason of a task that waits for the managers names the managers, not the task’s node', () => {
+  it('when a task waits for the managers, its reason names the managers instead of its node', () => {
     const world = new World(1).createService('s', makeSpec()).settle().schedule();
     const first = world.active('s')[0]!;
     const Status = { ...first.Status, State: 'ready' as const, Message: 'prepared' };
@@ -174,7 +174,7 @@ describe('manager/model/task-reason', () => {
     assert.deepEqual(told(), { kind: 'none' });
   });
 
-  it('an update’s reason names a rejected task that waits for its restart delay while the old task keeps serving', () => {
+  it('when a rejected task waits for its restart delay while the old task serves, the update’s reason names the rejected task', () => {
     const UpdateConfig = { Parallelism: 1, FailureAction: 'continue' } as const;
     const world = new World()
       .createService('s', makeSpec({ Mode: { Replicated: { Replicas: 1 } }, UpdateConfig }))
@@ -188,7 +188,7 @@ describe('manager/model/task-reason', () => {
     assert.match(reason.kind === 'cause' ? reason.text : '', /^0 of 1 tasks updated; task \w+ is rejected/);
   });
 
-  it('a running task shows the problems that its node has with its service, and the service shows such problems of all nodes', () => {
+  it('a running task shows the service’s problems on its own node, and the service shows the problems on all nodes', () => {
     const world = new World(3)
       .createService('s', makeSpec())
       .createService('other', makeSpec({ Name: 'other' }))

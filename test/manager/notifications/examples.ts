@@ -31,7 +31,7 @@ export function testWebhook(Name: string): Webhook {
   };
 }
 
-/** Starts a server that responds with the status code at the start of the path, and echoes the path. It never answers `/silent`. */
+/** Starts a server that echoes the request path, and takes its status code from the start of that path. It never answers `/silent`. */
 export async function startReceiver() {
   const requests: { url: string; headers: http.IncomingHttpHeaders; body: string }[] = [];
   const server = http.createServer(async (request, response) => {

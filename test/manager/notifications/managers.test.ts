@@ -58,7 +58,7 @@ describe('notifications: the notifier on real managers', function () {
   });
   afterEach(() => group.stop());
 
-  it('announces a problem once after a minute and again when it ends, and writes Raft log entries only at those times', async () => {
+  it('announces a problem after a minute and again when it ends, and writes to the Raft log only for these two announcements', async () => {
     await form(3, 'ops');
     begin('web');
     await pass(59);
@@ -104,7 +104,7 @@ describe('notifications: the notifier on real managers', function () {
     assert.equal(listings, 5);
   });
 
-  it('does not announce short or planned problems, and announces no end when a problem briefly disappears or becomes planned', async () => {
+  it('does not announce short or planned problems, and does not treat a problem as ended when it briefly disappears or becomes planned', async () => {
     await form(1, 'ops');
     begin('web');
     begin('update', { IsPlanned: true });
@@ -162,7 +162,7 @@ describe('notifications: the notifier on real managers', function () {
     assert.deepEqual(news(), ['+ahead']);
   });
 
-  it('combines the problems of a node and 50 services in one message that lists the node first, and their end in another', async () => {
+  it('announces the problems of a node and 50 services in one message with the node first, and announces their end in a second message', async () => {
     await form(1, 'ops');
     for (let number = 0; number < 50; number += 1) {
       begin(`web${number}`);
@@ -217,7 +217,7 @@ describe('notifications: the notifier on real managers', function () {
     assert.ok(stored('late').LastSuccess);
   });
 
-  it('does not announce a problem again that briefly disappears after a change of leader, and still announces its end', async () => {
+  it('does not repeat an announcement when the problem briefly disappears after a leader change, and still announces its end', async () => {
     await form(3, 'ops');
     begin('web');
     begin('db');
@@ -258,7 +258,7 @@ describe('notifications: the notifier on real managers', function () {
     assert.deepEqual(news(), []);
   });
 
-  it('announces a lost quorum once and its recovery once, even across restarts, using only the data on disk', async () => {
+  it('announces the loss and the recovery of the quorum once each, even across restarts, from the data on disk', async () => {
     await form(3, 'ops');
     await pass(1);
     const [first, second, third] = group.seats as [GroupSeat, GroupSeat, GroupSeat];

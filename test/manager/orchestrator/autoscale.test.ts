@@ -91,7 +91,7 @@ describe('autoscale: decisions over time', () => {
     return { counts, last: last! };
   }
 
-  it('scales up only when more replicas were recommended for the whole window, and then waits for the cooldown', () => {
+  it('scales up only when every recommendation in the window is higher, and then waits for the cooldown', () => {
     const { counts } = play([4, 8, 8, 8, 8, 8, 10, 10, 10, 10, 10, 10, 10]);
     assert.deepEqual(counts, [4, 4, 4, 4, 4, 8, 8, 8, 8, 8, 8, 10, 10]);
   });
@@ -134,7 +134,7 @@ describe('autoscale: decisions over time', () => {
     }
   });
 
-  it('stays within the limits, respects the cooldown, keeps its stored state small, and decides the same under any leader', () => {
+  it('stays within the limits, respects the cooldown, stores little state, and makes the same decisions after a leader change', () => {
     fc.assert(
       fc.property(
         fc.array(fc.double({ min: 0, max: 30, noNaN: true }), { maxLength: 80 }),
@@ -160,7 +160,7 @@ describe('autoscale: decisions over time', () => {
             if (one.replicas !== current) {
               assert.ok(now - changedAt >= 30 * second);
               changedAt = now;
-              // The replica count changes only as far as every recommendation in the window supports.
+              // The replica count may rise only to the lowest recommendation in the window, and fall only to the highest.
               const back = one.replicas > current ? 4 : 12;
               const window = advised.slice(-back);
               if (one.replicas > current) assert.ok(window.every((count) => count >= one.replicas));
@@ -396,7 +396,7 @@ describe('autoscale: services', () => {
     );
   });
 
-  it('keep the autoscaled replica count when an update repeats the old count, and use the update’s count when it differs', () => {
+  it('keep the autoscaled replica count when an update leaves the count unchanged, and use the new count when an update changes it', () => {
     const world = new World().createService('web', spec);
     use(world, 20 * second, 1.8e9);
     assert.equal(replicas(world), 4);

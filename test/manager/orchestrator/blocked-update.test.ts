@@ -21,7 +21,7 @@ function status(world: World): [string | undefined, string | undefined] {
   return [State, Message];
 }
 
-describe('update: a new task is blocked by resources that the old task of its slot holds', () => {
+describe('update: a new task is blocked because the old task in its slot holds the resources', () => {
   /** Starts an update to web:2, whose new task finds no node because the old task holds its resources. */
   function blocked(update: Partial<UpdateConfig>): World {
     const spec = makeSpec({ Mode: { Replicated: { Replicas: 1 } } });
@@ -51,7 +51,7 @@ describe('update: a new task is blocked by resources that the old task of its sl
     );
   });
 
-  it('the task does not count as blocked when a later status only copied the blocked mark, as a 0.2.0 leader does', () => {
+  it('the task no longer counts as blocked when a 0.2.0 leader copies the blocked mark into a later status', () => {
     const world = blocked({ Order: 'start-first' }).pass(1);
     const { ID: id, Status } = world.active('s').find((task) => world.image(task) === 'web:2')!;
     const later = { ...Status, Timestamp: new Date(world.now).toISOString(), Err: 'no suitable node' };

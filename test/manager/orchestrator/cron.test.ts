@@ -204,7 +204,7 @@ describe('orchestrator: jobs with a schedule', () => {
   });
 
   for (const history of ['0', '10']) {
-    it(`a node runs the global job that it missed while drained, with a history limit of ${history} runs`, () => {
+    it(`a global job runs on a node that missed the run during a drain, with a history limit of ${history} runs`, () => {
       const world = setUp({ 'shoal.cron.history': history }, { GlobalJob: {} });
       const completed = () =>
         world

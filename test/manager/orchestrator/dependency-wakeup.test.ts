@@ -117,7 +117,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.deepEqual([world.running('db').length, world.running('web').length], [1, 1]);
   });
 
-  it('does not count a dependency’s replaced task as running when its lost node comes back', () => {
+  it('does not count a replaced task of a dependency as running when the task’s lost node comes back', () => {
     const world = new World(3)
       .createService('db', spec('db'))
       .createService('web', spec('web', 'db:service_healthy'))
@@ -173,7 +173,7 @@ describe('manager/orchestrator/dependency-wakeup', () => {
     assert.equal(world.running('web').length, 1);
   });
 
-  it('detects dependency cycles, including through stored services, and resolves names to services of the same stack first', () => {
+  it('detects dependency cycles, even through stored services, and looks up names in the same stack first', () => {
     const world = new World(1).createService('db', spec('db', 'web'));
     const of = (...specs: ServiceSpec[]) => dependencyCycle(world.store, specs);
     assert.deepEqual(of(spec('web', 'db')), ['web', 'db', 'web']);

@@ -13,7 +13,7 @@ function resources(world: World, Resources: Record<string, unknown>): World {
   return world.setNode('n1', { Description: { Resources } });
 }
 
-/** Returns a cluster in which all tasks of a service run on n1 and reserve `reserve`, and n2 is empty. */
+/** Returns a cluster in which all tasks of a service run on n1, and n2 is empty. Each task reserves the resources in `reserve`. */
 function onOneNode(
   reserve: { NanoCPUs?: number; MemoryBytes?: number },
   generic: GenericResource[][] = [[], []],
@@ -137,7 +137,7 @@ describe('manager/orchestrator/eviction', () => {
       assert.equal(world.store.get('node', 'n1' as NodeId)?.Private.EngineDownSince, undefined);
     });
 
-    it('its tasks are left alone for as long as the service’s current settings say', () => {
+    it('its tasks are left alone for the time that the service’s current spec sets', () => {
       const asks = (world: World, policy: string): World =>
         world.updateService('s', (old) => ({ ...old, Labels: { 'shoal.partition': policy } }));
       const waits = asks(onOneNode({}), 'wait:10m');

@@ -125,7 +125,7 @@ describe('manager/orchestrator/global', () => {
     assert.equal(world.tasks('r').length, 2);
   });
 
-  /** Runs `happens` while there is no leader. */
+  /** Calls the function `happens` while there is no leader. */
   function behind(world: World, happens: () => void): World {
     happens();
     world.newLeader();

@@ -1,4 +1,4 @@
-/** Tests the simultaneous or repeated loss of many nodes. Few replacements may be created, and all tasks must run in the end. */
+/** Tests that all tasks run in the end, with few replacements, when many nodes are lost at once or repeatedly. */
 import assert from 'node:assert/strict';
 import { decisions } from '../../../manager/leader/leader.ts';
 import type { ReconcileLoop } from '../../../manager/leader/reconcile-loop.ts';

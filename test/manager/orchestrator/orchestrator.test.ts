@@ -120,7 +120,7 @@ const twoDrains: Plan = {
   ],
 };
 
-/** The property test below found this case: the node that a task was leaving came back, and the next move started too late. */
+/** The property test below found this case: a drained node became available again, and the next task move started too late. */
 const drainTakenBack: Plan = {
   ...twoDrains,
   replicas: 4,
@@ -135,7 +135,7 @@ const drainTakenBack: Plan = {
   ],
 };
 
-/** The property test below found this case: a failed replacement's record was gone, so its own replacement was treated as surplus. */
+/** The property test below found this case: after a failed replacement was removed, the next replacement was treated as surplus. */
 const failedSuccessor: Plan = {
   ...twoDrains,
   replicas: 1,

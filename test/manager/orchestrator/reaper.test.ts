@@ -55,7 +55,7 @@ describe('manager/orchestrator/reaper', () => {
     assert.equal(world.task(first), undefined);
   });
 
-  it('keeps only five of a slot’s replaced tasks on nodes that are down, although those tasks never report that they stopped', () => {
+  it('keeps only five replaced tasks per slot on nodes that are down, although those tasks never report that they stopped', () => {
     const world = service();
     const lost = Array.from({ length: 8 }, (_, at) =>
       makeTask(`lost${at}`, 's', {
@@ -110,7 +110,7 @@ describe('manager/orchestrator/reaper', () => {
   it('keeps 5,000 tasks of a slot with a limit of 5,000, and removes the oldest', () => {
     const world = fail(setHistory(service(), 5_000), 1);
     const ended = world.tasks('s').find(({ Status }) => Status.State === 'failed')!;
-    // With any other cause, the orchestrator would read the whole slot for each task's event, which is slow for 5,000 tasks.
+    // Any cause other than 'move' makes the orchestrator read the whole slot on every task event, which is slow with 5,000 tasks.
     const Private = { ...ended.Private, Cause: 'move' } as const;
     const copies = Array.from({ length: 5_000 }, (_, at) => ({
       ...ended,

@@ -249,7 +249,7 @@ describe('manager/orchestrator/replicated', () => {
     assert.equal(world.run().running('s').length, 2);
   });
 
-  it('does not rerun a completed task when its slot also has a stopped task', () => {
+  it('does not rerun a completed task when the same slot also contains a stopped task', () => {
     const spec = makeSpec({ TaskTemplate: { RestartPolicy: { Condition: 'on-failure' } } });
     const startFirst = { ...spec, UpdateConfig: { Parallelism: 1, Order: 'start-first' as const } };
     const world = new World(2).createService('s', startFirst).run();

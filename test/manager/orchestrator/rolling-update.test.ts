@@ -101,7 +101,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(count(), 2);
   });
 
-  it('start-first: the old task is not stopped for a new task that has failed in the meantime', () => {
+  it('start-first: the old task keeps running when the new task fails just before the old task would be stopped', () => {
     const world = service({ replicas: 1, update: { Order: 'start-first' } });
     const [old] = world.active('s');
     setImage(world, 'web:2').settle().schedule().settle();
@@ -203,7 +203,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'completed');
   });
 
-  it('completes an update that begins while the failed replacement of a serving task is being retried', () => {
+  it('completes an update that begins while a serving task’s replacement has failed and is being retried', () => {
     const world = service({ replicas: 1, update: { FailureAction: 'continue', Order: 'start-first' } });
     runWithout(setImage(world, 'web:2'), 'web:2', 20_000);
     assert.equal(status(world)[0], 'completed');
@@ -266,7 +266,7 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'paused');
   });
 
-  it('pauses instead of rolling back when an object that the previous spec needs was removed', () => {
+  it('pauses instead of rolling back when the previous spec needs an object that was removed', () => {
     const spec = makeSpec({ Name: 's', Mode: { Replicated: { Replicas: 1 } } });
     const world = service({ replicas: 1, update: { FailureAction: 'rollback' } });
     setImage(world, 'web:2');

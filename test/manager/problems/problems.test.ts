@@ -29,7 +29,7 @@ class Scene {
     world.createService('web', { ...makeSpec(over), ...(Mode && { Mode }) }).settle();
   }
 
-  /** Returns the problems, and asserts that checking only changed services gives the same list as checking all services. */
+  /** Returns the problems. Also asserts that an incremental check gives the same list as a check of all services. */
   problems(): Problem[] {
     const listed = this.#list.list();
     const { store, now } = this.world;
@@ -77,7 +77,7 @@ const withImage =
   });
 
 describe('the list of problems', () => {
-  it('omits a service that runs, is scaled to 0, has just been created, or restarts once', () => {
+  it('omits a service that runs, is scaled to 0, has just been created, or restarts only once', () => {
     const scene = new Scene(replicas(3));
     assert.deepEqual(scene.problems(), []);
     scene.crash(minute);
@@ -150,7 +150,7 @@ describe('the list of problems', () => {
     [{ MaxAttempts: 1 }, 2, 'its restart policy allows 1 attempt'],
     [{ Condition: 'none' }, 1, 'its restart condition is none'],
   ] as const) {
-    it(`says at once that no task will be started because ${because}, and how to start a task`, () => {
+    it(`reports at once that no task will start because ${because}, and says how to start a task`, () => {
       const scene = new Scene(restart(policy));
       for (let count = 0; count < crashes; count += 1) scene.crash(0);
       const { Kind, Cause, Remedies } = scene.only();
@@ -211,7 +211,7 @@ describe('the list of problems', () => {
     assert.match(scene.only().Cause, /^its update can’t continue: waiting for dependency db/);
   });
 
-  it('lists a scheduled job that never ends, and a failed scheduled job even when no run history is kept', () => {
+  it('lists a scheduled job that never ends, and lists a failed scheduled job even without a run history', () => {
     const job = (label: string, value: string) => {
       const Labels = { 'shoal.cron': '*/10 * * * *', [label]: value };
       const scene = new Scene({ Labels, ...restart({ Condition: 'none' }) }, { ReplicatedJob: {} });

@@ -29,7 +29,7 @@ describe('the list of route problems', () => {
     assert.deepEqual(listed(), []);
   });
 
-  it('lists a failing node, a node that has the route label but can’t serve routes, and a cluster in which no node serves routes', async () => {
+  it('lists a failing node, a labelled node that can’t serve routes, and a cluster in which no node serves routes', async () => {
     await cluster.service('web', 'a.test=80');
     const Problems = [{ Message: 'port 80 is taken', Since: cluster.at(0) }];
     cluster.node('h1', { RouteServer: { IsServing: false, Problems }, ...labelled('true') });
@@ -44,7 +44,7 @@ describe('the list of route problems', () => {
     ]);
   });
 
-  it('suggests only nodes that can serve routes, and offers an agent’s remedy as a command only if it has no shell syntax', async () => {
+  it('suggests only nodes that can serve routes, and shows an agent’s remedy as a command only when the remedy has no shell syntax', async () => {
     await cluster.service('web', 'a.test=80');
     const commands = (remedy: { Remedy?: string; Cause?: string; UpdateFlags?: string }) => {
       const Problems = [{ Message: 'it fails', ...remedy, Since: cluster.at(0) }];
@@ -75,7 +75,7 @@ describe('the list of route problems', () => {
     ]);
   });
 
-  it('lists a wrong port under the service that it belongs to, after giving the program a minute to start listening', async () => {
+  it('lists a wrong port under its service, after giving the container a minute to start listening', async () => {
     await cluster.service('web', 'a.test=80');
     await cluster.service('api', 'a.test/api=81');
     const Problems = [{ Message: 'refused', Host: 'a.test', Service: 'api', Since: cluster.at(0) }];
@@ -110,7 +110,7 @@ describe('the list of route problems', () => {
     }
   });
 
-  it('after the ACME agreement has ended, lists a certificate that is no longer renewed, but not earlier order failures', async () => {
+  it('when the ACME terms are no longer accepted, lists certificates that won’t be renewed and omits earlier order failures', async () => {
     cluster.node('h1', { RouteServer: serving });
     await cluster.service('web', 'a.test=80,b.test=80');
     cluster.certificate('a.test', cluster.issued(10));

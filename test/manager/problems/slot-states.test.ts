@@ -9,7 +9,7 @@ function gap(fromMs: number, untilMs?: number): SlotState {
   return { isFilled, task, isFinished: false, failures: undefined, emptySinceMs: fromMs };
 }
 
-describe('manager/problems/slot-states: computing since when a service lacks replicas', () => {
+describe('manager/problems/slot-states: the time at which a service began to lack replicas', () => {
   for (const [what, slots, expected] of [
     ['no time without slots', [], undefined],
     ['no time when all slots are filled', [gap(10, 20), gap(15, 30)], undefined],

@@ -1,6 +1,6 @@
 /**
- * Runs a Raft group with all faults at once: crashes with torn writes, disconnections, lost messages, full disks, leadership
- * transfers, and added and removed members. Every member must keep each acknowledged entry, once and in the same order.
+ * Checks that every Raft member keeps each acknowledged entry exactly once and in the same order, under all faults at once. The faults are crashes with
+ * torn writes, disconnections, lost messages, full disks, leadership transfers and membership changes.
  */
 import assert from 'node:assert/strict';
 import { isShoalError } from '../../../proto/runtime/errors.ts';

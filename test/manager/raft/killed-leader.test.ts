@@ -1,7 +1,7 @@
 /**
- * Runs three members under load, in their own processes, on real disks and with TLS. The leader is killed (SIGKILL), a new leader
- * is elected, and the killed member is restarted. It must never depose the new leader, and no acknowledged entry may be missing.
- * SHOAL_KILL_ROUNDS sets the number of rounds, which is two by default.
+ * Kills and restarts the leader of three members under load, with separate processes, real disks and TLS. After SIGKILL, a new leader is elected. The
+ * restarted member must never depose the new leader, and no acknowledged entry may be missing. SHOAL_KILL_ROUNDS sets the number of rounds, which is two
+ * by default.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';

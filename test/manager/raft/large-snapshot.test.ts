@@ -22,7 +22,7 @@ function laborious(clock: Clock): Clock {
   };
 }
 
-/** A state machine whose snapshot has one piece per line, and captures the state at the time when the snapshot begins. */
+/** A state machine whose snapshot has one piece per line. The snapshot contains the state from the moment when it began. */
 class SlowJournal extends Journal implements StateMachine {
   /** The number of snapshots that were started. */
   begun = 0;
@@ -102,7 +102,7 @@ describe('large snapshots', () => {
     assert.ok(turns > 0, 'others had their turn while it was opened');
   });
 
-  it('contain the state from when they began, and a joining member waits for a snapshot that lists it as a member', async () => {
+  it('contain the state at their start, and a joining member waits for a snapshot that includes its membership', async () => {
     const cluster = new RaftCluster({ snapshotEntries: 40, keepEntries: 5 });
     const slow = (raftId: number) => {
       const journal = new SlowJournal();

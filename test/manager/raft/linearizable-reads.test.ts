@@ -31,7 +31,7 @@ describe('read indexes', () => {
     assert.deepEqual(await Promise.all([first, second, third]), [7, 9, 9]);
   });
 
-  it('a caller that waits for the next request gets an error when leadership is lost, and does not block later callers', async () => {
+  it('a caller that is queued for the next request gets an error when leadership is lost, and does not block later callers', async () => {
     const { asked, points, state } = bed();
     const [first, second] = [points.get(), turns().then(() => points.get())];
     const outcomes = Promise.allSettled([first, second]);
@@ -51,7 +51,7 @@ describe('read indexes', () => {
 });
 
 describe('a group whose leader hangs', () => {
-  it('completes pending reads under the next leader, including reads that the next leader requested before its election', async () => {
+  it('completes pending reads under the new leader, including reads that this member requested before it was elected', async () => {
     const cluster = new RaftCluster();
     await cluster.form(3);
     cluster.hung.add(1);

@@ -7,7 +7,7 @@ import { seededRandom } from '../../simulation/effects/random.ts';
 
 export const self: Member = { raftId: 7, nodeId: 'node-7', address: '10.0.0.7:2377' };
 
-/** The keys are frozen, because all tests of a process share them. */
+/** The keys are frozen, because all tests in a process share them. */
 export const testKeys: DataKeys = Object.freeze({
   current: 0,
   keys: new Map([[0, new Uint8Array(32).fill(9)]]),

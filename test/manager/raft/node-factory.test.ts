@@ -90,7 +90,7 @@ describe('a single manager', () => {
     assert.equal(cluster.seat(1).journal.restores, 1);
   });
 
-  it('starts from the previous snapshot when the last is damaged, and refuses to start without an intact snapshot', async () => {
+  it('starts from the previous snapshot when the newest snapshot is damaged, and refuses to start when no snapshot is intact', async () => {
     cluster = new RaftCluster({ snapshotEntries: 10, keepEntries: 2, segmentBytes: 2_000 });
     await cluster.form(1);
     for (let number = 0; number < 100; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
@@ -128,7 +128,7 @@ describe('a single manager', () => {
     assert.equal(cluster.node(1).status().role, 'follower');
   });
 
-  it('refuses to bootstrap over an existing log, and to restart without a log', async () => {
+  it('refuses to bootstrap over an existing log, and refuses to restart without a log', async () => {
     await fails(cluster.start(1, { kind: 'restart' }), 'failed-precondition', /no Raft log/);
     await cluster.form(1);
     cluster.kill(1);
@@ -320,7 +320,7 @@ describe('three managers', () => {
     const { disk } = cluster.seat(3);
     disk.limit(disk.usedBytes + 10);
     for (let number = 0; number < 5; number += 1) await cluster.wait(cluster.propose(1, `line ${number}`));
-    // Entries that a majority has are sent to the remaining members a moment later.
+    // Once a majority has the entries, the leader sends them to the remaining members after a short delay.
     await cluster.clock.run(50);
     assert.ok(linesOf(3).length < 5);
     await fails(cluster.propose(3, 'refused'), 'disk-full', /no space left/);
@@ -380,7 +380,7 @@ describe('adding, removing and restarting managers', () => {
     );
   });
 
-  it('a removed manager is notified at once, or when it returns', async () => {
+  it('a removed manager is notified at once, or when it reconnects if it was offline', async () => {
     await cluster.form(5);
     await cluster.wait(cluster.node(1).removeMember('node-2'));
     await cluster.until(() => cluster.node(2).status().role === 'removed', 'member 2 knows');
@@ -460,7 +460,7 @@ describe('adding, removing and restarting managers', () => {
     await cluster.until(() => cluster.node(2).status().role === 'removed', 'member 2 knows');
   });
 
-  it('the old group ignores removal notices from a forced new cluster while the old group still has a majority', async () => {
+  it('while the old group has a majority, it ignores removal notices from a cluster that was created by force', async () => {
     await cluster.form(3);
     cluster.kill(3);
     await cluster.start(3, { kind: 'force-new-cluster', self: memberOf(3) });

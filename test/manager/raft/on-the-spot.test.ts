@@ -59,7 +59,7 @@ describe('raft: inline flushes', () => {
     for (let number = 0; number < 5; number += 1) {
       const startMs = cluster.clock.monotonicMs();
       await cluster.wait(cluster.propose(follower, `asked ${number}`));
-      // The time covers the round trip to the leader, and the messages between leader and followers.
+      // The measured time includes the round trip to the leader, and the messages between the leader and its followers.
       const tookMs = cluster.clock.monotonicMs() - startMs;
       assert.ok(tookMs < 1.5, `${tookMs} ms`);
     }

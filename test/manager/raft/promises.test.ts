@@ -67,7 +67,7 @@ describe('a Raft member', () => {
     assert.equal(cluster.seat(4).journal.lines.length, 100);
   });
 
-  it('never has its Raft id reused after its removal', async () => {
+  it('has a Raft id that is never reused after the member is removed', async () => {
     await cluster.wait(cluster.node(1).removeMember('node-3'));
     await assert.rejects(cluster.wait(cluster.node(1).addMember(memberOf(3))), /can't be reused/);
   });

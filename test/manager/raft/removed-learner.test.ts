@@ -1,4 +1,4 @@
-/** Tests a learner that is removed while disconnected. A learner never sends messages unprompted, but must still be notified. */
+/** Tests that a learner learns that it was removed while disconnected, even though learners send messages only as responses. */
 import assert from 'node:assert/strict';
 import { isRemovalNotice } from '../../../manager/raft/membership/removal-notice.ts';
 import { memberOf, RaftCluster } from './raft-cluster.ts';

@@ -34,7 +34,7 @@ describe('a member that replaces another member', () => {
   const isAmong = (raftId: MemberId, ...voters: MemberId[]) =>
     cluster.until(() => String(votersAt(raftId)) === String(voters), `the voters are ${voters}`);
 
-  it('becomes a voter in the joint change that removes the old member, so that the number of voters never drops and ends the same', async () => {
+  it('becomes a voter in the same joint change that removes the old member, so that the number of voters never drops and is unchanged afterwards', async () => {
     await formed(3, 2);
     const seen: string[] = [];
     cluster.node(1).onChange(() => seen.push(String(votersAt(1))));
@@ -68,7 +68,7 @@ describe('a member that replaces another member', () => {
 
   it('the replacement completes even when the leader stops in the middle of the joint change', async () => {
     await formed(3, 2);
-    // The joint change is in every log, but the entry that leaves the joint configuration reaches no member.
+    // Every member has the joint change in its log, but no member receives the entry that ends the joint configuration.
     let isLost = false;
     cluster.node(1).onChange(() => {
       if (votersAt(1).length === 4) isLost = true;
@@ -92,7 +92,7 @@ describe('a member that replaces another member', () => {
     assert.ok([2, 3, 4].includes(cluster.leader()!.member.raftId));
   });
 
-  it('becomes a second voter first when it replaces the only voter, so that leadership can be transferred', async () => {
+  it('is first added as a second voter when it replaces the only voter, so that leadership can be transferred', async () => {
     await formed(1, 1);
     await join(2);
     await isAmong(2, 1, 2);

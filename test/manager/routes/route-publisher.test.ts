@@ -32,7 +32,7 @@ class Bed {
     log: silentLog,
     propose: async (changes) => this.host.apply(changes),
   });
-  /** The keys that are due for reconciliation, because of a change or a requested wake-up time. */
+  /** The keys that need reconciliation, because an object changed or a requested wake-up time has come. */
   readonly #due = new Map(
     [certificateRecords, routeStatusExpiry].map((one) => [one, new Map<string, number>()]),
   );
@@ -210,7 +210,7 @@ describe('the leader’s route publisher', () => {
     assert.equal(status(), undefined);
   });
 
-  it('sends a user’s certificate once for all hosts that it covers, with its parts in an order that OpenSSL accepts', async () => {
+  it('sends a user’s certificate only once for all of its hosts, and orders the PEM blocks so that OpenSSL accepts them', async () => {
     const { chain, key } = certificateFor(['*.example.com']);
     const [leaf, issuer] = chain.split(/(?=-----BEGIN)/);
     const routes = `${host}=80,b.example.com=80,example.com=80`;
@@ -247,7 +247,7 @@ describe('the leader’s route publisher', () => {
     );
   });
 
-  it('chooses the certificate that expires last when a host’s services supply several, and records an unusable certificate', async () => {
+  it('chooses the certificate that expires last when several services supply one for a host, and records unusable certificates', async () => {
     const [short, long] = [certificateFor([host], 10), certificateFor([host], 20)];
     await bed.apply(bed.secret('short', short.chain + short.key), bed.secret('long', long.chain + long.key));
     await bed.apply(

@@ -117,7 +117,7 @@ describe('api: routes of services', () => {
     assert.match((await create(misplaced)).json.Warnings[0], /put it under deploy\.labels/);
   });
 
-  it('when two services request the same host and path concurrently, only one gets the route until it releases the route', async () => {
+  it('when two services request the same host and path concurrently, one service gets the route and keeps it until it releases it', async () => {
     const names = ['one', 'two'];
     const answers = await Promise.all(names.map((name) => create(routed(name, 'A.example.com/api=80'))));
     const winner = answers.findIndex(({ status }) => status === 201);
@@ -159,7 +159,7 @@ describe('api: routes of services', () => {
     await refused(update(proxy(80, 443)), /can't publish port 443, because the nodes serve routes on it/);
   });
 
-  it('a host-mode task may use ports 80 and 443 on nodes that are excluded from routes, or where the task ran first', async () => {
+  it('a host-mode task may use ports 80 and 443 on a node that is excluded from routes, or if the task used the ports first', async () => {
     const { store } = cluster.host;
     const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' }] };
     const proxy = (name: string, stack?: string) => ({
@@ -192,7 +192,7 @@ describe('api: routes of services', () => {
     assert.doesNotMatch((await succeeds(api.get('/nodes'))).text, /bank\.example/);
   });
 
-  it('only a service’s first route replaces its tasks, and tasks that wait for an update keep their old port', async () => {
+  it('adding a route replaces a service’s tasks only if it is the first route, and tasks keep their old port until they are updated', async () => {
     const { store } = cluster.host;
     const NodeID = addServer().ID;
     await succeeds(create(routed('web', undefined)));

@@ -48,7 +48,7 @@ describe('scheduler: a task whose host-mode port is bound to one address', () =>
     });
   }
 
-  it('the nodes are searched for the address only once, and again when a node has changed', () => {
+  it('searches the nodes for the address only once, and repeats the search when a node has changed', () => {
     const world = new World().node('n1', agent('28.5.2', 'proxy')).service('db', {
       Labels: { [portAddressesLabel]: '192.0.2.1:81:80' },
       EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 81, PublishMode: 'host' }] },

@@ -42,7 +42,7 @@ function places(world: World, service: string): string[] {
   return Object.values(world.placements(service)).map((place) => place ?? '');
 }
 
-/** Returns a cluster of stock engines (d1, d2) and Shoal agents without a data plane (s1, s2) and with one (v1 to v3). */
+/** Returns a cluster with stock engines (d1, d2), Shoal agents without a data plane (s1, s2), and Shoal agents with a data plane (v1 to v3). */
 function mixed(): World {
   return new World()
     .node('d1', stock)
@@ -66,7 +66,7 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'db').sort(), ['v1', 'v2', 'v3']);
   });
 
-  it('a task’s constraint decides the network’s data plane, and later tasks that can’t use that data plane wait with a reason', () => {
+  it('a task’s constraint decides which data plane the network uses, and later tasks that can’t use it wait and show a reason', () => {
     const on2 = on('app');
     const world = mixed().service('first', {
       TaskTemplate: { ...on2.TaskTemplate, Placement: { Constraints: ['node.hostname==d1'] } },
@@ -138,7 +138,7 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'web'), ['v1', 'v1']);
   });
 
-  it('nodes with a proxy run services with published ports when no node has a mesh or with ingress=local, but never for UDP ports', () => {
+  it('a node with a proxy runs services with published ports when no node has a mesh or when ingress=local is set, except for UDP ports', () => {
     const published = (PublishedPort: number) => [{ TargetPort: 80, PublishedPort }];
     const words = 'shoald runs with --data-plane proxy';
     const proxy = (id: string) => vxlan(id, { [dataPlaneLabel]: 'proxy', [dataPlaneMissingLabel]: words });

@@ -40,7 +40,7 @@ describe('scheduler: requirements for engines', () => {
     assert.equal(reason(world, over('ceph')), 'no suitable node (missing volume driver "ceph" on 2 nodes)');
   });
 
-  it('places a task whose image the cluster stores only on agents that can pull such images', () => {
+  it('places a task with an image from the cluster’s image store only on agents that can pull from that store', () => {
     const world = new World().node('a');
     const Image = `shoal.internal/app:1@sha256:${'ab'.repeat(32)}`;
     assert.match(

@@ -221,7 +221,7 @@ describe('scheduler: properties', () => {
           else if (what === 7 && !node) world.node(id);
           else if (what === 6 && task) world.apply([{ op: 'remove', kind: 'task', id: task.ID }]);
         }
-        // Failures of removed tasks remain in the updated table, but a rebuilt table can't know them.
+        // The incrementally updated table remembers failures of removed tasks, but a rebuilt table does not.
         const withoutFailures = (from: NodeTable) =>
           contents(from).map((entry) => ({ ...entry, failures: [] }));
         assert.deepEqual(withoutFailures(table), withoutFailures(NodeTable.build(world.store)));

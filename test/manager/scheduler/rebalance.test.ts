@@ -24,7 +24,7 @@ describe('rebalancing', () => {
     assert.equal(moves(world, 'web', 1).length, 1);
   });
 
-  it('balances the tasks of all services once the service’s own tasks are distributed evenly', () => {
+  it('balances the total number of tasks per node once the service’s own tasks are distributed evenly', () => {
     const world = new World().node('h1').service('web', replicas(1)).service('db', replicas(2));
     world.running('web', 'h1').running('db', 'h1').running('db', 'h1').node('h2');
     assert.deepEqual(moves(world), ['h1>h2']);
@@ -62,7 +62,7 @@ describe('rebalancing', () => {
     assert.deepEqual(reconciler.reconcile(world.store, 'web', now, noIds).changes, []);
   });
 
-  it('decides the same with an incrementally updated node table as with a rebuilt table', () => {
+  it('makes the same decisions with an incrementally updated node table as with a rebuilt table', () => {
     const label = { Labels: { 'shoal.rebalance': '2' } };
     const world = new World().node('h1').node('h2').service('web', replicas(8, label));
     const following = rebalancer();

@@ -391,7 +391,7 @@ describe('scheduler: explaining why a task waits', () => {
     );
   });
 
-  it('the service with the fewest suitable nodes decides where a single-engine network is placed', () => {
+  it('a single-engine network is placed according to the service that has the fewest suitable nodes', () => {
     const world = three()
       .network('app_default')
       .service('web', {
@@ -414,7 +414,7 @@ describe('scheduler: explaining why a task waits', () => {
 });
 
 describe('scheduler: as a reconciler', () => {
-  /** Returns a scheduler that receives each commit, and `keys`, the list of reconciler keys that the commits woke. */
+  /** Returns a scheduler that receives each commit. `keys` lists the reconciler keys that the commits have woken. */
   function following(world: World) {
     const scheduler = schedulerReconciler();
     const keys: string[][] = [];

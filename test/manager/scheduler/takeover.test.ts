@@ -64,7 +64,7 @@ describe('scheduler: a replacement task that starts after the old task has stopp
     assert.deepEqual(nodesOf(world, 'web').slice(2), ['h2']);
   });
 
-  it('is counted instead of the old task once it has started, also in an incrementally updated node table', () => {
+  it('is counted instead of the old task once it has started, even in an incrementally updated node table', () => {
     const world = new World().node('h1').service('web').running('web', 'h1');
     const table = NodeTable.build(world.store);
     world.store.onCommit((commit) => {
@@ -80,7 +80,7 @@ describe('scheduler: a replacement task that starts after the old task has stopp
     world.apply([{ op: 'remove', kind: 'task', id }]);
     assert.equal(replicas(), 1);
   });
-  it('gets a reason that names the old task when the replacement must start before the old task stops', () => {
+  it('names the old task as its reason for waiting when it must start before the old task stops', () => {
     const spec = {
       ...reserve(700 * mebibyte),
       EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' as const }] },

@@ -18,7 +18,7 @@ export const noIds: NewId = () => {
   throw new Error('no identifier was to be made');
 };
 
-/** Returns a service with the parts of its stored endpoint that can be derived from the spec. */
+/** Returns a service whose stored endpoint has only the fields that follow from the spec. */
 export function servedService(id: string, spec: ServiceSpec): Service {
   const service = makeService(id, spec);
   return { ...service, Endpoint: endpointOf(service) };

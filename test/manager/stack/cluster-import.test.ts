@@ -49,7 +49,7 @@ describe('import: objects of another cluster', () => {
     store.applyEntry(1, { now: 0, changes: [{ op: 'create', kind: 'node', object }] });
   });
 
-  it('creates all objects in one log entry, gives them ids of this cluster, and keeps their stacks and node labels', () => {
+  it('creates all objects in one log entry with new ids, and keeps their stacks and node labels', () => {
     const { changes, summary } = planImport(store, objects, options);
     assert.deepEqual(store.applyEntry(2, { now: 0, changes }), { ok: true });
     assert.deepEqual(
@@ -74,7 +74,7 @@ describe('import: objects of another cluster', () => {
     assert.deepEqual([changes, summary.created, summary.existing.length], [[], [], 4]);
   });
 
-  it('reports invalid objects and the objects that need them, and imports the rest', () => {
+  it('reports invalid objects and the objects that depend on them, and imports the rest', () => {
     const refuse = () => {
       throw new ShoalError('not-supported', 'not for us');
     };

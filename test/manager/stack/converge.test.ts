@@ -122,7 +122,7 @@ describe('stack: from the compose file to running tasks', () => {
     assert.equal(next?.Status.State, 'assigned');
     assert.deepEqual(
       [failed, other, next].map((task) => task?.NetworksAttachments?.[0]?.Addresses[0]),
-      // The service has the first address, and the two nodes have the addresses that are missing from this list.
+      // The service has the first address. The gaps in this list are the addresses of the two nodes.
       ['10.57.0.3/24', '10.57.0.4/24', '10.57.0.7/24'],
     );
     assert.equal(cluster.store.get('task', other!.ID)?.Version.Index, other!.Version.Index);

@@ -352,7 +352,7 @@ describe('stack: a deploy with conflicts', () => {
     ]);
   });
 
-  it('is refused for overlapping subnets, a changed service mode, or a spec that fails an additional check', () => {
+  it('is refused when subnets overlap, a service’s mode changes, or a spec fails an additional check', () => {
     const subnet = (range: string) => `${web()}\nnetworks: {default: {ipam: {config: [{subnet: ${range}}]}}}`;
     const prepare = (cluster: Cluster) => {
       cluster.deploy(
@@ -411,7 +411,7 @@ describe('stack: removal', () => {
     });
   });
 
-  it('finds a stack that the docker CLI deployed by its labels', () => {
+  it('uses labels to find a stack that the docker CLI deployed', () => {
     const cluster = new Cluster();
     cluster.deploy(compile(full, files));
     cluster.apply(

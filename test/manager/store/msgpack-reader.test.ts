@@ -5,7 +5,7 @@ import { MsgpackReader } from '../../../manager/store/msgpack-reader.ts';
 
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
-/** Generates any value that an object may contain, with lengths on both sides of each size limit of the format. */
+/** Generates any value that an object may contain. Lengths are just below and just above each of MessagePack's size limits. */
 const values = fc.letrec((tie) => ({
   value: fc.oneof(
     { maxDepth: 3 },

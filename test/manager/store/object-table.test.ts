@@ -134,7 +134,7 @@ describe('manager/store/object-table', () => {
     assert.equal(objects.size, 10);
   });
 
-  it('a selection returns objects in the order of their creation, in whatever order they were added to it', () => {
+  it('a selection returns objects in creation order, regardless of the order in which they were selected', () => {
     const [objects, selection] = [new ObjectTable<number>(), new Selection()];
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const placeOf = (at: number) => objects.row(idOf(at))!;
@@ -174,7 +174,7 @@ describe('manager/store/object-table', () => {
     );
   });
 
-  it('keeps very many objects in order, in whatever order they are added and removed', () => {
+  it('keeps very many objects in creation order after any sequence of additions and removals', () => {
     const [objects, selection] = [new ObjectTable<number>(), new Selection()];
     for (let at = 0; at < many; at += 1) objects.set(idOf(at), at);
     const mixed = Array.from({ length: many }, (_, at) => (at * 7_919) % many);

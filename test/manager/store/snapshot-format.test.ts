@@ -52,7 +52,7 @@ describe('manager/store: a snapshot', () => {
     }
   });
 
-  it('is the same for a restored store as for the original, even after a field was removed', () => {
+  it('is identical for a restored store and the original store, even after a field was removed', () => {
     const store = storeOf([]);
     const merge = (ManagerStatus: ClusterNode['ManagerStatus']): Entry => ({
       now,
@@ -100,14 +100,14 @@ describe('manager/store: a snapshot', () => {
     }
   });
 
-  it('contains the state from when it began, even if objects change between two pieces', () => {
+  it('contains the state at its start, even if objects change between two pieces', () => {
     const store = storeOf(Array.from({ length: 900 }, (_, at) => secret(`s${at}`)));
     const before = contents(store);
     const taken: Uint8Array[] = [];
     let changed = 0;
     for (const piece of store.snapshotPieces()) {
       taken.push(piece);
-      // The changes start only after the first secret was read, because only then does the snapshot depend on its own copy.
+      // Start the changes only after the first secret was read. Before that, the snapshot does not rely on its copy of the secrets.
       if (changed === 0 && !Buffer.from(piece).includes('"s10"')) continue;
       changed += 1;
       const secrets = store.list('secret');

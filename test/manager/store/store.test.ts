@@ -156,7 +156,7 @@ describe('manager/store', () => {
     assert.match(sameName.message, /^name conflicts with an existing object: secret one/);
   });
 
-  it('lets a log entry reuse a name that the same entry releases, but not use one name twice', () => {
+  it('lets a log entry release a name and reuse it, but refuses an entry that uses a name twice', () => {
     const store = new Store();
     create(store, 'secret', secret('a', 'one'));
     const swapped = apply(store, [
@@ -363,7 +363,7 @@ describe('manager/store', () => {
     }
   });
 
-  it('decodes long log entries with mixed changes unchanged, whether its own encoder or plain MessagePack wrote them', () => {
+  it('correctly decodes long log entries with mixed changes, from its own encoder and from plain MessagePack', () => {
     const plain = new Packr({ useRecords: false, moreTypes: false });
     const key = fc.string().filter((name) => name !== '__proto__');
     const labels = fc.dictionary(key, fc.string(), { maxKeys: 5, noNullPrototype: true });

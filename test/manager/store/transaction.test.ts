@@ -1,4 +1,4 @@
-/** Tests refused entries and changes without effect, which must have the same result on every manager. */
+/** Tests that refused entries and no-op changes have the same result on every manager. */
 import assert from 'node:assert/strict';
 import { type Change, encodeEntry } from '../../../manager/model/change.ts';
 import { Store } from '../../../manager/store/store.ts';
@@ -49,7 +49,7 @@ describe('manager/store: applying a log entry', () => {
     isTaken(apply(taskAt('t5', '10.0.0.5/24')), 'taken', /address 10\.0\.0\.5/);
   });
 
-  it('an address stays claimed when one entry creates and removes another task with the same address', () => {
+  it('an address stays claimed when a log entry creates and then removes a second task with that address', () => {
     apply(taskAt('t1', '10.0.0.5/24'));
     const passing: Change = { op: 'remove', kind: 'task', id: 't2' as TaskId };
     assert.deepEqual(apply(taskAt('t2', '10.0.0.5/24'), passing), { ok: true });

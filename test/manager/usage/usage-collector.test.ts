@@ -84,7 +84,7 @@ describe('usage: the leader’s collector', () => {
     assert.equal(collector.usageOf(asId<TaskId>('a')), undefined);
   });
 
-  it('counts a node’s totals only for services with tasks on that node, and requests totals more often while clients read them', () => {
+  it('counts a node’s totals only for services that have tasks on the node, and polls more often while clients read the totals', () => {
     const task = makeTask('a', 'node1');
     bed.commit({ op: 'create', kind: 'task', object: task });
     const own = collector.watch(asId<NodeId>('node1'), sink);

@@ -1,4 +1,4 @@
-/** Tests directories that Compose projects use in place: their records, services, drains, warnings and access rules. */
+/** Tests the host directories that Compose projects bind-mount: their records, services, drains, warnings and access rules. */
 
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../manager/api/api-host.ts';
@@ -61,7 +61,7 @@ describe('host directories that a Compose project mounts in place', () => {
       assert.deepEqual(world.running('app'), [task]);
     });
 
-  it('a directory’s record replaces its service’s node pin, but a service that mounts a single file stays pinned', () => {
+  it('recording a directory removes the service’s node pin, but a service that mounts a single file stays pinned', () => {
     const world = worldWith([bind(Path)], sticky, 2);
     world.add('cron', [bind('/srv/app.db')], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') });
     const names = () =>
@@ -75,7 +75,7 @@ describe('host directories that a Compose project mounts in place', () => {
     assert.deepEqual([names(), world.nodes('app')], [[name, 'slot:cron.1'], ['n1']]);
   });
 
-  it('a service and those that share its data run on the directory’s node, whichever node their specs name', () => {
+  it('all services that share a directory run on the directory’s node, even when their specs name another node', () => {
     const world = worldWith([bind(Path), mount('shop_jobs')], {});
     world.add('worker', [mount('shop_jobs')], { Labels: ofProject, TaskTemplate: on('n1') });
     world.add('cron', [bind(Path)], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') }).run();
@@ -112,7 +112,7 @@ describe('host directories that a Compose project mounts in place', () => {
     assert.equal(stays(world, 'own'), '');
   });
 
-  it('a directory can’t be moved away from a file that the same service mounts, or from an enclosing directory', () => {
+  it('a directory can’t be moved when that would separate it from its parent directory or from a file that the same service mounts', () => {
     const refusal = (world: VolumeWorld, node: string) =>
       refusalOfNewDirectories(world.store, [world.volume(name)!], node as NodeId) ?? '';
     const withFile = found(worldWith([bind(Path), bind('/srv/app.db')]));
@@ -166,7 +166,7 @@ describe('host directories that a Compose project mounts in place', () => {
       assert.match(unsaved(world, world.now + 60_000)[3]!, /^\/srv\/log is a single file, or/);
     });
 
-    it('a directory is reported when it can’t be backed up because a manager or node runs too old a release', () => {
+    it('a directory is reported when a manager or node is too old to back it up', () => {
       assert.match(
         unsaved(worldWith([bind(Path)], daily, 2)).join(),
         /a manager runs a release before 0.4.0/,
@@ -203,7 +203,7 @@ describe('host directories that a Compose project mounts in place', () => {
       );
     });
 
-    it('a deploy is told that a volume was removed while another node was down', async () => {
+    it('a deploy reports that a volume was removed while another node was down', async () => {
       const asked = { Project: 'shop', Paths: [], Volumes: ['shop_db', 'shop_new'] };
       cluster.record('shop_db', 'h1', 'shop');
       cluster.markDown('h2');

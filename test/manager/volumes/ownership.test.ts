@@ -22,7 +22,7 @@ const ready = { Status: { State: 'ready' as const } };
 describe('manager/volumes/ownership', () => {
   let world: VolumeWorld;
 
-  /** Places a database on n1, and makes n1 a node that the scheduler would not choose again. */
+  /** Places a database on n1, and then makes the scheduler prefer other nodes over n1. */
   function database(over: Parameters<VolumeWorld['add']>[2] = {}): VolumeWorld {
     world.add('db', [mount('data')], over).run();
     assert.deepEqual(world.nodes('db'), ['n1']);
@@ -90,7 +90,7 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual(world.has('n3', copy).run().nodes('db'), ['n3']);
   });
 
-  it('a task waits for the Docker Swarm host that has its imported volume, and starts when that host has joined', () => {
+  it('a task waits for the Docker Swarm host that holds its imported volume, and starts when that host joins', () => {
     const spec = makeSpec({ Name: 'db', TaskTemplate: { ContainerSpec: { Mounts: [mount('data')] } } });
     const tasks = [{ Service: 'db', Slot: 2, Hostname: 'n4' }];
     const { changes, summary } = planImport(
@@ -114,7 +114,7 @@ describe('manager/volumes/ownership', () => {
     assert.deepEqual(world.has('n4', { Name: 'data' }).run().nodes(ID), ['n4']);
   });
 
-  it('runs a task on the node with a newer generation of its volume than a restored cluster backup recorded', () => {
+  it('after a cluster backup is restored, runs a task on the node whose volume has a newer generation than the backup recorded', () => {
     database().has('n2', world.marked('data', 1)).runFor(1_000);
     assert.deepEqual([world.nodes('db'), world.volume('data')?.Generation], [['n2'], 2]);
   });
@@ -177,7 +177,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual([world.running('db'), world.volume('data')?.NodeID], [running, 'n1']);
     });
 
-    it('is recorded when the only node that has it is removed, and its task then waits for that machine', () => {
+    it('is recorded when the only node with a copy is removed, and its task then waits for that machine to rejoin', () => {
       world
         .has('n1', { Name: 'data' })
         .removeNode('n1')
@@ -196,7 +196,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(names(), ['data']);
     });
 
-    it('is not recorded for a removed node when no task would have to wait for that copy', () => {
+    it('is not recorded when its node is removed, if no task depends on that node’s copy', () => {
       const unused = { ID: world.newId<VolumeId>(), Generation: 0 };
       const names = [
         'uploads',
@@ -213,7 +213,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.removeNode('n1').store.list('volume'), []);
     });
 
-    it('does not block the removal of its node before all managers are upgraded', () => {
+    it('does not block the removal of its node while some managers are not upgraded yet', () => {
       world = new VolumeWorld(1).has('n1', { Name: 'data' }).removeNode('n1');
       assert.equal(world.store.list('node').length, 2);
     });
@@ -272,7 +272,7 @@ describe('manager/volumes/ownership', () => {
       assert.equal(world.volume('up')?.NodeID, 'n1');
     });
 
-    it('a deleted volume is still reported as missing when the agent has created a new volume for a task', () => {
+    it('a deleted volume is still reported as missing after the agent has created a new volume with its name for a task', () => {
       world.add('web', [mount('up')]).run();
       world.has('n1', world.marked('up')).run().has('n1', world.marked('up', -1)).run();
       assert.equal(world.volume('up')?.Seen, 'marker');
@@ -316,7 +316,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.store.list('volume'), []);
     });
 
-    it('counts as possibly started when its node is lost after the task was told to start', () => {
+    it('is assumed to have started when its node is lost after the task was told to start', () => {
       world
         .add('db', [mount('data')])
         .settle()
@@ -362,7 +362,7 @@ describe('manager/volumes/ownership', () => {
     });
   });
 
-  it('records a volume for the stack that the volume’s name belongs to, whichever service mounts it first', () => {
+  it('records a volume under the stack in the volume’s name, regardless of which service mounts it first', () => {
     const inStack = (name: string) => ({ Labels: { [stackLabel]: name } });
     world
       .add('shop_web', [], inStack('shop'))
@@ -479,7 +479,7 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.run().nodes('next'), ['n1']);
     });
 
-    it('a task is stopped only once when one operation holds two of the task’s volumes', () => {
+    it('a task is stopped only once when a single operation involves two of its volumes', () => {
       world.add('both', [mount('one'), mount('two')]).run();
       const Operation = {
         ID: 'o',

@@ -1,4 +1,4 @@
-/** Tests, with the scheduler and the records together, that no task starts on the data of a volume that the user has removed. */
+/** Tests the scheduler and the volume records together: no task may start on the data of a removed volume. */
 import assert from 'node:assert/strict';
 import { newRemovedVolume } from '../../../manager/model/volumes/records.ts';
 import type { NodeId, RemovedVolumeId } from '../../../proto/objects/ids.ts';
@@ -12,7 +12,7 @@ describe('copies of a removed volume', () => {
   let world: VolumeWorld;
   let marked: VolumeCopy;
 
-  /** Simulates `shoal volume rm --force` while these nodes have a copy. */
+  /** Simulates `shoal volume rm --force` while the nodes in `holders` have a copy. */
   function remove(...holders: string[]): void {
     const { ID } = world.volume('data')!;
     const nodes = holders.map((id) => world.store.get('node', id as NodeId)!);
@@ -81,7 +81,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.assign('data', 'n4').run().nodes('db'), ['n4']);
   });
 
-  it('a volume counts as new data when the machine had rejoined without the copy', () => {
+  it('a volume is treated as new when it appears after the machine has rejoined without the old copy', () => {
     rejoin()
       .has('n4', { Name: 'data' })
       .load('n2')
@@ -99,7 +99,7 @@ describe('copies of a removed volume', () => {
     assert.deepEqual(world.has('n4').run().nodes('db'), ['n4']);
   });
 
-  it('a volume counts as new data when its node had already deleted the old copy', () => {
+  it('a volume is treated as new when it appears after its node has deleted the old copy', () => {
     world.has('n2').run().has('n2', { Name: 'data' });
     assert.deepEqual(
       world

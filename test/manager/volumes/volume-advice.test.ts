@@ -101,7 +101,7 @@ describe('the advice for a volume’s problem', function () {
     assert.match(ways()[0]!.Text, /^no node can run its services/);
   });
 
-  it('offers the backup, with its age, before an old copy, and the advice does not change as time passes', async () => {
+  it('lists the backup and its age ahead of an old copy, and the advice does not change as time passes', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     cluster.report('h3', oldCopyName('orders', clock.now()));
@@ -118,12 +118,12 @@ describe('the advice for a volume’s problem', function () {
     clock.advance(10 * minute);
     assert.deepEqual(problem(), before);
 
-    // A node that returns after the backup renames its data to an old copy, but that data is older than the backup.
+    // A node that returns after the backup renames its data to an old copy. The data in that copy is still older than the backup.
     cluster.report('h3', oldCopyName('orders', clock.now()));
     assert.equal((await startRestore(ways()[0])).Target, cluster.node('h2').ID);
   });
 
-  it('dates a copy by the time at which its node failed, and lists the backup before replaced copies, newest copy first', async () => {
+  it('counts a copy’s age from its node’s failure, and lists the backup first and then the replaced copies, newest first', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     const assign = (Node: string) =>
@@ -149,7 +149,7 @@ describe('the advice for a volume’s problem', function () {
     assert.equal(problem(), undefined);
   });
 
-  it('offers the old copy from a move before the backup, unless the backup is newer or the data was replaced since', async () => {
+  it('after a move, lists the old copy ahead of the backup, unless the backup is newer or the data has been replaced', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     backUp('aa11');
@@ -232,7 +232,7 @@ describe('the advice for a volume’s problem', function () {
     assert.match(problem()!.Remedies[0]!, /bring \/srv\/orders back on h1/);
   });
 
-  it('offers another copy, and offers starting with an empty volume only on a node without a copy', async () => {
+  it('offers another copy, and offers an empty volume only on a node that has no copy', async () => {
     await cluster.create('db', ['orders']);
     cluster.report('h2', 'orders');
     cluster.removeNode('h1');
@@ -312,7 +312,7 @@ describe('the advice for a volume’s problem', function () {
     });
   }
 
-  it('running the suggested commands resolves a choice between copies and the problem of an unused volume', async () => {
+  it('running the suggested commands resolves both a conflict between copies and an unused volume', async () => {
     await cluster.createAmbiguous('queue', 'jobs');
     await run(ways('jobs')[1]);
     cluster.markDown('h1');

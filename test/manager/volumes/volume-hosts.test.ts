@@ -81,7 +81,7 @@ describe('volumes of nodes: storing inventories', () => {
     assert.deepEqual(reported(), []);
   });
 
-  it('stores a node’s first inventory even when it is empty once any volume was removed, because the scheduler waits for it', async () => {
+  it('after any volume was removed, stores even an empty first inventory of a node, because the scheduler waits for it', async () => {
     const { bed, clock, connect, reported } = await linked();
     bed.commit({ op: 'merge', kind: 'cluster', id: bed.store.cluster()!.ID, fields: { FeatureVersion: 3 } });
     bed.commit({
@@ -111,7 +111,7 @@ describe('volumes of nodes: storing inventories', () => {
     assert.deepEqual([bed.proposals.length, bed.store.find('node', 'volume', 'logs').length], [2, 1_000]);
   });
 
-  it('keeps the volumes that have a marker when a node has too many volumes to report', async () => {
+  it('includes the volumes that have a marker when a node has too many volumes to report all of them', async () => {
     const { clock, engine, volumes, reported } = await linked();
     for (let at = 0; at <= maxReportedVolumes; at++) await engine.volumes.create(`v${at}`, {});
     await engine.volumes.create('z', {});

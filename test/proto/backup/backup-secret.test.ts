@@ -5,7 +5,7 @@ const s3 = 's3:https://s3.example.com/bucket';
 const read = (text: string, target = '/mnt') => readBackupCredentials('secret b', Buffer.from(text), target);
 
 describe('the secret for backups', () => {
-  it('provides restic’s variables, but withholds the key for the cluster’s own backups from restic', () => {
+  it('provides restic’s variables, but does not give restic the key for cluster backups', () => {
     const text =
       '# keys\nRESTIC_PASSWORD=a=b\r\nSHOAL_BACKUP_KEY=k\nAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=s/+\n';
     const environment = { RESTIC_PASSWORD: 'a=b', AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 's/+' };

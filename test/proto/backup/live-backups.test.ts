@@ -30,7 +30,7 @@ describeReleases('a live backup', (current) => {
     const [inside, outside] = [join(data, 'uploads'), join(root, 'outside')];
     writeFiles(inside, 'public', 20);
     writeFiles(outside, 'private', 20);
-    // These files sort first, and keep both of restic's readers busy after it has listed the directory.
+    // These files sort first. They keep both of restic's readers busy after restic has listed the directory.
     const large = ['a1', 'a2', 'a3', 'a4'].map((name) => join(inside, name));
     execFileSync('truncate', ['--size', '200M', ...large]);
     await repository.create();

@@ -19,7 +19,7 @@ async function firstBackup(repository: TestRepository): Promise<string> {
 }
 
 describeReleases('a backup target', (current) => {
-  it('restores despite the lock of a killed prune, and removes that lock only when the prune’s host is lost', async () => {
+  it('restores despite a lock left by a killed prune, and removes the lock only when the host that ran the prune is lost', async () => {
     const repository = current();
     const id = await firstBackup(repository);
     await killPrune(repository.location, repository.environment.RESTIC_PASSWORD!, 'h2');

@@ -24,8 +24,8 @@ export const facts: SnapshotFacts = {
 const environment = { RESTIC_PASSWORD: 'correct-horse' };
 
 /**
- * Creates an empty repository with the password `correct-horse`. `restic init` would choose a key derivation that takes half a
- * second in every later call, so this uses the key in `prepared-repository` (scrypt with N=16, r=1 and p=1).
+ * Creates an empty repository with the password `correct-horse`. It uses the cheap key in `prepared-repository` (scrypt with N=16, r=1 and p=1), because
+ * a key from `restic init` would add half a second to every later call.
  */
 export function prepareRepository(location: string): void {
   fs.cpSync('test/proto/backup/prepared-repository', location, { recursive: true });
@@ -33,14 +33,14 @@ export function prepareRepository(location: string): void {
     fs.mkdirSync(join(location, folder), { recursive: true });
 }
 
-/** Changes four bytes in each file of a repository's data that is larger than `bytes`. */
+/** Changes four bytes in each of the repository's data files that is larger than `bytes`. */
 export function damagePacks(location: string, bytes: number): void {
   const script = `printf abcd | dd of="$0" bs=1 seek=${Math.floor(bytes / 2)} conv=notrunc status=none`;
   const packs = [join(location, 'data'), '-type', 'f', '-size', `+${bytes}c`];
   execFileSync('find', [...packs, '-exec', 'sh', '-c', script, '{}', ';']);
 }
 
-/** Kills a prune on the host `host` while it holds its lock. A pipe in place of an index keeps the prune from finishing. */
+/** Kills a prune on `host` while the prune holds its lock. An index file is replaced by a pipe, so that the prune can't finish. */
 export async function killPrune(location: string, RESTIC_PASSWORD: string, host: string): Promise<void> {
   const pipe = join(location, 'index', 'f'.repeat(64));
   execFileSync('mkfifo', [pipe]);
@@ -98,7 +98,7 @@ export class TestRepository {
     return join(directory, '_data');
   }
 
-  /** Replaces the target with what `script` mounts at $0. The mount is in its own namespace, so no other test sees it. */
+  /** Replaces the target with the file system that `script` mounts at $0. The mount has its own namespace, so no other test sees it. */
   async mountTarget(script: string): Promise<void> {
     const holder = spawn('unshare', ['--mount', 'sh', '-ec', `${script}; echo; read _`, this.target]);
     this.#cleanups.push(() => holder.kill('SIGKILL'));
@@ -127,8 +127,8 @@ export class TestRepository {
 }
 
 /**
- * Declares the tests for the installed restic (on Debian 12 the oldest supported release), and with `--all` also for the newest.
- * Each test gets its own repository. The mounts need root.
+ * Declares the tests for the installed restic, which on Debian 12 is the oldest supported release. `--all` also runs them with the newest restic. Each
+ * test gets its own repository. The mounts need root.
  */
 export function describeReleases(title: string, declare: (repository: () => TestRepository) => void): void {
   for (const folder of [undefined, ...(process.env.SHOAL_ALL_TESTS ? [condaPrograms] : [])]) {

@@ -43,14 +43,14 @@ describeReleases('the upkeep of a repository', (current) => {
     assert.deepEqual(await idsIn(repository), [ids[1], ids[2], id]);
   });
 
-  it('detects four corrupted bytes, stops removing snapshots, and repairs the data that still exists in the volume', async () => {
+  it('detects four corrupted bytes, stops removing snapshots, and repairs the repository from data that is still in the volume', async () => {
     const repository = current();
     const restic = repository.restic();
     await repository.create();
     const lost = await save(repository, 'draft', 200_000);
     fs.rmSync(join(repository.data, 'draft'));
     const healed = await save(repository, 'photo', 200_000);
-    // An interrupted upload leaves such a file.
+    // An interrupted upload leaves an unreferenced file like this.
     fs.writeFileSync(join(repository.location, 'data/00', '0'.repeat(64)), 'unused');
     assert.equal(await restic.findDamage(), undefined);
     damagePacks(repository.location, 100_000);

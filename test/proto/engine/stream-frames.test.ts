@@ -87,7 +87,7 @@ describe("Docker's frames", () => {
     assert.equal(stdout.text, 'onetwo');
   });
 
-  it('are still consumed when one output’s reader has gone away', async () => {
+  it('are still consumed when the reader of one output has closed', async () => {
     const [stdout, stderr] = [new Slow(), new Slow()];
     const splitter = new PassThrough();
     void demultiplex(splitter, stdout, stderr);

@@ -19,7 +19,7 @@ describe('names of images that the cluster stores', () => {
   for (const [image, name] of names)
     it(`maps ${image.slice(0, 40)} to ${name}`, () => assert.equal(clusterNameOf(image), name));
 
-  it("include the digest in the tag that a node's engine sees, while other image names stay unchanged", () => {
+  it('include the digest in the tag on the node’s engine, and other image names stay unchanged', () => {
     assert.equal(
       engineImageName(`shoal.internal/web:1@${digest}`),
       `shoal.internal/web:${digest.slice(7, 39)}`,

@@ -127,7 +127,7 @@ describe('resolution of images', () => {
     assert.match(warnings[1]!, /different nodes running different versions/);
   });
 
-  it('does not warn with a simulated engine, or about an image with a digest', async () => {
+  it('does not warn when the engine is simulated or the image has a digest', async () => {
     const simulated = await resolveImage(specOf('app:1'), failing('not-supported', 'simulated'));
     const exact = await resolveImage(specOf(`app@${digest}`), failing('internal', 'no such host'));
     assert.deepEqual([...simulated.warnings, ...exact.warnings], []);
@@ -149,7 +149,7 @@ describe('resolution of images that the cluster stores', () => {
     ...more,
   });
 
-  it('uses the default image for a name and that image’s platform, says so, and queries no registry', async () => {
+  it('resolves a name to its default image and that image’s platform, prints a note, and queries no registry', async () => {
     const { paths, sources } = registry(null, [listed('app:latest'), listed('db:1', { IsDefault: false })]);
     const given = [
       specOf('app', 'a'),
@@ -200,7 +200,7 @@ describe('resolution of images that the cluster stores', () => {
     });
   }
 
-  it('treats a stored image as already pinned only when it is requested by its plain name', () => {
+  it('treats a stored image as already pinned only when the spec gives its plain name', () => {
     const requested = [
       'app:1',
       'docker.io/library/app:1',

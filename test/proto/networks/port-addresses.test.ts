@@ -71,7 +71,7 @@ describe('addresses of published ports', () => {
     );
   });
 
-  it('stay attached to a port whose published number the managers chose', () => {
+  it('stay attached to a port when the managers choose its published port number', () => {
     const Spec = specOf('81:80', '127.0.0.1::80');
     const Ports = Spec.EndpointSpec!.Ports!.map((port) => ({ PublishedPort: 30_000, ...port }));
     assert.deepEqual(addressedPorts({ Spec, Endpoint: { Spec: {}, Ports } }).map(addressedPortText), [
@@ -80,7 +80,7 @@ describe('addresses of published ports', () => {
     ]);
   });
 
-  it('are not copied to an added port that has the same target and no published number', () => {
+  it('are not copied to a new port that has the same target port and no published port', () => {
     const Endpoint = endpointOf({ Spec: specOf('127.0.0.1:81:80'), Endpoint: { Spec: {} } });
     const { Ports } = endpointOf({ Spec: specOf('127.0.0.1:81:80', '80'), Endpoint });
     assert.deepEqual(

@@ -53,7 +53,7 @@ describe('privileges', () => {
     [{ 'shoal.pid': 'host' }, ['pid']],
     [{ 'shoal.shm-size': '1g' }, []],
   ] as const) {
-    it(`${JSON.stringify(labels)} needs ${needs.join() || 'nothing'} to be allowed, and nothing is allowed by default`, () => {
+    it(`the labels ${JSON.stringify(labels)} require a grant for ${needs.join() || 'nothing'}, and nothing is granted by default`, () => {
       assert.deepEqual(grantsFor(privilegesOf(labels)!), needs);
       const ask = (allowed?: string) => requireGrants(clusterThatAllows(allowed), labels);
       ask('all');

@@ -67,7 +67,7 @@ describe('certificates', () => {
     root = await authority();
   });
 
-  it('contain the fields that the authority chose, whatever the request asked for', async () => {
+  it('contain the fields that the authority chose, regardless of the fields in the request', async () => {
     const hostile = await request(p256, `O=${clusterId}, OU=swarm-manager, CN=another`);
     const pem = await sign(hostile, root);
     assert.deepEqual(readNodeCertificate(pem), {
@@ -160,7 +160,7 @@ describe('certificates', () => {
     );
   });
 
-  it('contain the issuer in DER, as other tools read it', async () => {
+  it('contain the issuer in the DER encoding that other tools expect', async () => {
     const pem = await sign((await makeRequest()).requestPem, root);
     const info = tlsInfoOf({ certificatePem: pem, rootsPem: root.certificatePem });
     const expected = new X509Certificate(root.certificatePem).publicKey.export({

@@ -62,7 +62,7 @@ describe('admission of connections', () => {
     assert.deepEqual(admitted.splice(0).sort(), [...expected].sort());
   };
 
-  it('accepts the first connection at once, and then the four newest connections in each event loop turn', async () => {
+  it('accepts the first connection at once, and then accepts the four newest connections in each turn of the event loop', async () => {
     for (const name of ['1', '2', '3', '4', '5', '6']) await enter(name);
     await turn(['1', '3', '4', '5', '6']);
     await turn(['2']);

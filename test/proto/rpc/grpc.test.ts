@@ -86,7 +86,7 @@ describe('proto/rpc/grpc', () => {
     assert.deepEqual(seen, [undefined]);
   });
 
-  it('answers a client that offers no application protocol, like a stock engine after a certificate renewal', async () => {
+  it('answers a client that offers no ALPN protocol, as a stock engine does after a certificate renewal', async () => {
     const socket = await handshake(address, root.pem, 'TLSv1.3', []);
     assert.equal(socket.alpnProtocol, false);
     const session = connectHttp2('https://swarm-manager', { createConnection: () => socket });

@@ -1,7 +1,7 @@
 /**
- * Certificates of a simulated cluster. They are JSON text in place of X.509, because real certificates need real
- * random numbers and real time. The product's own code decides who gets one, when it is renewed and whether an
- * expired node may re-enrol. A certificate's validity is checked against the clock of the process that reads it.
+ * Simulates a cluster's certificates as JSON text, because X.509 certificates need real random numbers and real time. The product's own code decides who
+ * gets a certificate, when it is renewed and whether an expired node may re-enrol. A certificate's validity is checked against the clock of the process
+ * that reads it.
  */
 
 import type { AgentIdentityOptions, IdentityCalls } from '../../../agent/identity/identity-options.ts';
@@ -40,7 +40,7 @@ function verifyIdentity({ certificatePem, keyPem }: NodeIdentity): NodeCertifica
   return facts;
 }
 
-/** A certificate for the key of a request. */
+/** Returns a certificate for the key in a certificate request. */
 export function certificateText(
   cluster: Cluster,
   { requestPem, nodeId, role }: { requestPem: string; nodeId: NodeId; role: NodeRole },
@@ -73,7 +73,7 @@ export const simulatedAuthority: Authority = {
     textOf(certificatePem).key === Buffer.from(signature).toString(),
 };
 
-/** A node's certificate files. They outlive its processes. */
+/** A node's certificate files, which survive restarts of the node's processes. */
 export class MemoryFiles implements NonNullable<AgentIdentityOptions['files']> {
   #stored: NodeIdentity | undefined;
 
@@ -104,13 +104,13 @@ export class MemoryFiles implements NonNullable<AgentIdentityOptions['files']> {
   }
 }
 
-/** Throws the error of a TLS client when the server's certificate is missing, or invalid by the client's clock. */
+/** Throws a TLS client error when the server's certificate is missing, or is invalid according to the client's clock. */
 export function refuseServer(client: { now(): number }, server: NodeIdentity | undefined): void {
   if (server && isInTime(textOf(server.certificatePem), client.now())) return;
   throw new ShoalError('unavailable', 'no connection: certificate has expired or is not yet valid');
 }
 
-/** Throws what caller-authorization.ts throws when the client's certificate is not valid by the server's clock. */
+/** Throws the same error as caller-authorization.ts when the client's certificate is invalid according to the server's clock. */
 export function refuseClient(client: NodeIdentity, server: { now(): number }): void {
   if (isInTime(textOf(client.certificatePem), server.now())) return;
   throw new ShoalError('permission-denied', 'this method needs a client certificate of the cluster', {

@@ -1,4 +1,4 @@
-/** The interface through which the parts of a simulated cluster use the cluster. */
+/** Defines the interface that a simulated cluster offers to its components. */
 import type { Manager } from '../../../manager/manager.ts';
 import type { VirtualClock } from '../effects/clock.ts';
 import type { SeededRandom } from '../effects/random.ts';
@@ -22,7 +22,7 @@ export interface ClusterView {
   managers(): RunningManager[];
   /** The leader with the highest term. */
   leader(): RunningManager | undefined;
-  /** Sends a request to the manager on `machine`, as a client there does. */
+  /** Sends a request to the manager on `machine`, like a client on that machine. */
   ask<T>(machine: Machine, work: (manager: Manager) => Promise<T>): Promise<T>;
   /** Lets time pass until `condition` holds or `boundMs` have passed. */
   passUntil(condition: () => boolean, boundMs: number): Promise<boolean>;

@@ -1,7 +1,6 @@
 /**
- * A whole cluster in one process: machines with managers and agents, and the network between them, on virtual time
- * and from one seed. It starts managers and agents as the daemon does. Faults come from events/faults.ts, users'
- * requests from events/workload.ts.
+ * Simulates a whole cluster in one process, with virtual time and a single seed. The cluster has machines with managers and agents, and a network. It
+ * starts managers and agents as the daemon does. Faults come from events/faults.ts, and users' requests from events/workload.ts.
  */
 
 import { type Manager, newRaftId } from '../../../manager/manager.ts';
@@ -49,7 +48,7 @@ export class SimulatedCluster implements ClusterView {
   readonly trace: Trace;
   readonly invariants: Invariants;
   readonly directory: ManagerDirectory;
-  /** The checks of jobs, schedules and scaling. Only runs about them have these checks. */
+  /** The checks of jobs, schedules and scaling. They exist only in runs that test those features. */
   readonly kinds: Kinds | undefined;
   /** The simulated users and the checks of volumes. They exist only in runs with volumes. */
   readonly volumes: Volumes | undefined;
@@ -167,10 +166,7 @@ export class SimulatedCluster implements ClusterView {
     await this.passUntil(isFormed, 30_000);
   }
 
-  /**
-   * The first manager restarts from state that an earlier version wrote. The objects that a run needs are added to
-   * it.
-   */
+  /** Restarts the first manager from state that an earlier version wrote, and adds the objects that a run needs. */
   async #beginFrom(first: Machine, oldFormat: string): Promise<void> {
     this.trace.note(`${first.name} begins from what ${oldFormat} wrote`);
     placeOldFormat(first.disk, oldFormat);
@@ -232,10 +228,7 @@ export class SimulatedCluster implements ClusterView {
     this.#background(machine.damage === undefined ? started : this.#onDamage(machine, started));
   }
 
-  /**
-   * Called when a manager continues alone from entry `index`, and later entries are lost. Clients have to wait until
-   * `begun` resolves.
-   */
+  /** Called when force-new-cluster discards the entries after `index`. Clients have to wait until `begun` resolves. */
   onNewHistory: (index: number, begun: Promise<void>) => void = () => {};
 
   #histories = 0;
@@ -247,7 +240,7 @@ export class SimulatedCluster implements ClusterView {
 
   #forced: { readonly machine: Machine; readonly done: () => void } | undefined;
 
-  /** Starts the manager on `machine`, which has applied all entries up to `index`, with force-new-cluster. */
+  /** Starts the manager on `machine` with force-new-cluster. The manager has applied all entries up to `index`. */
   force(machine: Machine, index: number): void {
     this.#histories += 1;
     this.invariants.forgetAfter(index);
@@ -373,8 +366,8 @@ export class SimulatedCluster implements ClusterView {
   }
 
   /**
-   * Gives an agent the leader's address when all managers that the agent knows are gone. In production, the operator's `swarm
-   * join` or the manager in the same daemon does this.
+   * Gives an agent the leader's address when all managers that the agent knows are gone. In production, the address comes from the operator's `swarm
+   * join` or from the manager in the same daemon.
    */
   #sendLeaderHint({ agent }: Machine, { raft }: Manager): void {
     if (agent?.agent.session.kind !== 'connecting') return;

@@ -1,7 +1,6 @@
 /**
- * The cluster's two protocols over the simulated network: Raft between managers, and the worker protocol between
- * agents and managers. Messages of agents use the same encodings as over gRPC. Raft's messages do so only in some
- * runs, because encoding them takes a quarter of a run's time.
+ * Carries Raft between managers, and the worker protocol between agents and managers, over the simulated network. Agents' messages are encoded as they
+ * are for gRPC. Raft messages are encoded only in some runs, because encoding them takes a quarter of a run's time.
  */
 
 import { unpack } from 'msgpackr';
@@ -115,7 +114,7 @@ function encoded(messages: readonly Message[]): () => readonly Message[] {
     });
 }
 
-/** A refused connection delivered nothing. After a broken connection, the outcome is unknown. */
+/** If the connection was refused, the request was not delivered. If the connection broke, the outcome is unknown. */
 function outcomeOf(error: unknown): unknown {
   if (!isShoalError(error) || error.details.outcome !== undefined || error.code === 'not-leader')
     return error;
@@ -139,7 +138,7 @@ function overWire<T>(method: string, half: 'request' | 'response', message: obje
   return definition[`${half}Deserialize`](definition[`${half}Serialize`](message)) as T;
 }
 
-/** Connects the agent of `nodeId` at `self` to managers. */
+/** Returns the connections to managers for the agent of node `nodeId`, which runs at `self`. */
 export function dispatcherOver(
   directory: ManagerDirectory,
   self: Endpoint,
@@ -153,7 +152,7 @@ export function dispatcherOver(
       refuseClient(identity, server.process);
       return dispatcherOf(server);
     };
-    /** The dispatcher refuses removed nodes itself. For other streams, caller-authorization.ts refuses them at the port. */
+    /** The dispatcher itself refuses removed nodes. For all other streams, caller-authorization.ts refuses removed nodes. */
     const authorizeStream = (server: RunningManager): void => {
       authorized(server);
       if (!server.manager.store.get('node', nodeId)) throw nodeNotFound(nodeId);

@@ -1,4 +1,4 @@
-/** The context that every machine of a run gets, and the parts of it that a planted bug may replace. */
+/** Defines the context that all machines of a run share, and which parts of it a planted bug may replace. */
 
 import type { Engine } from '../../../agent/engine/engine.ts';
 import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
@@ -41,9 +41,9 @@ export interface Plant {
   readonly volumes?: boolean;
   /** Whether the bug shows only when resources are short. */
   readonly scarce?: boolean;
-  /** The action that users must perform often for the bug to show. */
+  /** The user action that must be frequent for the bug to appear. */
   readonly frequentAction?: FrequentAction;
-  /** The only kind of fault in runs with this bug. */
+  /** If set, runs with this bug inject only this kind of fault. */
   readonly only?: string;
   disk?(disk: SimulatedDisk, context: MachineContext): Disk;
   transport?(transport: RaftTransport, machine: PlantedMachine): RaftTransport;

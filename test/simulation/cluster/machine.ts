@@ -34,7 +34,7 @@ interface RunningAgent extends Endpoint {
   readonly agent: Agent;
 }
 
-/** A manager that takes longer than this to apply one entry loses its leadership. */
+/** A manager loses its leadership when applying one entry takes longer than this. */
 const mostEntryMs = 300;
 
 /** An engine that reports when a container is created and when it is started. */
@@ -101,13 +101,13 @@ export class Machine {
   failure: unknown;
   /** Whether the machine has no power. Nothing is started on it meanwhile. */
   isOff = false;
-  /** Describes the bit that was flipped on the disk since the manager ran last. */
+  /** Describes the bit that was flipped on the disk since the manager last ran. */
   damage: string | undefined;
-  /** Whether the damage is such that the manager must refuse to start. */
+  /** Whether the manager must detect the damage and refuse to start. */
   isDamageCertain = false;
-  /** The error with which the managers refused the node a new certificate. */
+  /** The error that the managers returned when they refused to give the node a new certificate. */
   refusal: string | undefined;
-  /** Whether the refusal was caused by a wrong clock that has been corrected since, so that the daemon must restart. */
+  /** Whether a wrong clock caused the refusal and has since been corrected. The daemon must then restart. */
   isValidAgain = false;
   /** The node's certificate and key, which its connections use. */
   identity: NodeIdentity | undefined;
@@ -116,7 +116,7 @@ export class Machine {
   readonly #journal = new MemoryTaskStore();
   readonly #files = new MemoryTaskFiles();
   readonly #certificates = new MemoryFiles();
-  /** The keys are copied, because a manager changes its keys when the feature version rises. */
+  /** The keys are copied, because a manager changes its keys when the feature version is raised. */
   #dataKeys = structuredClone(testKeys);
   #keys = 0;
   #starts = 0;
@@ -339,9 +339,8 @@ export class Machine {
   }
 
   /**
-   * Asks the machine's own manager for a certificate. In a daemon, agent and manager are one process, but here the manager may be
-   * dead while the agent runs. In that case the agent must not accept another manager's refusal as final, because a daemon would
-   * have asked its own manager too.
+   * Asks the machine's own manager for a certificate. In a real daemon, the agent and the manager are one process, but here the manager may be dead
+   * while the agent runs. The agent must then not treat another manager's refusal as final, because a real daemon would also have asked its own manager.
    */
   #issueToSelf(process: SimulatedProcess): Promise<NodeIdentity | undefined> {
     const running = this.manager;
@@ -374,7 +373,7 @@ export class Machine {
     void this.#certificates.write(identity);
   }
 
-  /** Returns the reason that the agent received for the node's removal, or undefined while the node is part of the cluster. */
+  /** Returns the removal reason that the agent received, or undefined while the node is part of the cluster. */
   removalReason(): string | undefined {
     if (this.agent === undefined) return undefined;
     // If the certificate is valid, the refusal was only caused by a wrong clock.
@@ -389,10 +388,7 @@ export class Machine {
     return isInTime(simulatedAuthority.read(this.identity.certificatePem), this.#context.clock.now());
   }
 
-  /**
-   * Kills the agent with SIGKILL; containers continue to run. `forgets` chooses the tasks whose record had not
-   * reached the disk.
-   */
+  /** Kills the agent with SIGKILL; containers keep running. `forgets` selects the tasks whose records are lost because they were not on disk yet. */
   killAgent(forgets: (taskId: string) => boolean): void {
     this.agent?.process.kill();
     this.agent = undefined;

@@ -25,9 +25,9 @@ export interface ManagerDirectory {
   machineAt(address: string): string;
   /** The manager that currently runs on a machine. */
   managerOn(machine: string): RunningManager | undefined;
-  /** The certificate with which a machine accepts connections. */
+  /** The certificate that a machine presents to incoming connections. */
   certificateOf(machine: string): NodeIdentity | undefined;
-  /** Called when a manager accepts a session of a node that is not in its store. */
+  /** Called when a manager accepts a session from a node that is not in the manager's store. */
   onUnknownNode(machine: string, nodeId: NodeId): void;
   /** The machine on which a member runs. */
   machineOf(raftId: MemberId): string | undefined;

@@ -15,7 +15,7 @@ import { certificateText } from './certificates.ts';
 import type { ClusterView } from './cluster-view.ts';
 import type { Machine } from './machine.ts';
 
-/** The certificate with which a machine starts. The cluster's first entry has a record of it. */
+/** Returns a machine's initial certificate, which is recorded in the cluster's first log entry. */
 export function firstCertificate(
   cluster: Cluster,
   machine: Machine,
@@ -34,7 +34,7 @@ export class Rejoining {
   readonly #busy = new Set<Machine>();
   /** Machines that have to join again, with the key of their certificate request. */
   readonly #requests = new Map<Machine, string>();
-  /** Previous node ids of machines. Those nodes and their containers have to be removed. */
+  /** The node ids that machines had before they rejoined. These old nodes and their containers have to be removed. */
   readonly #former = new Map<NodeId, Machine>();
 
   constructor(cluster: ClusterView) {
@@ -60,7 +60,7 @@ export class Rejoining {
       .finally(() => this.#busy.delete(machine));
   }
 
-  /** Reports a violation when a node is refused although it was not removed and its certificate can't have expired too long ago. */
+  /** Reports a violation when a node is refused without cause. Valid causes are its removal, and a certificate that expired too long ago. */
   #checkRefusal(machine: Machine): void {
     const { scope, invariants, hasOneHistory } = this.#cluster;
     const node = this.#cluster.leader()?.manager.store.get('node', machine.nodeId);
@@ -68,7 +68,7 @@ export class Rejoining {
     invariants.violate('comes-back', `${machine.name} was not let in again: ${machine.refusal}`);
   }
 
-  /** Joins the cluster. Retries use the same certificate request, which the managers recognise, until the join succeeds. */
+  /** Joins the cluster, and retries until the join succeeds. Every retry sends the same certificate request, so that the managers recognise it. */
   async #join(machine: Machine, keyPem: string): Promise<void> {
     const leader = this.#cluster.leader();
     if (leader === undefined) return;
@@ -103,7 +103,7 @@ export class Rejoining {
     this.#cluster.startAgent(machine);
   }
 
-  /** Removes the containers that an unreachable engine kept when its node left, and removes the old node from the cluster. */
+  /** Removes the machine's old node from the cluster. Also removes containers that remained because the engine was unreachable when the node left. */
   #removePreviousNodes(machine: Machine): void {
     for (const [id, owner] of this.#former) {
       if (owner !== machine) continue;

@@ -1,4 +1,4 @@
-/** A store that reports every entry it applies to an observer, which checks it. */
+/** A store that reports every applied entry to an observer for checking. */
 import type { ApplyResult } from '../../../manager/model/change.ts';
 import type { StoreEvent } from '../../../manager/model/store-event.ts';
 import { Store } from '../../../manager/store/store.ts';

@@ -1,6 +1,6 @@
 /**
- * Virtual time. It passes only when a caller moves it. Timers that are due at the same time fire in the order in
- * which they were set, so that a seed always gives the same run.
+ * Provides virtual time, which passes only when a caller advances it. Timers that are due at the same time fire in the order in which they were set, so
+ * that a seed always gives the same run.
  */
 import type { Clock, Timer } from '../../../proto/runtime/runtime.ts';
 
@@ -22,7 +22,7 @@ export class VirtualClock implements Clock {
   readonly #epochMs: number;
   #elapsedMs = 0;
   #order = 0;
-  /** A binary heap by (dueMs, order). Cancelled timers stay in it until they are due. */
+  /** A binary heap ordered by (dueMs, order). Cancelled timers stay in the heap until they are due. */
   readonly #heap: Alarm[] = [];
   readonly #cancelled = new Set<Alarm>();
 
@@ -62,7 +62,7 @@ export class VirtualClock implements Clock {
     return false;
   }
 
-  /** When the next timer is due, by monotonicMs(); undefined when there is none. */
+  /** Returns when the next timer is due, as a monotonicMs() value, or undefined when there is no timer. */
   nextDueMs(): number | undefined {
     for (let alarm = this.#heap[0]; alarm !== undefined; alarm = this.#heap[0]) {
       if (!this.#cancelled.has(alarm)) return alarm.dueMs;

@@ -1,6 +1,6 @@
 /**
- * A disk in memory with the failures of real ones: a crash loses bytes that were not flushed, or keeps a part of
- * them; bits flip; the disk becomes full during a write.
+ * Simulates a disk in memory, including the failures of real disks. A crash loses some or all unflushed bytes, bits can flip, and the disk can fill up
+ * during a write.
  */
 import type { AppendFile, Disk } from '../../../manager/raft/log/disk.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -16,7 +16,7 @@ export interface SimulatedDiskOptions {
   readonly tear?: () => number;
 }
 
-/** A disk in memory. It outlives the member that uses it: after crash() another member can open it. */
+/** A disk in memory. After crash(), its data remains and another member can open it. */
 export class SimulatedDisk implements Disk {
   readonly #files = new Map<string, Uint8Array>();
   readonly #options: SimulatedDiskOptions;
@@ -46,7 +46,7 @@ export class SimulatedDisk implements Disk {
     return usedBytes;
   }
 
-  /** Limits the size of all files together. Writes that need more fail as on a full disk. */
+  /** Limits the total size of all files. A write that exceeds the limit fails as it would on a full disk. */
   limit(capacityBytes: number): void {
     this.#capacityBytes = capacityBytes;
   }
@@ -180,7 +180,7 @@ export class SimulatedDisk implements Disk {
     const existing = this.#files.get(name);
     if (existing === undefined) return;
     const length = existing.length + data.length;
-    // The bytes after the buffer's longest view are unused, so the longest view can be extended in place.
+    // The file can grow in place if it ends where the used part of its buffer ends, because no other view covers the later bytes.
     const isLast = this.#ends.get(existing.buffer) === existing.length;
     const hasRoom = isLast && existing.byteOffset === 0 && existing.buffer.byteLength >= length;
     const buffer = hasRoom ? existing.buffer : new ArrayBuffer(2 * length);

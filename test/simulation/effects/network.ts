@@ -1,14 +1,13 @@
 /**
- * The network between the machines of a simulated cluster. Datagrams may be lost, duplicated or reordered. Calls and
- * streams keep their order, as over TCP, and fail when their path is cut for longer than a keepalive. Each direction
- * is cut separately.
+ * Simulates the network between the machines of a cluster. Datagrams may be lost, duplicated or reordered. Calls and streams keep their order, as over
+ * TCP, and fail when their path is cut for longer than the keepalive timeout. Each direction can be cut separately.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import type { VirtualClock } from './clock.ts';
 import type { SimulatedProcess } from './process.ts';
 
-/** How long a connection survives on a path that is cut. */
+/** How long a connection survives after its network path is cut. */
 const keepaliveMs = 2_000;
 const retransmitMs = 200;
 
@@ -33,9 +32,9 @@ export class Network {
   weather: Weather = calm;
   readonly #clock: VirtualClock;
   readonly #random: Random;
-  /** The time of the cut, by `from>to`. */
+  /** When each path was cut, keyed by `from>to`. */
   readonly #cuts = new Map<string, number>();
-  /** The time of the last repair, by `from>to`. */
+  /** When each path was last repaired, keyed by `from>to`. */
   readonly #healed = new Map<string, number>();
   readonly #streams = new Set<StreamPipe<never>>();
 
@@ -70,10 +69,7 @@ export class Network {
     this.#cuts.clear();
   }
 
-  /**
-   * Whether messages from `from` to `to` may still be waiting for a keepalive timeout, because the path is cut or was cut until a
-   * moment ago.
-   */
+  /** Whether the path from `from` to `to` is cut or was repaired very recently. Messages on it may still be waiting for a keepalive timeout. */
   isUnsettled(from: string, to: string): boolean {
     const healedAtMs = this.#healed.get(`${from}>${to}`) ?? Number.NEGATIVE_INFINITY;
     return this.isCut(from, to) || this.#clock.monotonicMs() - healedAtMs <= keepaliveMs;
@@ -108,8 +104,8 @@ export class Network {
   }
 
   /**
-   * Calls the process that `serverAt` finds on machine `to`. Rejects with 'unavailable' when there is none or the
-   * connection breaks, and with 'timeout' after `timeoutMs`.
+   * Calls the process that `serverAt` finds on machine `to`. Rejects with 'unavailable' when there is no such process or the connection breaks, and with
+   * 'timeout' after `timeoutMs`.
    */
   call<Server extends Endpoint, T>(
     client: Endpoint,
@@ -298,7 +294,7 @@ export class StreamPipe<Message> {
   }
 }
 
-/** A client's messages on a stream. No message is delivered before the server has accepted the stream, or after a lost message. */
+/** Keeps a client's messages on a stream in order. Delivery starts when the server has accepted the stream, and stops at the first lost message. */
 export class OrderedReports<Message> {
   readonly #queue: { readonly message: Message; hasArrived: boolean }[] = [];
   #deliver: ((message: Message) => void) | undefined;

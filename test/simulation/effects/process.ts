@@ -1,7 +1,6 @@
 /**
- * A process that can be paused and killed from outside, as by SIGSTOP and SIGKILL. Its clock, disk and engine stop
- * responding then. The code of a killed process stays in memory but never continues. Its event loop can be busy:
- * timers, messages and responses wait, and are handled late and in order.
+ * Simulates a process that can be paused and killed, as with SIGSTOP and SIGKILL. Its clock, disk and engine then stop responding. The code of a killed
+ * process stays in memory but never continues. While the event loop is busy, timers, messages and responses are queued, and are later handled in order.
  */
 import type { Engine, EngineEvent } from '../../../agent/engine/engine.ts';
 import type { AppendFile, Disk } from '../../../manager/raft/log/disk.ts';
@@ -27,7 +26,7 @@ export class SimulatedProcess implements Clock {
     return this.#state !== 'dead';
   }
 
-  /** Whether the process is not paused, dead or late, and has handled all events that arrived. */
+  /** Whether the process has handled all of its events, and is not paused, dead or lagging. */
   get isRunning(): boolean {
     return this.#isFree() && this.#lateMs === 0;
   }
@@ -114,7 +113,7 @@ export class SimulatedProcess implements Clock {
     this.#catchUp();
   }
 
-  /** Runs the waiting actions in order, one per turn, before any new action. */
+  /** Runs the queued actions in order, one per event loop turn, before any new action. */
   #catchUp(): void {
     if (this.#isCatchingUp) return;
     this.#isCatchingUp = true;
@@ -158,7 +157,7 @@ export function diskOf(process: SimulatedProcess, disk: Disk): Disk {
   };
 }
 
-/** Wraps `engine` as if `process` used it over a socket that closes with the process. */
+/** Wraps `engine` for `process`. The wrapper behaves like a socket connection that closes when the process dies. */
 export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
   const call = <T>(work: () => Promise<T>): Promise<T> =>
     process.isAlive ? process.hold(work()) : new Promise<T>(() => {});

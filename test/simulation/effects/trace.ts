@@ -1,4 +1,4 @@
-/** Records the events of a run: the last lines as text, and all events as a hash, by which two runs are compared. */
+/** Records the events of a run. It keeps the last lines as text, and a hash of all events for comparing two runs. */
 
 const keptLines = 60;
 

@@ -1,13 +1,10 @@
 /** Advances virtual time as fast as the processor allows. This module drives all simulated runs. */
 import type { VirtualClock } from './clock.ts';
 
-/** The number of immediates that are queued at once, because an iteration of Node's loop costs more than one simulated turn. */
+/** How many immediates are queued at once. They are batched because an iteration of Node's event loop costs more than a simulated turn. */
 const turnsAtATime = 64;
 
-/**
- * Fires the timers of `clock`, with promises settled in between, until `isOver` returns true or no timer is left.
- * Rejects with what a timer throws.
- */
+/** Fires the timers of `clock` until `isOver` returns true or no timer is left, and settles promises between timers. Rejects when a timer throws. */
 export function passTime(clock: VirtualClock, isOver: () => boolean): Promise<void> {
   return new Promise((resolve, reject) => {
     let isDone = false;

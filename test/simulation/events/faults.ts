@@ -1,7 +1,6 @@
 /**
- * The faults of a simulated cluster: machines and processes die, pause and restart, connections are cut, disks fill
- * up, clocks are wrong, engines and containers fail, managers are added and removed. All of them depend on the seed,
- * and all can be repaired at once.
+ * Injects faults into a simulated cluster. Machines and processes die, pause and restart, connections are cut, disks fill up, clocks are wrong, engines
+ * and containers fail, and managers are added and removed. The seed determines all faults, and they can all be repaired at once.
  */
 import { removal, replacement } from '../../../manager/api/docker/nodes.ts';
 import { asId, type NodeId, newId } from '../../../proto/objects/ids.ts';
@@ -66,7 +65,7 @@ export class Faults {
       ([kind]) =>
         has(kind) &&
         (hasServices || !ofServices.has(kind)) &&
-        // The log and an older snapshot refer to events that the snapshots of Shoal 0.1.0 did not keep.
+        // No bits are flipped in old formats: the log and an older snapshot refer to events that snapshots of Shoal 0.1.0 did not keep.
         (oldFormat === undefined || kind !== 'flipped-bit') &&
         (kind !== 'replace' || has('role')),
     );
@@ -279,7 +278,7 @@ export class Faults {
     });
   }
 
-  /** Damages the disk of a manager that is down: one manager at a time, and only when the others have a quorum. */
+  /** Damages the disk of a stopped manager. Only one manager is damaged at a time, and only when the other managers have a quorum. */
   #flipBit(machine: Machine): void {
     const leader = this.#cluster.leader()?.manager;
     const voters = (leader?.raft.status().members ?? []).filter((member) => !member.isLearner);
@@ -327,7 +326,7 @@ export class Faults {
     this.#ask(leader, 'hand over', (manager) => manager.raft.transferLeadership());
   }
 
-  /** Promotes or demotes a node, as `docker node promote` and `demote` do, where the API would allow it. */
+  /** Promotes or demotes a node, as `docker node promote` and `demote` do, if the API would allow the change. */
   #changeRole(machine: Machine): void {
     const leader = this.#leader();
     if (leader === undefined) return;
@@ -412,7 +411,7 @@ export class Faults {
 
   // ------------------------------------------------------------
 
-  /** Network cuts last longer in runs about isolation, so that tasks are replaced meanwhile. */
+  /** Network cuts last longer in runs that test isolation, so that tasks are replaced during the cut. */
   #cutMs(mostMs: number): number {
     return this.#cluster.scope.isGuarded ? 8 * mostMs : mostMs;
   }

@@ -1,7 +1,6 @@
 /**
- * Faults of runs about overload and wrong clocks: late event loops, managers that take long to apply their log at a
- * start, clocks that jump by up to years and are set right again, and a service with thousands of replicas for a
- * while.
+ * Injects overload and clock faults. Event loops lag, managers apply their log slowly at startup, clocks jump by up to years and are corrected again,
+ * and a service temporarily gets thousands of replicas.
  */
 import type { Service } from '../../../proto/objects/objects.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
@@ -9,12 +8,12 @@ import type { Machine } from '../cluster/machine.ts';
 import type { SeededRandom } from '../effects/random.ts';
 import { askForService, loadName } from './own-services.ts';
 
-/** What events/faults.ts provides for these faults. */
+/** The helpers that events/faults.ts provides to the overload faults. */
 export interface FaultTools {
   readonly cluster: SimulatedCluster;
   readonly random: SeededRandom;
   readonly note: (machine: Machine, what: string) => void;
-  /** Calls `action` after a time within these bounds, unless the faults have ended by then. */
+  /** Calls `action` after a delay between `leastMs` and `mostMs`, unless the faults have ended by then. */
   readonly later: (leastMs: number, mostMs: number, action: () => void) => void;
 }
 
@@ -22,7 +21,7 @@ type Fault = (machine: Machine) => void;
 
 const dayMs = 86_400_000;
 
-/** The faults by kind, each with its weight among all faults. */
+/** Returns the faults by kind. Each fault has a weight that sets how often it is chosen. */
 export function overloadFaults(tools: FaultTools): Record<string, readonly [weight: number, fault: Fault]> {
   return {
     'late-leader': [10, () => beLateAsLeader(tools)],

@@ -9,7 +9,7 @@ const second = 1e9;
 
 /** Label of services that can't reach their desired state; the value is the reason. */
 export const unreachableLabel = 'simulation.hopeless';
-/** The reasons that prevent tasks from ever running, and therefore also prevent updates from finishing. */
+/** The reasons for which a task never runs. They also prevent an update from finishing. */
 export const neverRunning: ReadonlySet<string> = new Set(['nowhere', 'never healthy', 'no room']);
 
 /** Why a service can't reach its desired state: its tasks fail, are unschedulable, are never healthy or have no image. */

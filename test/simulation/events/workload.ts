@@ -1,7 +1,6 @@
 /**
- * Simulated clients. They change services, networks, secrets and nodes through any manager, as the API does, and read
- * and write a register to check that reads are linearizable. Acknowledged changes are remembered and checked at the
- * end.
+ * Simulates clients that change services, networks, secrets and nodes through any manager, as the API does. The clients also read and write a register
+ * to check that reads are linearizable. Acknowledged changes are recorded, and are checked at the end.
  */
 import { acceptServiceSpec } from '../../../manager/api/validation/spec-validation.ts';
 import type { Manager } from '../../../manager/manager.ts';
@@ -67,7 +66,7 @@ export class Workload {
   initial = 'initial';
   #isWaiting = false;
 
-  /** Forgets the lost changes after entry `index`, and starts a new history of the register from its current value. */
+  /** Forgets the changes after entry `index`, which were lost. Starts a new history for the register from its current value. */
   async #beginNewHistory(index: number, begun: Promise<void>): Promise<void> {
     this.#isWaiting = true;
     for (const [id, known] of this.acknowledged) {
@@ -164,7 +163,7 @@ export class Workload {
     return (manager) => this.#setAvailability(manager);
   }
 
-  /** Creates two small networks, and then services. A service may depend on a service with a later name. */
+  /** Creates two small networks, and then services. A service may depend on a service whose name sorts later. */
   #createScarce({ store }: Manager, now: number): Change[] | undefined {
     const small = store.list('network').filter(({ Spec }) => !Spec.Ingress);
     if (small.length === 0) {
@@ -335,7 +334,7 @@ export class Workload {
     );
   }
 
-  /** Reads the register, then writes it unless another client did so meanwhile. */
+  /** Reads the register and then writes it, unless another client has written it in between. */
   async #swap(machine: Machine, client: number): Promise<void> {
     const value = this.#name(`c${client}-`);
     let expected: string | undefined;
@@ -378,7 +377,7 @@ export class Workload {
       value = await work();
     } catch (error) {
       outcome = kind === 'read' ? 'unknown' : outcomeOf(error);
-      // A refusal says something about the register's value only when the reason is an outdated version.
+      // Only a refusal for an outdated version gives information about the register's value.
       if (outcome === 'refused' && !isShoalError(error, 'out-of-sequence')) return;
     }
     this.counts[outcome] += 1;

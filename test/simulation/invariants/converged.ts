@@ -39,7 +39,7 @@ export function differences(cluster: SimulatedCluster): string[] {
   ];
 }
 
-/** Lists how a job or a scheduled or autoscaled service differs from its desired state, in the runs that have such services. */
+/** Lists how a job, scheduled job or autoscaled service differs from its desired state. Applies only to runs that have such services. */
 function ofKind({ kinds, volumes }: SimulatedCluster, store: Store, service: Service): string[] | undefined {
   return isOwn(service) ? undefined : (kinds ?? volumes)?.differences(store, service);
 }
@@ -57,8 +57,8 @@ function ofNode(
   return [
     ...(notAfterMs > clock.now() + longMs ? [] : [`the certificate of ${name} is to be renewed soon`]),
     ...(notBeforeMs <= clock.now() ? [] : [`the certificate of ${name} is yet to begin`]),
-    // The previous certificate counts too, because the response to the node's last request may have been lost. After its clock
-    // was wrong by months, a manager may use a self-issued certificate until the next renewal.
+    // The node's previous certificate is accepted too, because the response to its last renewal may have been lost. A manager whose clock was wrong by
+    // months may use a self-issued certificate until the next renewal.
     ...(scope.overload || isKnown(store.cluster()!, node, certificatePem, simulatedAuthority)
       ? []
       : [`the cluster does not know the certificate that ${name} holds`]),
@@ -118,7 +118,7 @@ const noNewId = (): never => {
   throw new Error('nothing is to be made');
 };
 
-/** A paused node keeps an existing task but gets no new task, so both having and lacking a task are valid. */
+/** A paused node keeps an existing task but gets no new task, so it is valid with or without a task. */
 function eligibleNodes(store: Store): number {
   return store.list('node').filter((node) => node.Spec.Availability === 'active').length;
 }

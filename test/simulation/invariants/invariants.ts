@@ -68,7 +68,7 @@ export interface Violation {
   readonly what: string;
 }
 
-/** Whole stores are compared at each index that is a multiple of this. */
+/** The managers' stores are compared in full whenever the log index is a multiple of this number. */
 const comparedEvery = 50;
 
 interface Applied {
@@ -114,7 +114,7 @@ function withoutAllocated(change: Change): Change {
   return { ...change, object: { ...object, IPAMOptions: { Driver: { Name: '' }, Configs: [] } } };
 }
 
-/** The part of a machine that the checks of containers use. */
+/** The part of a machine that the container checks need. */
 export interface EngineHost {
   readonly name: string;
   readonly nodeId: NodeId;
@@ -145,7 +145,7 @@ export class Invariants implements StoreObserver {
   readonly #shown = new Map<string, string>();
   readonly #assigned = new Set<string>();
   readonly #containers = new Map<string, { machine: EngineHost; id: string }>();
-  /** The slots of tasks that stop on isolation, by task. */
+  /** Maps each stop-on-isolation task to its slot. */
   readonly #guarded = new Map<string, string>();
   #lastIndex = 0;
 
@@ -164,7 +164,7 @@ export class Invariants implements StoreObserver {
     this.#trace.note(`VIOLATION ${invariant}: ${what}`);
   }
 
-  /** Forgets everything after entry `index`, which is lost with the managers that had it. */
+  /** Forgets everything after entry `index`. Those entries were lost together with the managers that stored them. */
   forgetAfter(index: number): void {
     for (const at of [...this.#applied.keys()]) if (at > index) this.#applied.delete(at);
     for (const at of [...this.#stores.keys()]) if (at > index) this.#stores.delete(at);
@@ -215,8 +215,8 @@ export class Invariants implements StoreObserver {
   }
 
   compareStore(machine: string, store: Store, index: number): void {
-    // Occasionally the objects are encoded again instead of using a snapshot's cached bytes. This finds objects that were mutated
-    // in place, which would differ between managers.
+    // Occasionally encodes the objects again instead of using a snapshot's cached bytes. This finds objects that were mutated in place, because such
+    // objects differ between managers.
     const digest = digestOf(index % (4 * comparedEvery) === 0 ? writtenAnew(store) : store.snapshot());
     const known = this.#stores.get(index);
     if (known === undefined) this.#stores.set(index, { machine, digest });
@@ -224,7 +224,7 @@ export class Invariants implements StoreObserver {
       this.violate('store-equal', `at index ${index} the stores of ${machine} and ${known.machine} differ`);
   }
 
-  /** Checks that the changes that a manager acknowledged at `index` were applied there. */
+  /** Checks that the entry at `index` contains the changes that a manager acknowledged for that index. */
   acknowledged(machine: string, index: number, changes: readonly Change[]): void {
     const known = this.#applied.get(index);
     const said = encodeEntry({ now: 0, changes: changes.map(withoutAllocated) });
@@ -287,8 +287,8 @@ export class Invariants implements StoreObserver {
   readonly #moved = new Set<string>();
 
   /**
-   * A slot has one task, or two during a replacement. The two must have different revisions, or the first must be moving to
-   * another node.
+   * Checks that a slot has one task, or two during a replacement. Two tasks must have different revisions, unless the old task is moving to another
+   * node.
    */
   #checkSlot(store: Store, task: Task): void {
     const { Cause, Replaces } = task.Private;
@@ -297,7 +297,7 @@ export class Invariants implements StoreObserver {
     const before = store.get('task', task.Private.TakesOver);
     if (before && store.get('node', before.NodeID)?.Spec.Availability === 'drain') this.#moved.add(before.ID);
     const key = slotKey(task);
-    // Runs of a job may overlap; kinds/schedules.ts checks where they may not.
+    // Runs of a job may overlap. kinds/schedules.ts checks the jobs that forbid overlapping runs.
     const isOfRun = (one: Task): boolean => one.JobIteration?.Index === task.JobIteration?.Index;
     const active = store.find('task', 'slot', key).filter((one) => isWanted(one) && isOfRun(one));
     const revisions = new Set(active.map((one) => one.RevisionID));
@@ -404,10 +404,7 @@ export class Invariants implements StoreObserver {
     this.#containers.set(taskId, { machine, id });
   }
 
-  /**
-   * A task that stops on isolation must not run anywhere else when its replacement starts, whatever happened to the
-   * network and to clocks.
-   */
+  /** Checks that a stop-on-isolation task has stopped before its replacement starts, regardless of network and clock faults. */
   containerStarted(machine: EngineHost, id: string): void {
     this.kinds?.started(machine, id);
     this.volumes?.started(machine, id);
@@ -431,7 +428,7 @@ export function isWanted(task: Task): boolean {
   return (task.DesiredState === 'ready' || task.DesiredState === 'running') && !isTerminal(task.Status.State);
 }
 
-/** Shortens the ids in a text, and replaces node ids with their machine's name. */
+/** Shortens the ids in a text, and replaces each node id with the name of the node's machine. */
 export function short(id: string): string {
   return id.replace(/[0-9a-z]{21,25}/g, (whole) =>
     whole.startsWith('node0') ? `m${Number(whole.slice(4))}` : whole.slice(0, 6),

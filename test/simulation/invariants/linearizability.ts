@@ -1,7 +1,7 @@
 /**
- * Checks that a register behaved as if its operations had happened one after the other, each at a moment between its
- * call and its return (Herlihy and Wing 1990; the search is Wing and Gong's, with Lowe's cache of visited states).
- * Writes with an unknown outcome may have happened at any time after their call, or never.
+ * Checks that the history of a register is linearizable: each operation must appear to take effect at one moment between its call and its return
+ * (Herlihy and Wing 1990). The search is Wing and Gong's algorithm, with Lowe's cache of visited states. A write with an unknown outcome may take effect
+ * at any time after its call, or never.
  */
 
 export interface RegisterOperation {
@@ -12,7 +12,7 @@ export interface RegisterOperation {
   readonly expected?: string;
   /** `refused`: a swap found another value. `unknown`: there was no response. */
   readonly outcome: 'done' | 'refused' | 'unknown';
-  /** `called` and `returned` come from one counter for all operations. `returned` is infinite without a response. */
+  /** `called` and `returned` are readings of a counter that all operations share. `returned` is infinite when there was no response. */
   readonly called: number;
   readonly returned: number;
 }

@@ -1,7 +1,7 @@
 /**
- * Checks that a cluster with a quorum schedules tasks. A client creates a service with one task, and creates the next service as
- * soon as that task has a node. Each task must get its node within a time limit. The limit applies while a majority of the
- * managers run without delays and reach each other and a node that accepts tasks.
+ * Checks that a cluster with a quorum schedules tasks. A client creates a service with one task, and creates the next service as soon as that task has a
+ * node. Each task must get its node within a time limit. The limit applies only while a majority of the managers run without delays, can reach each
+ * other, and can reach a node that accepts tasks.
  */
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
@@ -103,7 +103,7 @@ export class Placement {
   }
 }
 
-/** Whether a majority of the voters run, reach each other, and reach a node that accepts tasks. */
+/** Whether a majority of the voters are running, can reach each other, and can reach a node that accepts tasks. */
 function hasQuorum(cluster: SimulatedCluster): boolean {
   const { network, machines } = cluster;
   const newest = cluster

@@ -1,6 +1,6 @@
 /**
- * Checks the leader's list of problems. It must contain every service that has lacked replicas for 30 s, and must be empty when
- * the cluster is healthy. Both conditions are decided here, without the product's rules.
+ * Checks the leader's list of problems. The list must contain every service that has lacked replicas for 30 s, and must be empty when the cluster is
+ * healthy. This file evaluates both conditions itself, without the product's code.
  */
 import type { View } from '../../../manager/model/view.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
@@ -14,11 +14,11 @@ const loopEndMs = 11_000;
 
 export class Problems {
   readonly #cluster: SimulatedCluster;
-  /** For each service, the time since which it has lacked replicas in the watched store. */
+  /** When each service in the watched store began to lack replicas. */
   readonly #belowSince = new Map<string, number>();
   #watched: View | undefined;
   #stopWatching = (): void => {};
-  /** How often each of the two conditions held at a check. */
+  /** How many checks found a service that lacked replicas, and how many found a healthy cluster. */
   readonly counts = { lacking: 0, healthy: 0 };
 
   constructor(cluster: SimulatedCluster) {
@@ -51,7 +51,7 @@ export class Problems {
       this.#stopWatching();
       this.#belowSince.clear();
       this.#watched = store;
-      // A service can have all its replicas between two checks.
+      // Watch every commit, because a service may briefly have all its replicas between two checks.
       this.#stopWatching = store.onCommit(() => this.#forgetComplete(store));
     }
     const nowMs = this.#cluster.clock.monotonicMs();
@@ -70,7 +70,7 @@ export class Problems {
     }
     if (!isHealthy(store, leader.process.now())) return;
     this.counts.healthy += 1;
-    // Configuration problems are expected, because runs have any number of managers, and mounts that spread data over nodes.
+    // Configuration problems are expected, because a run may have any number of managers, and its mounts may spread data over nodes.
     if (listed.some(({ Kind }) => Kind !== 'configuration')) this.#violate('the cluster is healthy', listed);
   }
 

@@ -1,7 +1,6 @@
 /**
- * Checks that every task and every update has a reason for its state: no state may last longer than 2 s without one
- * that a user can act on. The rule is the product's own (manager/model/task-reason.ts), which `task why` and lists
- * use. Naming the component whose turn it is does not count as a reason.
+ * Checks that no task or update stays in a state for more than 2 s without a reason that a user can act on. The reasons come from the product
+ * (manager/model/task-reason.ts), as in `task why` and in lists. A text that only names the component that must act next does not count as a reason.
  */
 import { explainUpdate } from '../../../manager/model/services/update-progress.ts';
 import { explain, type Reason } from '../../../manager/model/task-reason.ts';
@@ -11,7 +10,7 @@ import type { RunningManager } from '../cluster/manager-directory.ts';
 import { short } from './invariants.ts';
 
 const checkEveryMs = 250;
-/** The longest time for a state without a reason. */
+/** The longest time that a state may last without a reason. */
 export const unexplainedMs = 2_000;
 
 /** An unexplained state of a task or an update, and the time when it began. */
@@ -75,8 +74,8 @@ export class Reasons {
   }
 
   /**
-   * Whether the same manager led at the last check, and could have stored a reason since. With a disk whose flushes
-   * take a second, status reports are stored several flushes later.
+   * Whether the leader is unchanged since the last check, and has been able to store a reason since then. A slow disk rules this out, because each flush
+   * takes a second and storing a status report takes several flushes.
    */
   #canStoreReasons({ machine, process, manager }: RunningManager): boolean {
     const { term, commitIndex, lastIndex } = manager.raft.status();

@@ -1,5 +1,5 @@
 /**
- * Checks that no task waits for resources that only other waiting tasks hold. A task waits while it has no node, or while its
+ * Checks that a task never waits for resources that are held only by other waiting tasks. A task counts as waiting while it has no node or its
  * dependencies are not met. The check counts addresses, memory, host ports and replicas itself, without the scheduler.
  */
 import { unmetDependencies } from '../../../manager/model/services/dependencies.ts';
@@ -52,7 +52,7 @@ export class WaitingTasks {
   }
 }
 
-/** Returns the tasks that could start if waiting tasks held no resources, each with a node on which it would fit. */
+/** Returns the tasks that could start if waiting tasks released their resources. Each task comes with a node on which it would fit. */
 function needlessWaits(view: View): { task: Task; node: ClusterNode }[] {
   const isHeld = (task: Task) => {
     const service = view.get('service', task.ServiceID);
@@ -60,7 +60,7 @@ function needlessWaits(view: View): { task: Task; node: ClusterNode }[] {
       task.DesiredState === 'ready' && service !== undefined && unmetDependencies(view, service).length > 0
     );
   };
-  // The replacement of a running task starts without its dependencies once that task is stopped.
+  // A replacement does not wait for its dependencies once the task that it replaces has been stopped.
   const isReplacement = ({ Private }: Task) => Private.TakesOver !== undefined || Private.Cause === 'move';
   const holders = view
     .list('task')

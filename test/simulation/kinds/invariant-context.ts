@@ -1,7 +1,4 @@
-/**
- * What the invariants of jobs, schedules and scaling share: the events that they get, and how they report a
- * violation.
- */
+/** Defines the events and the violation reporting that the checks of jobs, schedules and scaling share. */
 import type { StoreEvent } from '../../../manager/model/store-event.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { InvariantName } from '../invariants/invariants.ts';
@@ -16,7 +13,7 @@ export interface InvariantContext {
   readonly isSkewed: () => boolean;
 }
 
-/** An event at the moment when the first manager applies its entry. `store` already contains the whole entry. */
+/** A store event, captured when the first manager applies its log entry. `store` already contains the whole entry. */
 export interface AppliedEvent {
   readonly store: Store;
   readonly event: StoreEvent;

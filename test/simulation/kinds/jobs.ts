@@ -14,19 +14,19 @@ import { short } from '../invariants/invariants.ts';
 import type { AppliedEvent, InvariantContext } from './invariant-context.ts';
 import { tookLabel } from './specs.ts';
 
-/** A leader may commit a decision that predates an entry for up to this long after applying that entry. */
+/** For this long after it applies an entry, a leader may still commit decisions that it made before that entry. */
 const overtakenMs = 3_000;
 
 interface SlotRecord {
   complete: { readonly atMs: number; readonly leaders: number } | undefined;
-  /** The number of tasks that were created because the previous one failed, by revision. */
+  /** For each revision, the number of tasks that were created to replace a failed task. */
   readonly retries: Map<string, number>;
 }
 
 export class JobInvariants {
   readonly #context: InvariantContext;
   readonly #slots = new Map<string, SlotRecord>();
-  /** Whether entries were lost, so that some restarts are not counted. */
+  /** Whether log entries were lost. If so, some restarts are missing from the counts. */
   #hasForgotten = false;
   /** The time of the last start of a task's container. */
   readonly #startedMs = new Map<string, number>();
@@ -87,7 +87,7 @@ export class JobInvariants {
       this.#context.violate('retried-as-asked', `${nameOf(task)} follows one that is complete`);
   }
 
-  /** Called for the first task of a slot, which increases the number of running slots. */
+  /** Called when a slot gets its first task. The number of running slots then increases. */
   #begun(store: Store, task: Task, service: Service): void {
     const { ReplicatedJob } = service.Spec.Mode;
     if (!ReplicatedJob || task.JobIteration?.Index !== service.JobStatus?.JobIteration.Index) return;
@@ -125,7 +125,7 @@ export class JobInvariants {
   }
 }
 
-/** The slots of the job's present iteration whose task runs or is about to. */
+/** Returns the slots of the job's current iteration that have a running or starting task. */
 function busySlots(store: Store, service: Service): Set<string> {
   const busy = store
     .find('task', 'service', service.ID)

@@ -1,6 +1,6 @@
 /**
- * Runs about jobs, schedules and scaling: simulates the load of their tasks, checks their invariants at every entry
- * and every 250 ms, and checks in the end whether they have reached their desired state.
+ * Drives the runs that test jobs, schedules and scaling. It simulates the tasks' load, and checks the invariants at every entry and every 250 ms. At the
+ * end it checks that the services have reached their desired state.
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import { buildServiceStatus } from '../../../manager/api/http/object-responses.ts';
@@ -21,7 +21,7 @@ import { periodMsOf } from './specs.ts';
 
 const checkEveryMs = 250;
 
-/** The period in which the same manager has led with an unchanged clock and could commit entries. */
+/** A period during which the leader stayed the same, its clock did not jump, and it could commit entries. */
 interface Steady {
   readonly leads: string;
   readonly commitIndex: number;
@@ -72,7 +72,7 @@ export class Kinds {
     this.load.mayFail(machine, id, labels);
   }
 
-  /** Called when another manager leads. */
+  /** Called when the leader changes. */
   onLeader(): void {
     this.#leaders += 1;
   }

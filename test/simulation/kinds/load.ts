@@ -1,6 +1,6 @@
 /**
- * The load of simulated tasks in runs about jobs and scaling: the processes of some jobs fail, and the work of an
- * autoscaled service is divided evenly among its running containers.
+ * Simulates the load of tasks in runs that test jobs and scaling. The processes of some jobs fail, and the work of an autoscaled service is divided
+ * evenly among its running containers.
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import { autoscaleOptions } from '../../../manager/model/services/autoscaling.ts';
@@ -23,7 +23,7 @@ interface RunningContainer {
 export class Load {
   readonly #cluster: ClusterView;
   readonly #random: SeededRandom;
-  /** The work of each service, measured as the number of tasks that it would keep at their target load. */
+  /** The work of each service, expressed as the number of tasks needed to handle it at their target load. */
   readonly #work = new Map<string, number>();
   #isConstant = false;
 
@@ -42,7 +42,7 @@ export class Load {
     this.#isConstant = true;
   }
 
-  /** Returns a service's work, measured as the number of tasks that it would keep at their target load. */
+  /** Returns a service's work, expressed as the number of tasks needed to handle it at their target load. */
   workOf({ ID }: Service): number {
     const known = this.#work.get(ID) ?? this.#draw();
     this.#work.set(ID, known);

@@ -14,7 +14,7 @@ import type { TaskId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { Plant } from '../cluster/machine-context.ts';
 
-/** How long a slot has been complete when it is started again. */
+/** The planted bug starts a slot again this long after the slot has completed. */
 const againAfterMs = 4_000;
 
 /** Replaces the reconcilers with these names. */
@@ -29,7 +29,7 @@ function planted(
   };
 }
 
-/** Returns a view in which `shown` replaces services and revisions. */
+/** Returns a view in which the function `shown` substitutes services and revisions. */
 function seenAs(
   view: View,
   shown: { service?: (one: Service) => Service; revision?: (one: ServiceRevision) => ServiceRevision },

@@ -1,6 +1,6 @@
 /**
- * Checks the invariants of autoscaled services. The number of replicas stays within its bounds and settles at what the load
- * needs. It does not change again before the cooldown has passed, even under another leader.
+ * Checks the invariants of autoscaled services. The replica count must stay within its bounds and settle at the count that the load needs. It must not
+ * change again before the cooldown has passed, even after a leader change.
  */
 
 import { type AutoscaleOptions, autoscaleOptions } from '../../../manager/model/services/autoscaling.ts';
@@ -9,7 +9,7 @@ import type { View } from '../../../manager/model/view.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import type { AppliedEvent, InvariantContext } from './invariant-context.ts';
 
-/** A number of replicas out of bounds, which only a user can set, is corrected within this time. */
+/** If a user sets a replica count outside the bounds, the count must be corrected within this time. */
 const boundMs = 3_000;
 /** Kubernetes uses the same tolerance. */
 const tolerance = 0.1;
@@ -35,7 +35,7 @@ export class ScalingInvariants {
       return;
     }
     const [from, to] = [scaleOf(previous.Spec.Mode) ?? 0, scaleOf(service.Spec.Mode) ?? 0];
-    // This change keeps the number of replicas, and only corrects a timestamp that came from a clock that was ahead.
+    // This change keeps the replica count. It only corrects a timestamp that was stored while a clock was ahead.
     if (from === to && changedAt < (before ?? 0)) return;
     const change = `${service.Spec.Name} goes from ${from} to ${to}`;
     const { violate, isSkewed } = this.#context;
@@ -68,7 +68,7 @@ export class ScalingInvariants {
   }
 }
 
-/** Whether the service has the number of replicas at which `work` keeps each task at its target load. */
+/** Whether the service has the right number of replicas to handle `work` at the target load per task. */
 export function isScaledTo(service: Service, work: number): boolean {
   const options = autoscaleOptions(service.Spec.Labels);
   const count = scaleOf(service.Spec.Mode) ?? 0;

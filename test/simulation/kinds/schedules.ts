@@ -43,7 +43,7 @@ export class ScheduleInvariants {
     if (!after.Schedule.startsWith(`${options.schedule} `)) return;
     const next = (moment: number): number => (Math.floor(moment / periodMs) + 1) * periodMs;
     if (before?.Schedule !== after.Schedule) {
-      // The next time is computed just before the entry is made.
+      // The next run time is computed shortly before the log entry is created.
       const isNext = after.NextAt === next(entryNow) || after.NextAt === next(entryNow - 1_000);
       if (!isNext) this.#lost(service, `at ${entryNow} it is to run at ${after.NextAt}`);
       return;
@@ -95,8 +95,8 @@ export class ScheduleInvariants {
   }
 
   /**
-   * Called periodically. `leaderNow` is the leader's clock. `steadyMs` is how long the same manager has led and could commit
-   * entries, without a jump of that clock.
+   * Called periodically. `leaderNow` is the time on the leader's clock. `steadyMs` is how long the current leader has been able to commit entries
+   * without a clock jump.
    */
   check(store: View, leaderNow: number, steadyMs: number): void {
     for (const service of store.list('service')) {

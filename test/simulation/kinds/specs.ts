@@ -3,19 +3,16 @@ import type { ServiceMode, ServiceSpec, TaskSpec } from '../../../proto/objects/
 import type { SeededRandom } from '../effects/random.ts';
 
 const second = 1e9;
-/** Label of a container: the percentage of starts after which its process fails. */
+/** A container label that sets the percentage of starts in which the process fails. */
 export const flakyLabel = 'simulation.flaky';
-/** Label of a container: how long a job's process runs. */
+/** A container label that sets how long a job's process runs. */
 export const tookLabel = 'shoal.simulated.exit-after-ms';
 export const cronLabel = 'shoal.cron';
 const scaleLabel = 'shoal.autoscale';
-/** A schedule that is not due within a run. */
+/** A schedule that never becomes due during a simulation run. */
 export const rareSchedule = '0 0 1 1 *';
 
-/**
- * Seconds between the runs of a schedule. All divide a minute, so that the invariants can compute the next time
- * easily.
- */
+/** Seconds between the runs of a schedule. Each period divides a minute evenly, so that the checks can easily compute the next run time. */
 const periods = [3, 5, 10] as const;
 
 /** Returns the period in ms of a schedule that this file generates, and undefined for other schedules. */
@@ -99,7 +96,7 @@ function scaledOf(random: SeededRandom, Name: string): ServiceSpec {
   };
 }
 
-/** Returns a random update of a job or autoscaled service, which forces a run, or changes the command or the number of replicas. */
+/** Returns a random update for a job or autoscaled service. The update forces a run, or changes the command or the replica count. */
 export function variedChange(random: SeededRandom, spec: ServiceSpec): ServiceSpec {
   const { TaskTemplate, Mode } = spec;
   const { ContainerSpec, ForceUpdate = 0 } = TaskTemplate;

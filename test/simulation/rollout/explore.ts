@@ -1,6 +1,6 @@
 /**
- * Visits and checks every state that a scenario can reach. Two states are the same when no decision can differ between them, so
- * ids, versions, messages and the exact times of old events are ignored.
+ * Visits and checks every state that a scenario can reach. Two states count as equal when they lead to the same decisions, so ids, versions, messages
+ * and the exact times of old events are ignored.
  */
 import type { Change } from '../../../manager/model/change.ts';
 import { isAttempt } from '../../../manager/model/services/update-progress.ts';
@@ -91,7 +91,7 @@ function problemOf(state: State, scenario: Scenario): string | undefined {
   const isPrepared = (slot: number) =>
     objects.list('task').some((task) => task.Slot === slot && isActive(task) && isUpToIt(task));
   const bare = dark.find((slot) => !isPrepared(slot));
-  // With further updates, lost nodes or a rollback, the prepared task may be lost or outdated by then.
+  // Further updates, lost nodes or a rollback can remove or outdate the prepared task, so this check skips such scenarios.
   const isSteady = scenario.updates + scenario.losses === 0 && scenario.update.FailureAction !== 'rollback';
   if (bare !== undefined && isSteady) {
     return `slot ${bare} was taken down before another task was prepared for it`;
@@ -103,7 +103,7 @@ function isUpToIt({ Status: { State } }: Task): boolean {
   return State === 'ready' || State === 'running';
 }
 
-/** Returns why a state with no further steps is not a valid final state, or undefined when the state is valid. */
+/** Checks a state that has no further steps. Returns why it is not a valid final state, or undefined when it is valid. */
 function unfinishedOf(state: State): string | undefined {
   const { objects } = state;
   const service = objects.get('service', serviceId)!;

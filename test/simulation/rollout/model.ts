@@ -1,7 +1,6 @@
 /**
- * A small rollout as a state machine: the leader's loop with one pending proposal, agents, a scheduler, and faults,
- * each as often as the scenario allows. The decisions are those of the real reconcilers. States are immutable, so
- * that every interleaving can be visited.
+ * Models a small rollout as a state machine. The model has the leader's loop with one pending proposal, agents, a scheduler, and as many faults as the
+ * scenario allows. The real reconcilers make the decisions. States are immutable, so that every interleaving can be visited.
  */
 import type { Change } from '../../../manager/model/change.ts';
 import { updateServiceChanges } from '../../../manager/model/services/service-changes.ts';
@@ -52,17 +51,17 @@ export interface State {
   readonly objects: Objects;
   /** In ms since the epoch. */
   readonly now: number;
-  /** The `reconciler key` pairs that need another reconciliation because of events during a pending proposal. */
+  /** The `reconciler key` pairs that must be reconciled again, because events arrived while a proposal was pending. */
   readonly dirty: ReadonlySet<string>;
   /** When each `reconciler key` is due again. */
   readonly wakes: ReadonlyMap<string, number>;
   /** The changes that are proposed and not yet committed. */
   readonly proposal: readonly Change[] | undefined;
   readonly budget: Budget;
-  /** The slots that have had a fault since they last had a running task. */
+  /** The slots that were hit by a fault and have had no running task since. */
   readonly broken: ReadonlySet<number>;
   readonly made: number;
-  /** The tasks that the proposal stops and that were not running when the proposal was created. */
+  /** The tasks that the pending proposal stops before they were seen running. */
   readonly doomed: ReadonlySet<string>;
   readonly plant: Plant | undefined;
 }
@@ -142,8 +141,8 @@ function commit(state: State, changes: readonly Change[]): State {
 }
 
 /**
- * Returns the tasks that a proposal stops and that were not running when it was created. If such a task starts in the meantime,
- * stopping the task does not count as an interruption of the service.
+ * Returns the tasks that a proposal stops although they are not running yet. If such a task starts before the proposal is committed, stopping it does
+ * not count as an interruption of the service.
  */
 function doomedBy(objects: Objects, proposal: readonly Change[]): Set<string> {
   const stopped = proposal.flatMap((change) =>
@@ -274,7 +273,7 @@ function agentSteps(state: State): Step[] {
     if (State !== 'running' && task.DesiredState === 'running') {
       return [{ name: `${task.Slot} runs`, to: report(state, task, 'running') }];
     }
-    // Only a task that takes over from another task is prepared first.
+    // Only a task that replaces another task is prepared before it starts.
     const before = state.objects.get('task', task.Private.TakesOver);
     if (State === 'assigned' && before && isActive(before)) {
       return [{ name: `${task.Slot} is ready`, to: report(state, task, 'ready') }];
@@ -285,7 +284,7 @@ function agentSteps(state: State): Step[] {
 
 // ---------------------------------------------------------------- time and faults
 
-/** Whether a task that has to stop may still run, on a node that is not down. */
+/** Whether a task was told to stop but may still be running, on a node that is not down. */
 function isStopping({ objects }: State, task: Task): boolean {
   if (isActive(task) || isTerminal(task.Status.State) || !isAssigned(task)) return false;
   const node = objects.get('node', task.NodeID);

@@ -1,6 +1,6 @@
 /**
- * Holds the few objects of a rollout behind a store's view. It has no indexes, so that states are cheap to create and share
- * unchanged objects. Entries are applied by the store's own Transaction.
+ * Holds the few objects of a rollout, and offers the same view as a store. It has no indexes, so states are cheap to create and can share unchanged
+ * objects. Entries are applied by the store's own Transaction.
  */
 import type { Change } from '../../../manager/model/change.ts';
 import type { StoreEvent } from '../../../manager/model/store-event.ts';

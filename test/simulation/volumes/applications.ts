@@ -17,19 +17,19 @@ export interface Application {
   readonly name: string;
   readonly writes: readonly string[];
   readonly reads?: readonly string[];
-  /** The numbers of replicas from which users choose; absent for a job. */
+  /** The replica counts that users can choose; absent for a job. */
   readonly replicas?: readonly number[];
   readonly labels?: Readonly<Record<string, string>>;
 }
 
-/** Whether a service belongs to the simulated users of volumes. Other clients don't change such a service. */
+/** Whether a service belongs to the simulated volume users. Other clients don't change such a service. */
 export function hasVolumes({ Spec }: Service): boolean {
   return Spec.TaskTemplate.ContainerSpec.Mounts?.some(({ Target }) => Target?.startsWith(mountRoot)) === true;
 }
 
 const mostlyOne = [0, 1, 1, 1, 1, 3];
 
-/** The applications of a run: one or two groups, whose members share volumes. */
+/** Returns the applications of a run. They form one or two groups, and the applications in a group share volumes. */
 export function applicationsOf(random: SeededRandom): Application[] {
   const sometimes = <T>(one: T): T[] => (random.integer(2) === 0 ? [one] : []);
   const groups: (() => Application[])[] = [

@@ -1,6 +1,6 @@
 /**
- * The invariant `current-data`: a container never starts on an empty or outdated copy. Containers write numbers into
- * the volumes of their engines, and the history of a volume says which numbers a copy must contain.
+ * Checks the invariant `current-data`: a container never starts on an empty or outdated copy. Containers write numbers into their volumes, and a
+ * volume's history records which numbers a copy must contain.
  */
 
 /** A volume on one engine. */
@@ -10,10 +10,10 @@ export interface Copy {
   readonly writes: readonly number[];
 }
 
-/** The period between two choices of the current copy. The cluster makes the first choice, and users make all later choices. */
+/** The period during which one copy of a volume is the current copy. The cluster chooses the first copy, and users choose all later copies. */
 export class Period {
   readonly #writes: number[];
-  /** The machine identifies the copy until the first write, because the copy may be empty. */
+  /** The machine that holds the chosen copy. It is needed only until the first write, because the copy may be empty until then. */
   #machine: string | undefined;
 
   constructor({ machine, writes }: Copy) {
@@ -26,7 +26,7 @@ export class Period {
     this.#machine = undefined;
   }
 
-  /** Describes the copy's fault as the end of the sentence "the copy …". Returns undefined when the copy has all writes. */
+  /** Returns what is wrong with the copy, as text that completes "the copy …". Returns undefined when the copy has all writes. */
   faultOf({ machine, writes }: Copy): string | undefined {
     if (this.#machine !== undefined && this.#machine !== machine)
       return `is not the chosen one on ${this.#machine}`;
@@ -38,9 +38,9 @@ export class Period {
 export class DataHistory {
   /** The first period is undefined until a task has tied the data to a node. */
   readonly #periods: (Period | undefined)[] = [undefined];
-  /** Writes by containers that were placed without regard to the volume. */
+  /** Writes by containers that were scheduled without considering which node has the volume. */
   readonly #unownedWrites = new Set<number>();
-  /** The machines whose copy a user deleted while no marker could reveal the deletion. */
+  /** The machines on which a user deleted the copy before it had a marker, so that the deletion can't be detected. */
   readonly #emptied = new Set<string>();
   /** The last entry on which the history depends. */
   lastIndex = 0;
@@ -75,8 +75,8 @@ export class DataHistory {
   }
 
   /**
-   * Returns the period that a container continues when it starts on `copy`, or describes what is wrong with the copy. A task that
-   * got its node in an earlier period may still use that period's copy, because its node may not know of the user's choice yet.
+   * Returns the period that applies to a container that starts on `copy`, or describes what is wrong with the copy. A task that was assigned in an
+   * earlier period may still use that period's copy, because its node may not know about the user's choice yet.
    */
   start(copy: Copy, since: number, all: readonly Copy[]): Period | string {
     const fitting = this.#periods.slice(since).findLast((one) => one && !one.faultOf(copy));

@@ -1,4 +1,4 @@
-/** Reads and changes the volumes of a simulated engine as containers and users on its machine do, without Shoal. */
+/** Reads and changes the volumes of a simulated engine directly, as containers and local users do, bypassing Shoal. */
 import { namedVolumesOf } from '../../../agent/engine/simulated/simulated-requests.ts';
 import type { Machine } from '../cluster/machine.ts';
 import type { Copy } from './data-history.ts';

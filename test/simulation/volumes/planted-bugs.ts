@@ -8,7 +8,7 @@ import { nextGeneration } from '../../../manager/model/volumes/records.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import type { Plant } from '../cluster/machine-context.ts';
 
-/** Gives the volumes of a node that is down to another node, as if they were tasks. */
+/** Reassigns the volumes of a failed node to another node, as if volumes could be rescheduled like tasks. */
 function volumeFailover(): Decisions {
   const real = decisions(() => undefined);
   const failover: Reconciler = {

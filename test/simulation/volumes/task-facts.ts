@@ -1,6 +1,6 @@
 /**
- * What the invariants of volumes know about a task, as of the entry that gave it a node. It is read from the service's
- * spec without the product's rules, so that a mistake in those rules is found.
+ * Collects the facts about a task that the volume checks need, at the time when the task is assigned. The facts are read from the service's spec without
+ * the product's code, so that the checks can find mistakes in that code.
  */
 import type { View } from '../../../manager/model/view.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
@@ -22,7 +22,7 @@ export interface TaskFacts {
   readonly mounts: readonly MountFacts[];
   /** Whether the task's service had at most one replica. */
   readonly isSingle: boolean;
-  /** Whether the task is placed without regard to its volumes. This applies to caches, and to all tasks before the upgrade. */
+  /** Whether the scheduler ignores the task's volumes. It does so for caches, and for all tasks before the upgrade. */
   readonly isFree: boolean;
   readonly mayOverlap: boolean;
 }

@@ -1,6 +1,6 @@
 /**
- * Simulated users of services with volumes. During the faults they change services and nodes, delete volumes on engines and
- * choose other copies. After the faults they only run the commands that the reasons of waiting tasks suggest.
+ * Simulates users of services with volumes. During the faults they change services and nodes, delete volumes on engines and choose other copies. After
+ * the faults they run only the commands that waiting tasks suggest.
  */
 
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
@@ -56,9 +56,9 @@ export class VolumeUsers {
   readonly #random: SeededRandom;
   readonly #applications: readonly Application[];
   readonly #hasStack: boolean;
-  /** The machine to which the user assigns all volumes that tasks are still waiting for at the end of the run. */
+  /** At the end of the run, the user assigns all volumes that tasks still wait for to this machine. */
   readonly #lastResort: Machine;
-  /** Services that started as caches. They never become caches again, because that would spread their data over nodes. */
+  /** Services that started as caches and no longer are. They never become caches again, because that would spread their data over nodes. */
   readonly #formerCaches = new Set<string>();
   #isOver = false;
   #version = 0;
@@ -207,7 +207,7 @@ export class VolumeUsers {
 
   #deleteVolume(machine: Machine): void {
     const { volumes } = machine.engine;
-    // A slot's pin only names a node, so nothing checks the copies of this volume.
+    // The pinned volume is never deleted. A slot's pin only names a node, so nothing checks the copies of that volume.
     const volume = this.#pick([...volumes.stored.keys()].filter((one) => one !== pinnedVolume));
     if (volume === undefined || this.#invariants.isUnreported(machine, volume)) return;
     this.#invariants.onDeleted(machine, volume);
@@ -264,7 +264,7 @@ export class VolumeUsers {
 
   // ------------------------------------------------------------ after the faults
 
-  /** Runs the command that a waiting task's reason suggests for `volume`, with `host` if the reason names a node. */
+  /** Runs the command that a waiting task suggests for `volume`. `host` is the node that the suggestion names, if any. */
   endWait(volume: string, host: string): void {
     const machine = this.#cluster.machines.find(({ name }) => name === host) ?? this.#lastResort;
     this.#assign('volume assign to end a wait', () => volume, machine);

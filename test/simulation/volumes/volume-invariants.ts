@@ -1,6 +1,6 @@
 /**
- * Checks the invariants of volumes whenever a container starts. The checks rely on the engines: which containers run, and what
- * each copy of a volume contains. From the store they use only specs, and the entries with users' commands.
+ * Checks the invariants of volumes whenever a container starts. The checks ask the engines which containers run and what each copy of a volume contains.
+ * From the store they use only the specs and the log entries of users' commands.
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import type { View } from '../../../manager/model/view.ts';
@@ -16,11 +16,11 @@ import { copyOn, writeTo } from './engine-data.ts';
 import { factsOf, type MountFacts, type TaskFacts } from './task-facts.ts';
 
 interface PlacedTask extends TaskFacts {
-  /** The data period in which the task got its node, for each mount to which ownership applies. */
+  /** For each mount with volume ownership, the period (see data-history.ts) in which the task was assigned. */
   readonly periods: ReadonlyMap<MountFacts, number>;
-  /** Whether the task has been the only replica that its service wanted. */
+  /** Whether the task has ever been the only replica of a single-replica service. */
   wasAlone: boolean;
-  /** Earlier single replicas of the task's service. They may have had another slot number. */
+  /** Earlier tasks that were the only replica of the same service. They may have had another slot number. */
   readonly predecessors: ReadonlySet<PlacedTask>;
 }
 
@@ -31,9 +31,9 @@ export class VolumeInvariants {
   readonly #count: Count;
   readonly #tasks = new Map<string, PlacedTask>();
   readonly #histories = new Map<string, DataHistory>();
-  /** The machines that users have chosen, keyed by the volume record that the user's command would store. */
+  /** The machine that a user has chosen for a volume, keyed by the volume record that the user's command would store. */
   readonly #asked = new Map<string, Machine>();
-  /** The names of the volume records whose marker the owning node has reported. */
+  /** The names of the volumes for which the owning node has reported a marker. */
   readonly #marked = new Set<string>();
   #writes = 0;
 
@@ -48,8 +48,8 @@ export class VolumeInvariants {
   }
 
   /**
-   * Whether the copy is the current data and its marker has not been reported yet. Until it is, the managers can't distinguish a
-   * deleted volume from a volume that was never created.
+   * Whether the copy holds the current data but its marker has not been reported yet. Without that report, the managers can't distinguish a deleted
+   * volume from a volume that was never created.
    */
   isUnreported(machine: Machine, volume: string): boolean {
     const history = this.#histories.get(volume);
@@ -126,7 +126,7 @@ export class VolumeInvariants {
     });
   }
 
-  /** Once volume ownership applies to a service, the copies that only its running task writes to become the current data. */
+  /** Once volume ownership applies to a service, adopts the running task's copies as the current data, unless another task also writes the data. */
   #observe(view: View, task: Task, index: number): void {
     const placed = this.#tasks.get(task.ID)!;
     const facts = factsOf(view, task);
@@ -206,7 +206,7 @@ export class VolumeInvariants {
 
   // ------------------------------------------------------------ in the end
 
-  /** Lists the containers that still run on an outdated copy, or on data whose deletion would not be noticed. */
+  /** Lists the running containers that use an outdated copy, or that use a copy whose deletion the cluster would not notice. */
   differences(view: View): string[] {
     const isCache = ({ id }: PlacedTask): boolean => {
       const task = view.list('task').find(({ ID }) => ID === id);

@@ -15,11 +15,11 @@ import { VolumeUsers } from './users.ts';
 import { type Count, VolumeInvariants } from './volume-invariants.ts';
 
 const checkEveryMs = 1_000;
-/** A user runs the command that a reason suggests once the reason has stayed the same for this time. */
+/** A user runs a waiting task's suggested command once the task's reason has been unchanged for this long. */
 const patienceMs = 12_000;
-/** Simulated engines can't copy volumes, so the user assigns a volume where the reason says to move it. */
+/** Simulated engines can't copy volumes, so the user runs `volume assign` even when the reason suggests `volume move`. */
 const command = /"shoal volume (?:assign|move) (\S+) ([^\s"]+)/;
-/** The reason for a lost copy refers to the volume's remedies. The user accepts a replaced copy, or else chooses another node. */
+/** Matches the reason for a lost copy, which points to the volume's remedies. The user then accepts a replaced copy or chooses another node. */
 const lostCopy = /"shoal volume inspect --pretty (\S+)" shows how to continue/;
 const replacedCopy = /on node (\S+) is not the one that had the data/;
 
@@ -31,7 +31,7 @@ export class Volumes {
   linkVersion = latestFeatureVersion;
   readonly #cluster: ClusterView;
   readonly #users: VolumeUsers;
-  /** For each volume, the time since which a waiting task's reason has named it. */
+  /** For each volume, the time at which a task was first seen waiting for it. */
   #waits = new Map<string, number>();
 
   constructor(cluster: ClusterView) {
@@ -51,8 +51,8 @@ export class Volumes {
   }
 
   /**
-   * The first manager raised the feature version while it was alone. This method lowers the version, as in a cluster that an
-   * earlier release created. The leader raises it again when all links have the latest version.
+   * Lowers the feature version, to imitate a cluster that an earlier release created. The first manager had raised the version while it was alone. The
+   * leader raises the version again when all links use the latest version.
    */
   async #beginWithEarlierRelease(upgradeAfterMs: number): Promise<void> {
     const { clock, trace } = this.#cluster;
@@ -124,7 +124,7 @@ export class Volumes {
     return isDone ? [] : [`job ${service.Spec.Name} has not completed`];
   }
 
-  /** The containers that run on a wrong copy, the data that is still unprotected, and the reasons of waiting tasks. */
+  /** Lists the containers that run on a wrong copy, the data that is still unprotected, and the reasons of waiting tasks. */
   unsettled(view: View): string[] {
     const waiting = view
       .list('task')
@@ -138,7 +138,7 @@ export class Volumes {
   }
 }
 
-/** Returns the volumes for which a waiting task's reason suggests a command, each with that reason. A cache never waits. */
+/** Returns the volumes that need a user's command, each with the waiting task's reason that suggests the command. Caches never wait. */
 function awaitedVolumes(view: View, now: number) {
   const awaited = new Map<string, { host: string; reason: string }>();
   for (const task of view.list('task')) {

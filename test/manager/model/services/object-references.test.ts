@@ -92,7 +92,7 @@ describe('references from services to other objects', () => {
     done(removeNetwork, removeSecret, removeConfig);
   });
 
-  it('a target can be removed when the referring service is removed earlier in the same log entry', () => {
+  it('an object can be removed when the same log entry first removes the service that refers to it', () => {
     done(createNetwork, createSecret, createConfig, create(usingAll));
     refused('in-use', 'secret password is in use by service web', removeSecret, removeService);
     done(removeService, removeNetwork, removeSecret, removeConfig);

@@ -91,7 +91,7 @@ describe('service changes', () => {
     assert.deepEqual(service().Endpoint, { Spec: { Mode: 'vip', Ports: [port] }, Ports: [port] });
   });
 
-  it('a rollback returns to the previous revision, and a second rollback reverses it', () => {
+  it('a rollback returns to the previous revision, and a second rollback undoes the first', () => {
     const { store, apply, service, ids } = setUp();
     const first = service();
     const spec = makeSpec({ Labels: { a: '1' } });
@@ -156,5 +156,5 @@ describe('equivalent specs', () => {
     ['another mode', { ...base, Mode: { Global: {} } }],
     ['an empty argument', makeSpec({ TaskTemplate: { ContainerSpec: { Args: [''] } } })],
   ];
-  for (const [name, spec] of different) it(`not: ${name}`, () => assert.ok(!sameServiceSpec(base, spec)));
+  for (const [name, spec] of different) it(`a spec with ${name} differs from the base spec`, () => assert.ok(!sameServiceSpec(base, spec)));
 });

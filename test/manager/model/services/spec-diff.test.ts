@@ -27,7 +27,7 @@ describe('the difference between two specs', () => {
     ]);
   });
 
-  it('lists added and removed items when a list’s items are independent', () => {
+  it('lists added and removed items when the items of a list don’t depend on each other', () => {
     const differences = differencesOf(spec({ Env: ['A=1', 'V=1'] }), spec({ Env: ['A=1', 'V=2', 'W=3'] }));
     assert.deepEqual(differences, ['ContainerSpec.Env: -V=1 +V=2 +W=3']);
   });
@@ -38,7 +38,7 @@ describe('the difference between two specs', () => {
     assert.equal(line, `ContainerSpec.User: …${'x'.repeat(20)}old → …${'x'.repeat(20)}new`);
   });
 
-  it('is shortened to a size limit, and a shortened value stays marked as possibly secret', () => {
+  it('is shortened to a size limit, and a value that may be secret keeps that mark when it is shortened', () => {
     const Options = { password: 'x'.repeat(2_000) };
     const VolumeOptions = { DriverConfig: { Name: 'nfs', Options } };
     const Args = Array.from({ length: 500 }, (_, at) => `word${at}`);

@@ -1,4 +1,4 @@
-/** Tests that times stored while the leader's clock was a year ahead do not prolong any wait. */
+/** Tests that no wait gets longer because the leader stored a timestamp while its clock was a year ahead. */
 import assert from 'node:assert/strict';
 import { networkKeyRotation, rotationPeriodMs } from '../../../../manager/ca/network-keys.ts';
 import { autoscaleOptions } from '../../../../manager/model/services/autoscaling.ts';

@@ -1,7 +1,4 @@
-/**
- * Tests draining nodes whose tasks depend on each other. No running task may be stopped only to wait for a dependency, and the
- * node must become empty.
- */
+/** Tests that a drain empties a node whose tasks depend on each other, and never stops a running task only to wait for a dependency. */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { explain, explainTask, reasonForList } from '../../../../manager/model/task-reason.ts';
@@ -110,7 +107,7 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     });
   }
 
-  it('reports what each task that is still on the node waits for', () => {
+  it('reports why each remaining task is still on the node', () => {
     const world = together(single, { replicas: 2 });
     world.setNode('n1', drain).settle().schedule().settle();
     const why = (task: Task) => explainTask(world.store, world.task(task.ID), world.now);

@@ -86,7 +86,7 @@ describe('a paused update', () => {
     });
   }
 
-  it('a replacement uses the last version that ran, not the version of an earlier update that also failed', () => {
+  it('a replacement uses the last version that ran, and skips the version of an earlier failed update', () => {
     const world = run(update(started('stop-first', oneReplica), { Image: 'missing:2' }));
     run(crashAll(run(update(world, { Image: 'missing:3' }))));
     assert.deepEqual(images(world), ['web:1']);
@@ -100,7 +100,7 @@ describe('a paused update', () => {
     );
   });
 
-  it('a replacement uses the old version when the old task outlived the new task that started beside it', () => {
+  it('a replacement uses the old version when the new task started beside the old task but ended first', () => {
     const world = run(crashAll(run(update(started('start-first', oneReplica), { Image: 'broken:2' }))));
     assert.deepEqual([state(world), images(world)], ['paused', ['web:1']]);
   });

@@ -67,7 +67,7 @@ function watch(world: World): [number, number] {
   return [Math.min(...counts), Math.max(...counts)];
 }
 
-/** Each row has a resource that is too scarce for 20 tasks on two nodes, how many tasks fit, and why the other tasks wait. */
+/** Each row names a resource that is too scarce for 20 tasks on two nodes. It also has the number of tasks that fit, and why the others wait. */
 const shortages: [string, Over, number, RegExp][] = [
   [
     'addresses',
@@ -101,7 +101,7 @@ const shortages: [string, Over, number, RegExp][] = [
 
 for (const [name, needs, fitting, reason] of shortages) {
   describe(`a shortage of ${name}`, () => {
-    it('as many tasks run as fit, even after crashes, and the other tasks show why they wait', () => {
+    it('all tasks that fit are running, even after crashes, and the other tasks show why they wait', () => {
       const world = create(cluster(2), 's', 20, needs);
       assert.equal(world.running('s').length, fitting);
       for (const task of world.running('s')) world.report(task.ID, 'failed');
@@ -121,7 +121,7 @@ for (const [name, needs, fitting, reason] of shortages) {
       assert.match(world.service('s').UpdateStatus!.Message, /use the update order stop-first$/);
     });
 
-    it('an update to a spec that fits on no node stops no task', () => {
+    it('an update stops no task when the new spec fits on no node', () => {
       const world = update(create(cluster(2), 's', 20, needs), nowhere).runFor(60_000);
       assert.deepEqual([state(world), images(world)], ['updating', Array(fitting).fill('web:1')]);
     });
@@ -155,7 +155,7 @@ describe('a network that has run out of addresses', () => {
     assert.equal(world.scale('x', 8).scale('y', 9).run().running('s').length, 2);
   });
 
-  it('the last address goes to a task on a node that already has its own address on the network', () => {
+  it('the last free address goes to a task whose node is already attached to the network', () => {
     const world = create(create(cluster(3), 'x', 9, on('a'), only('node.id==n2')), 's', 5, on('a'));
     assert.deepEqual(
       world.running('s').map((task) => task.NodeID),
@@ -189,7 +189,7 @@ describe('a network that has run out of addresses', () => {
     assert.match(reasons(world, 's').join(), /no free address in network both \(subnet fd00::\/125\)/);
   });
 
-  it('a global service runs on as many nodes as there are addresses for', () => {
+  it('a global service runs on as many nodes as the free addresses allow', () => {
     assert.equal(create(cluster(9), 's', 'global', on('a')).running('s').length, 6);
   });
 
@@ -215,7 +215,7 @@ describe('update: a slot without a suitable node', () => {
     { Spec: { Availability: 'drain' } },
     { Spec: { Availability: 'pause' } },
   ] as const) {
-    it(`does not delay the other slots when the node with its volume has ${JSON.stringify(change)}`, () => {
+    it(`does not delay the other slots when the node that holds its volume changes to ${JSON.stringify(change)}`, () => {
       const Mounts = [{ Type: 'volume' as const, Source: 'data.{{.Task.Slot}}', Target: '/data' }];
       const world = create(cluster(3), 's', 3, { TaskTemplate: { ContainerSpec: { Mounts } } });
       const node = world.running('s')[0]!.NodeID!;
@@ -245,7 +245,7 @@ describe('update: a slot without a suitable node', () => {
     assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
   });
 
-  it('has its new task rejected only once in a start-first update that continues after failures', () => {
+  it('its new task is rejected only once in a start-first update with the failure action "continue"', () => {
     const tolerant: Over = { UpdateConfig: { FailureAction: 'continue' } };
     const world = update(create(cluster(3), 's', 3, onePerNode, startFirst, tolerant)).runFor(60_000);
     const rejections = world.active('s').flatMap(({ Private }) => Private.Failures?.Count ?? []);

@@ -21,7 +21,7 @@ function images(world: World): string[] {
 }
 
 describe('manager/orchestrator: replacing a task in a stop-first update', () => {
-  /** Returns a cluster in the middle of an update to web:2, the serving task, and its replacement, which already has a node. */
+  /** Starts an update to web:2. Returns the cluster, the serving task, and the replacement task, which already has a node. */
   function swapping(replicas = 1): [World, TaskId, TaskId] {
     const world = service(replicas);
     setImage(world, 'web:2').settle().schedule().settle();

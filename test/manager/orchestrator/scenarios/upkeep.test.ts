@@ -73,7 +73,7 @@ describe('draining without interruption', () => {
     assert.equal(on(world, 'n1').length, 0);
   });
 
-  it('stops a single replica first, unless its update order or its label allows two tasks', () => {
+  it('stops the only replica before it starts the replacement, unless the update order or a label allows two tasks', () => {
     const single = running(spec(1), 2);
     const { NodeID } = single.active('s')[0]!;
     single.setNode(NodeID!, drain);
@@ -158,7 +158,7 @@ describe('draining without interruption', () => {
       assert.equal(world.active('s').length, 3);
     });
 
-    it('tasks still leave the node when a replacement has failed and its successor is unschedulable', () => {
+    it('tasks still leave the node when one replacement has failed and the next replacement is unschedulable', () => {
       const world = running(spec(2), 2);
       world.setNode('n1', drain).settle().schedule().settle();
       const [fresh] = world.active('s').filter((task) => task.Private.Cause === 'move');
@@ -181,7 +181,7 @@ describe('draining without interruption', () => {
       assert.equal(world.running('s').length, 0);
     });
 
-    it('a task that was to be moved only for rebalancing stays on its node', () => {
+    it('a task stays on its node when the only reason to move it is rebalancing', () => {
       const world = running(spec(1, { 'shoal.drain': 'start-first' }), 2);
       const [task] = world.active('s');
       const other = task!.NodeID === 'n1' ? 'n2' : 'n1';
@@ -245,7 +245,7 @@ describe('partition policy', () => {
     assert.equal(on(world, 'n1').length, 0);
   });
 
-  it('waits longer each time a replacement’s node is lost before the replacement has started, and reports the reason', () => {
+  it('waits longer each time a node is lost before the replacement on it has started, and reports the reason', () => {
     const world = running(spec(1), 4);
     for (const waitMs of [0, 5_000, 10_000, 20_000]) {
       const [task] = world.settle().schedule().settle().active('s');
@@ -299,7 +299,7 @@ describe('partition policy', () => {
     assert.equal(world.run().running('s').length, 3);
   });
 
-  it('a stop-on-isolation task is not replaced until the time by which its agent must have stopped it', () => {
+  it('a stop-on-isolation task is replaced only after its agent’s deadline for stopping it has passed', () => {
     const world = running(spec(1, guard));
     const { NodeID } = world.active('s')[0]!;
     world.setNode(NodeID!, down).settle();
@@ -312,7 +312,7 @@ describe('partition policy', () => {
     assert.equal(world.run().running('s').length, 1);
   });
 
-  it('a new leader restarts the wait, so that a difference between clocks neither shortens nor extends it', () => {
+  it('a new leader restarts the wait, so that clock differences neither shorten nor extend the wait', () => {
     for (const aheadMs of [30_000, -3_600_000]) {
       const world = running(spec(1, guard));
       const { NodeID } = world.active('s')[0]!;

@@ -1,7 +1,4 @@
-/**
- * A small cluster for tests: a store, reconcilers that run on its commits, a scheduler that chooses the emptiest
- * node, and agents that the test controls.
- */
+/** A small test cluster with a store, reconcilers, a scheduler that chooses the emptiest node, and agents that the test controls. */
 
 import assert from 'node:assert/strict';
 import { allocate, networkReconciler } from '../../../../manager/allocator/allocator.ts';
@@ -121,7 +118,7 @@ export class World {
     return false;
   }
 
-  /** Returns the changes that a full reconciliation would still make. The list is empty if events triggered all necessary work. */
+  /** Returns the changes that a full reconciliation would still make. The list is empty unless the event-driven reconciliation missed work. */
   unsettled(): Change[] {
     return this.#reconcilers.flatMap((reconciler) =>
       reconciler.allKeys(this.store).flatMap((key) => this.#ask(reconciler, key).changes),

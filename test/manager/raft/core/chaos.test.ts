@@ -12,7 +12,7 @@ import { confStateOf, Group, type Member, type Options } from './group.ts';
 /** Records facts about the whole group, and checks that they stay true. */
 class Witness {
   readonly #leaders = new Map<number, number>();
-  /** Maps each index to the state after that entry, and to the lowest term in which any member saw the entry as committed. */
+  /** Maps each log index to the state digest after that entry, and to the lowest term in which the entry was seen as committed. */
   readonly #history = new Map<number, { digest: string; term: number }>();
   #highest = 0;
 
@@ -209,7 +209,7 @@ class Chaos {
       }
     }
     const leaves = configuration.votersOutgoing.length > 0;
-    // One current voter stays a voter, so that the change can be applied whatever happens to the other members.
+    // One voter is left unchanged, so that the membership change is valid whatever happens to the other members.
     const stays = configuration.voters.find((id) => !changes.some((change) => change.member === id));
     if (!leaves && stays === undefined) return;
     const transition = this.#pick(['auto', 'implicit', 'explicit'] as const);
@@ -220,9 +220,9 @@ class Chaos {
   }
 
   /**
-   * Detects the only way in which membership changes can halt a group, both here and in etcd's raft. A membership takes effect
-   * only when it is applied, so the remaining voters may still need a removed member's vote. The removed member has entries that
-   * they lack, but it can't become the leader.
+   * Detects the only way in which membership changes can halt a group, both here and in etcd's raft. A membership change takes effect only when it is
+   * applied, so the remaining voters may still need a removed member's vote. That member refuses its vote because its log is ahead, but it can't become
+   * the leader itself.
    */
   #isDeadEnd(): boolean {
     const { members } = this;
@@ -240,10 +240,7 @@ class Chaos {
     return members.filter(isVoter).every((voter) => retired.some((other) => isAhead(other, voter)));
   }
 
-  /**
-   * Ends all faults, and returns whether the group then elects a leader and converges. Only a group with membership changes may
-   * fail to do so.
-   */
+  /** Ends all faults, and returns whether the group then elects a leader and converges. Only membership changes may prevent that. */
   makePeace(): boolean {
     for (const member of this.members) {
       this.#drain(member);
@@ -313,7 +310,7 @@ describe('raft group under lost messages, crashes and snapshots', () => {
         { numRuns: runs, seed: Number(process.env.SHOAL_SEED ?? 1) },
       );
       assert.ok(deadEnds * 4 < runs, `${deadEnds} dead ends`);
-      // A group that never elects or commits would pass the safety checks too.
+      // The safety checks alone would also pass for a group that never elects a leader or commits an entry.
       assert.ok(elections > runs, `${elections} elections`);
       assert.ok(entries > runs * 10, `${entries} entries`);
     });

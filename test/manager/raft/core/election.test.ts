@@ -267,7 +267,7 @@ describe('raft elections', () => {
       );
     });
 
-    it('with replacesOutdatedCandidates, a member campaigns itself after it refuses a candidate with an outdated log', () => {
+    it('with replacesOutdatedCandidates, a member starts its own election after it refuses a candidate with an outdated log', () => {
       for (const replacesOutdatedCandidates of [false, true]) {
         const group = new Group(3, { replacesOutdatedCandidates });
         group.elect(1);

@@ -108,8 +108,8 @@ describe('raft with asynchronous writes', () => {
   const options = { ...plain, asyncStorageWrites: true };
 
   it('keeps entries in memory until the write of their current version is durable', () => {
-    // Member 2 follows leader 1 in term 2. Leader 3 replaces its entries in term 3, and leader 1 restores the first entries in
-    // term 4. All three writes are still in progress.
+    // Three writes are still in progress on member 2. It received entries from leader 1 in term 2, other entries from leader 3 in term 3, and the first
+    // entries again from leader 1 in term 4.
     const group = new Group(3, options);
     const follower = group.get(2);
     const entry = (term: number): Entry => ({ term, index: 2, type: 'normal', data: noBytes });

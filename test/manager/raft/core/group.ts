@@ -1,7 +1,6 @@
 /**
- * A group of Raft cores in one process. Each core has a disk that keeps what was written, and a state machine that is a chain of
- * digests. The network holds every message until the test delivers or drops it. Nothing happens by itself: the test decides on
- * order, loss and crashes.
+ * Runs a group of Raft cores in one process. Each core has a simulated disk, and a state machine that is a chain of digests. The network holds every
+ * message until the test delivers or drops it, so the test controls message order, message loss and crashes.
  */
 import assert from 'node:assert/strict';
 import {
@@ -228,7 +227,7 @@ export class Group {
     this.#reportSnapshot(message, false);
   }
 
-  /** Reports a snapshot's outcome to the sender. Until then, the sender sends the receiver nothing else. */
+  /** Tells the sender whether its snapshot arrived. The sender pauses replication to the receiver until it gets this report. */
   #reportSnapshot({ type, from, to }: Message, ok: boolean): void {
     const sender = this.members.get(from);
     if (type === 'MsgSnap' && sender?.isUp === true) sender.core.reportSnapshot(to, ok);

@@ -153,7 +153,7 @@ describe('raft log', () => {
     assert.deepEqual(log.unstable.nextEntries(), []);
     log.append(entriesOf(3, 3));
     assert.deepEqual(log.unstable.nextEntries(), entriesOf(3, 3));
-    // The entries that were being written have been replaced, so their completion must not count for the new entry.
+    // The entries were replaced during the write, so the end of that write must not mark the new entry as durable.
     log.unstable.stableTo(2, 4);
     log.unstable.stableTo(2, 3);
     assert.equal(log.unstable.offset, 2);
@@ -245,7 +245,7 @@ describe('raft log', () => {
     }
   });
 
-  it('returns each committed entry once, in batches, up to the limit on entries that are being applied', () => {
+  it('returns each committed entry once, in batches, and limits how much is being applied at a time', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, 1, 1, 1));
     const one = entrySizeBytes(entriesOf(1, 1)[0]!);

@@ -120,7 +120,7 @@ describe('raft membership', () => {
     );
   });
 
-  it('does not modify the membership that a change starts from', () => {
+  it('a change leaves the original membership unmodified', () => {
     const current = restoreMembership(stateOf({ voters: [1, 2, 3] }), 10, limits);
     const joint = enterJoint(context(current), [{ type: 'add-learner', member: 3 }], true);
     leaveJoint(context(joint));

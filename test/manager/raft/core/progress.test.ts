@@ -83,7 +83,7 @@ describe('raft progress of a member', () => {
     assert.equal(replicating.next, 6);
   });
 
-  it('resumes after the snapshot’s index when the snapshot was sent, and from the previous index when sending failed', () => {
+  it('resumes after the snapshot’s index when the snapshot was sent, and resumes from the previous index when sending failed', () => {
     const sent = progressAt(1, 2);
     sent.becomeSnapshot(10);
     assert.deepEqual([sent.paused, sent.next, sent.pendingSnapshot], [true, 11, 10]);

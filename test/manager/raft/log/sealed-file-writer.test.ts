@@ -89,7 +89,7 @@ describe('large snapshots in a worker thread', () => {
     assert.ok(beside.equals(await disk.read(name)));
   });
 
-  it('are decrypted in a worker thread during a restore, and a damaged snapshot is never read completely', async () => {
+  it('are decrypted in a worker thread during a restore, and reading a damaged snapshot never completes', async () => {
     const snapshots = [10, 20].map(largeSnapshot);
     for (const snapshot of snapshots) await saveSnapshot(disk, testSealer(), snapshot, realClock);
     const marks = snapshots.map(({ metadata }) => metadata);
@@ -223,7 +223,7 @@ describe('shared memory for snapshots', () => {
     const roomBytes = 2 ** 28;
     const before = process.memoryUsage().arrayBuffers;
     const kept = [1, 2, 3].map(() => allocateShared(roomBytes));
-    // Young objects are collected anyway, so these buffers must reach the old generation, as snapshots do.
+    // Young objects are always collected, so the test first lets these buffers age into the old generation, as real snapshots do.
     for (let count = 0; count < 100; count += 1) await othersWork();
     kept.length = 0;
     // This allocation triggers the garbage collector, which runs concurrently and takes an unknown time.

@@ -43,7 +43,7 @@ describe('log on disk', () => {
     assert.equal(await openWal({ disk: new SimulatedDisk(), sealer: testSealer() }), undefined);
   });
 
-  it('lets a new leader overwrite entries that the previous one could not commit', async () => {
+  it('lets a new leader overwrite entries that the previous leader could not commit', async () => {
     const disk = await diskWith(5);
     const opened = await openWal({ disk, sealer: testSealer(2) });
     await opened?.wal.append(batchOf(entry(3, 'other', 2)));
@@ -58,7 +58,7 @@ describe('log on disk', () => {
     }
   });
 
-  it('removes an incomplete last record, wherever it was cut off, and continues', async () => {
+  it('removes an incomplete last record, at whatever byte it was cut off, and accepts further appends', async () => {
     const before = (await diskWith(2)).contents('log-0000000001').length;
     const whole = (await diskWith(3)).contents('log-0000000001');
     // The real disk preallocates zeros after the end of the data.

@@ -1,4 +1,4 @@
-/** Tests that an idle leader sends fewer heartbeats, and that failures are still detected just as quickly. */
+/** Tests that an idle leader sends fewer heartbeats, and that this does not delay the detection of failures. */
 import assert from 'node:assert/strict';
 import { defaults } from '../../../../manager/raft/settings.ts';
 import { startTicker } from '../../../../manager/raft/ticker.ts';

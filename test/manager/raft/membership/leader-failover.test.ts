@@ -45,7 +45,7 @@ describe('three managers whose leader stops', () => {
     await ledByFirst();
   });
 
-  it('a candidate campaigns again when the other managers have not noticed the failure yet, or have a shorter log', async () => {
+  it('a candidate campaigns again when the other managers have a shorter log or have not noticed the failure yet', async () => {
     // Only member 2 has the leader's last entry.
     cluster.loses = ({ type, to }) => type === 'MsgApp' && to === 3;
     await cluster.wait(cluster.propose(1, 'not on the third'));

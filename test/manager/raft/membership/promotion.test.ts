@@ -15,7 +15,7 @@ describe('a promoted member', () => {
     await cluster.stop();
   });
 
-  it('becomes the leader when the only other surviving member lacks the last log entry', async () => {
+  it('becomes the leader when the only other remaining member lacks the last log entry', async () => {
     const cluster = new RaftCluster();
     await cluster.form(3);
     await cluster.clock.run(5);

@@ -1,4 +1,4 @@
-/** Tests that the error for a group without a leader names the missing managers by hostname and says what to do. */
+/** Tests the error of a group without a leader, which must name the missing managers by hostname and say what to do. */
 import assert from 'node:assert/strict';
 import { overdueError, type QuorumView } from '../../../../manager/raft/membership/quorum-health.ts';
 

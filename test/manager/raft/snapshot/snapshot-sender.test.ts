@@ -12,7 +12,7 @@ describe('manager/raft/snapshot/snapshot-sender', () => {
   const large = allocateShared(2 ** 23).fill(1);
 
   for (const [size, data] of Object.entries({ small, large })) {
-    it(`reports why a ${size} snapshot was not delivered when the port is closed or lacks the method`, async () => {
+    it(`reports why a ${size} snapshot was not delivered when the receiver’s port is closed or lacks the gRPC method`, async () => {
       assert.equal(isShared(data), size === 'large', 'a large one is sent by a thread');
       const root = await makeRoot();
       const identity = await root.issue({ nodeId: 'node-1', role: 'manager', clusterId });

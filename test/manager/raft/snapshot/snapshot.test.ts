@@ -76,7 +76,7 @@ describe('snapshots in chunks', () => {
     }
   });
 
-  it('are refused when a chunk is missing, repeated or surplus', () => {
+  it('are refused when a chunk is missing or repeated, or when there is an extra chunk', () => {
     const assembly = new ChunkAssembly(20);
     assembly.add(0, Buffer.alloc(10));
     assert.equal(assembly.whole(), undefined);

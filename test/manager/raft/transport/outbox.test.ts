@@ -74,7 +74,7 @@ describe('raft: the outbox', () => {
     });
   });
 
-  it('sends only the last of several heartbeats, and every heartbeat that confirms a read', () => {
+  it('sends only the last of several heartbeats, but never drops a heartbeat that confirms a read', () => {
     const delivered: Message[] = [];
     const send = (_to: MemberId, messages: readonly Message[]) => delivered.push(...messages);
     const needed = [{ ...beat(2), commit: 4 }, { ...beat(2), context: Buffer.from('read') }, beat(2)];
@@ -104,7 +104,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(sent, ['1: 2: MsgApp 1/5', '3: 3: MsgApp 0/6']);
   });
 
-  it('delays each append without entries by the full delay, whatever was sent before', async () => {
+  it('holds each empty append for the full delay, regardless of earlier messages', async () => {
     outbox.send([notice(2, 5)]);
     await clock.run(2);
     outbox.send([append(2, 5)]);
@@ -187,7 +187,7 @@ describe('raft: the outbox', () => {
     assert.deepEqual(await firstAfter(200), [3]);
   });
 
-  it('never delays messages to a member that lacks more than the newest entries', () => {
+  it('never delays messages to a member that is also missing older entries', () => {
     outbox.send([append(2, 5, 6), append(3, 5, 4)], 6);
     assert.deepEqual(sent, ['0: 2: MsgApp 1/5', '0: 3: MsgApp 1/5']);
   });
@@ -229,7 +229,7 @@ describe('raft: voters whose appends may be delayed', () => {
     assert.deepEqual(waiting(groupOf(three, { progress })), []);
   });
 
-  it('the set changes when a voter does not respond in time, and changes back when that voter is fast again', () => {
+  it('a voter’s appends are delayed when it does not respond in time, and are sent at once again when it is fast again', () => {
     const asked = new PreferredQuorum();
     for (const member of [2, 3]) asked.responded(member, member);
     asked.overdue(groupOf(three), 6);
@@ -245,13 +245,13 @@ describe('raft: voters whose appends may be delayed', () => {
     assert.deepEqual(waiting(four, asked), [4, 2]);
   });
 
-  it('are the voters that missed a response deadline, starting with the voter that missed one most recently', () => {
+  it('are the voters that missed a response deadline, with the most recent miss first', () => {
     const asked = new PreferredQuorum();
     asked.overdue(groupOf(three), 6);
     assert.deepEqual(waiting(groupOf(three), asked), [2]);
     asked.overdue(groupOf({ 2: 6, 3: 5 }), 6);
     assert.deepEqual(waiting(groupOf(three), asked), [3]);
-    // This time the leader's own disk was slow, so no voter is blamed.
+    // This time the leader's own disk was slow, so no voter is marked as slow.
     asked.overdue(groupOf({ 2: 6, 3: 5 }), 6);
     assert.deepEqual(waiting(groupOf(three), asked), [3]);
   });

@@ -133,7 +133,7 @@ describe('Raft messages on the wire', () => {
   });
 });
 
-/** How many entries before a snapshot the leader keeps for members that are behind. */
+/** How many entries the leader keeps from before a snapshot, for members that are behind. */
 const keepEntries = 5;
 
 describe('managers over gRPC', function () {
@@ -226,8 +226,8 @@ describe('managers over gRPC', function () {
   const termOf = () => Math.max(...[...managers.values()].map(({ node }) => node.status().term));
 
   /**
-   * Proposes all texts at once, and returns how many were acknowledged. Checks that each acknowledged text is applied and that no
-   * text is applied twice. Pass `mayLose` to allow unknown outcomes when a leader or a connection is lost.
+   * Proposes all texts at once, and returns how many were acknowledged. Checks that each acknowledged text is applied, and that no text is applied
+   * twice. `mayLose` allows unknown outcomes, for tests that lose a leader or a connection.
    */
   async function proposeAll(texts: readonly string[], via: readonly Manager[], mayLose = false) {
     const term = termOf();
@@ -288,7 +288,7 @@ describe('managers over gRPC', function () {
     const texts = Array.from({ length: 60 }, (_, number) => `renewed ${number}`);
     const proposals = proposeAll(texts, all, true);
     for (const { peers } of all) peers.reconnect();
-    // The leader's own proposals need no forwarding. Forwarded proposals succeed because an old connection stays open a while.
+    // The leader's own proposals need no forwarding. Forwarded proposals succeed because old connections stay open for a while.
     assert.ok((await proposals) >= 20);
   });
 
@@ -298,8 +298,7 @@ describe('managers over gRPC', function () {
     await stop(3);
     const large = 'x'.repeat(100_000);
     await waitFor(() => leader() !== undefined, 'one of the two leads');
-    // The leader must send a snapshot only if it has compacted its log. A second snapshot proves that it compacted up to the
-    // first.
+    // The leader sends a snapshot only after it has compacted its log. Once a second snapshot exists, the log is compacted up to the first snapshot.
     const newer = (raftId: number) => snapshotsOf(raftId).filter((index) => index > had + keepEntries);
     for (let from = 0; [...managers.keys()].some((raftId) => newer(raftId).length < 2); from += 5) {
       assert.ok(from < 10_000, 'no two snapshots in 10,000 entries');

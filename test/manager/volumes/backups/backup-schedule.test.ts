@@ -125,7 +125,7 @@ describe('the schedule of backups', () => {
 describe('the schedule of repository checks', () => {
   const checkAt = (state: BackupState, time: string) => planUpkeep(state, daily, undefined, at(time)).check;
 
-  it('runs a check with the first backup, and then with the first backup after each scheduled time', () => {
+  it('runs a check with the very first backup, and later with the first backup after each scheduled check time', () => {
     assert.equal(checkAt({}, '1 12:00'), 0);
     const state = afterCheck({}, {}, iso('1 12:00'));
     assert.deepEqual(
@@ -139,7 +139,7 @@ describe('the schedule of repository checks', () => {
     assert.equal(checkAt(afterCheck({}, { error: 'locked' }, iso('1 12:00')), '1 12:01'), 0);
   });
 
-  it('runs a check between backups, unless a working backup schedule has a backup due before the next check', () => {
+  it('runs a check without a backup, unless backups are succeeding and a backup is due before the next check', () => {
     const LastSuccess = { At: iso('1 12:00'), Snapshot: 'aa11', Bytes: 1 };
     const dueAt = (time: string) => ({
       LastSuccess,

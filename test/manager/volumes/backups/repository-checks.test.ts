@@ -1,4 +1,4 @@
-/** Tests that repository damage that a check or a restore finds is reported to a webhook. The nodes' responses are simulated. */
+/** Tests that a webhook is notified when a check or a restore finds damage in a repository. The nodes' responses are simulated. */
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import type { Change } from '../../../../manager/model/change.ts';
@@ -94,7 +94,7 @@ describe('damage in the repository of a volume', () => {
     return api.close();
   });
 
-  it('is found even when no backup runs, and stays reported to a webhook until a check of all data passes', async () => {
+  it('is found even when no backup runs, and the webhook’s problem stays open until a check of all data passes', async () => {
     cluster.host.apply([{ op: 'create', kind: 'webhook', object: testWebhook('ops') }]);
     const news = async () => {
       for (let step = 0; step < 12; step += 1) await pass(10_000);

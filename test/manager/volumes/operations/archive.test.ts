@@ -68,7 +68,7 @@ describe('importing and exporting a volume', () => {
     assert.equal(lastUseOfCopy(cluster.volume, old?.FormerMarker)?.isReplaced, true);
   });
 
-  it('an import is refused on a node where the running service could not start again', async () => {
+  it('an import is refused on a node that can’t run the volume’s running service', async () => {
     cluster.world.force('db', { Placement: { Constraints: ['node.hostname!=n2'] } });
     await cluster.runsOn(cluster.source);
     const { stderr } = await cluster.shoal('volume', 'import', '--force', '--node', 'n2', 'data', local);
@@ -137,7 +137,7 @@ describe('importing and exporting a volume', () => {
     );
   });
 
-  it('an import is refused when a file’s owner does not exist in the containers of an engine with userns-remap', async () => {
+  it('an import to an engine with userns-remap is refused when a file’s owner is not mapped into the containers', async () => {
     cluster.source.engine.remappedRoot = { uid: 231072, gid: 231072 };
     await assert.rejects(upload(tar('.')), /userns-remap.*Add 231072 to the owners/);
   });
@@ -184,7 +184,7 @@ describe('importing and exporting a volume', () => {
 
   it('an interrupted export leaves no file', async () => {
     const file = join(cluster.folder, 'data.tar');
-    // The new leader may make the node connect again, and that connection gets no data.
+    // The node may reconnect for the new leader. That second connection gets no data.
     const sockets: Socket[] = [];
     cluster.onConnection = (socket) => void sockets.push(socket);
     writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(100 * 2 ** 20, 1));

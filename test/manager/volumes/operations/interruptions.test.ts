@@ -1,4 +1,4 @@
-/** Tests every fault at every step of a move. Afterwards one node must have the complete volume, and the task must run there. */
+/** Tests that after any fault at any step of a move, one node has the complete volume and runs the task. */
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -56,7 +56,7 @@ describe('moving a volume', () => {
     assert.deepEqual((await cluster.target.engine.inspect('data'))?.labels, { team: 'shop' });
   });
 
-  it('copies a change that altered neither a file’s size nor its modification time, as writes through mmap do', async () => {
+  it('copies a changed file whose size and modification time are unchanged, as after a write through mmap', async () => {
     const write = (text: string): void => {
       writeFileSync(onSource('page'), text);
       utimesSync(onSource('page'), 1000, 1000);
@@ -295,7 +295,7 @@ describe('moving a volume', () => {
     assert.deepEqual(engine.names(), [foreign, kept]);
   });
 
-  it('the source’s data keeps the volume’s name when the volume is assigned to another node before the cleanup', async () => {
+  it('the source’s copy is not renamed when the volume is assigned to another node before the cleanup', async () => {
     const { world, source } = cluster;
     beforeFinalPass(() => {
       cluster.onRequest = (_node, kind) => kind === 'activate' && source.kill();

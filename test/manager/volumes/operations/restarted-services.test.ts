@@ -1,4 +1,4 @@
-/** Tests what `volume move` and `volume import` do between the end of their operation and the start of the volume's services. */
+/** Tests how `volume move` and `volume import` wait for the volume's services to start after the data is transferred. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { Task } from '../../../../proto/objects/objects.ts';

@@ -29,7 +29,7 @@ describe('verifying a moved volume', () => {
     ['rsync 3.2.7', oldestRsyncFolder],
     ['the installed rsync', undefined],
   ]) {
-    it(`the copy needs no repair with ${version} when bytes became zeros, and sparse files stay sparse`, async function () {
+    it(`with ${version}, the copy needs no repair after bytes were overwritten with zeros, and sparse files stay sparse`, async function () {
       if (folder && isOldestRsyncMissing()) return this.skip();
       process.env.PATH = [folder, PATH].filter(Boolean).join(':');
       if (folder) assert.match(String(execFileSync('rsync', ['--version'])), /version 3\.2\.7/);
