@@ -1,6 +1,6 @@
 /**
- * A lab is several hosts that lab.sh creates on this machine, each with its own address and Docker Engine, and our daemons on
- * them. down() stops everything that a test starts in the lab.
+ * A lab is a set of hosts that lab.sh creates on this machine. Each host has its own address and Docker Engine, and can run our daemon. down() stops
+ * everything that a test starts in the lab.
  */
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { appendFileSync, closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync } from 'node:fs';
@@ -24,7 +24,7 @@ export const newestEngineFolders = existsSync(join(newestEngine, 'complete'))
   ? ['sbin', 'bin'].map((folder) => join(newestEngine, 'usr', folder)).join(':')
   : undefined;
 
-/** Tests query engines thousands of times, and Debian 12's docker CLI starts five times as fast as the newest CLI. */
+/** Prefers Debian 12's docker CLI, which starts five times as fast as the newest CLI. Tests query engines thousands of times. */
 const quickDocker = existsSync('/usr/bin/docker') ? '/usr/bin/docker' : 'docker';
 const observingCommands = new Set(['ps', 'inspect', 'exec', 'logs', 'volume', 'images']);
 
@@ -81,7 +81,7 @@ async function poll<T>(what: string, boundMs: number, probe: Probe<T>, lateness:
     const nowMs = performance.now();
     if (nowMs - startedMs > boundMs)
       throw new Error(`waited ${boundMs} ms for ${what}; last: ${String(last)}`);
-    // Pauses for at least as long as the probe took, so that the tested processes get half of the time.
+    // Pauses for at least as long as the probe took, so that probing uses at most half of the time.
     const pauseMs = Math.max(25, nowMs - askedAtMs, (nowMs - startedMs) * lateness);
     await new Promise((resolve) => setTimeout(resolve, Math.min(pauseMs, 500)));
   }
@@ -164,7 +164,7 @@ export class LabHost {
     return [join(this.release, 'deploy/shoald'), ...flags, ...(options.flags ?? [])];
   }
 
-  /** Runs shoald when it is expected to refuse to start. Resolves with its exit status and output. */
+  /** Runs shoald and expects it to refuse to start. Resolves with its exit status and output. */
   async shoaldRefusesToStart(): Promise<{ status: number; words: string }> {
     mkdirSync(this.dataDir, { recursive: true });
     try {
@@ -295,7 +295,7 @@ export function endListedLabs(list?: string): void {
 
 /** A running lab. Two labs with the same name can't run at the same time. */
 export class Lab {
-  /** The CPU time used by all labs that this process has removed. It excludes `exec` commands, which are this process's children. */
+  /** The total CPU time of the labs that this process has removed. `exec` commands are not counted, because they are children of this process. */
   static usedCpuMs = 0;
   readonly name: string;
   readonly hosts: LabHost[];

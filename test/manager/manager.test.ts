@@ -314,7 +314,7 @@ describe('a group of managers', function () {
       await group.wait(openKeyFile(seat.disk, next));
     });
 
-    it('a restarted manager never stores its keys unencrypted because its state is outdated', async () => {
+    it('a restarted manager keeps its keys encrypted even while its state is outdated', async () => {
       await setUp(2);
       const key = newUnlockKey(group.random);
       await lock(key);

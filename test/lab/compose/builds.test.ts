@@ -25,10 +25,10 @@ const siteWith = (text: string) => ({ 'site.conf': `server {\n  listen 80;\n  re
 describe('lab: builds without a registry', () => {
   let lab: Lab;
   let managers: LabHost[];
-  /** This host has the containerd store, and reaches h1 over ssh. */
+  /** This host has the containerd image store, and reaches h1 over ssh. */
   let laptop: Workstation;
   let sshHost: string;
-  /** This host has the classic store, and stays outside of the cluster until the last test. */
+  /** This host has the classic image store, and stays outside of the cluster until the last test. */
   let spare: LabHost;
   let firstImage: string;
 
@@ -108,7 +108,7 @@ describe('lab: builds without a registry', () => {
     await waitForAnswer(managers, 'one');
   });
 
-  it('a user with the role deploy pushes an image over TLS and runs it, and image rm deletes the image’s blobs', async () => {
+  it('a user with the role "deploy" can push an image over TLS and run it, and `image rm` deletes the image’s blobs', async () => {
     const runner = await Workstation.on(lab, spare);
     const tlsHost = await runner.enrolAt(lab.host(3), 'ci', '--role', 'deploy');
     const asUser = (...words: string[]) => runner.run('.', 'shoal', '-H', tlsHost, ...words);

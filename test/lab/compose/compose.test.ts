@@ -62,7 +62,7 @@ describe('lab: shoal compose compared with docker compose', () => {
     return places.flat().join(' ');
   }
 
-  /** Runs `up` twice, because the second run restarts some containers and must leave the others alone. */
+  /** Runs `up` twice, to check which containers the second run restarts and which containers keep running. */
   async function observe(compose: Compose, { probes, ports = {} }: LabProject, hosts: readonly LabHost[]) {
     const states = async () =>
       (await compose('ps', '-a', '--format', '{{.Service}} {{.State}} {{.ExitCode}}')).split('\n').sort();
@@ -116,7 +116,7 @@ describe('lab: shoal compose compared with docker compose', () => {
   after(() => lab?.down());
 
   for (const name of names) {
-    it(`the project ${name} gets the same environment, files, names, addresses and container starts from both`, async () => {
+    it(`shoal compose and docker compose give the project ${name} the same environment, files, names, addresses and container starts`, async () => {
       assert.deepEqual(await withShoal.get(name), withCompose.get(name));
     });
   }

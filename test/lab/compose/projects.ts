@@ -5,7 +5,7 @@ export interface LabProject {
   readonly files: Readonly<Record<string, string | object>>;
   /** The flags that precede the Compose subcommand. */
   readonly flags?: readonly string[];
-  /** Each probe has a service, a shell script for its container, and the script's output under Compose. */
+  /** Each probe names a service, a shell script to run in its container, and the output that Docker Compose gives. */
   readonly probes: readonly (readonly [service: string, script: string, output: RegExp])[];
   /** Published ports, each with the places from which it is reachable. */
   readonly ports?: Readonly<Record<number, string>>;

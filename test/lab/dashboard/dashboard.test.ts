@@ -33,7 +33,7 @@ describe('lab: the dashboard', () => {
     lab = await Lab.up(3, 'shoal-page');
     await formCluster(lab, 3);
     await startRegistry(lab.host(2));
-    // Connects to a follower, which has to query the leader for the usage.
+    // Connects the dashboard to a follower, which has to ask the leader for the resource usage.
     dashboard = await startDashboard(`unix://${lab.host(2).shoalSocket}`);
     browser = await launchBrowser();
     page = await newPage(browser);
@@ -66,7 +66,7 @@ describe('lab: the dashboard', () => {
         ((await web()).UpdateStatus?.State ?? 'completed').endsWith('completed'),
     );
 
-  /** Confirms the open dialog, which has to show this command line. */
+  /** Checks that the open dialog shows the command line `line`, and confirms the dialog. */
   async function confirm(line: string | RegExp): Promise<void> {
     const dialog = page.getByRole('dialog');
     await dialog.getByText(line, { exact: true }).waitFor();

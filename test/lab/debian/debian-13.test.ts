@@ -61,7 +61,7 @@ function waitForStack(): Promise<unknown> {
   });
 }
 
-/** Checks that each host forwards requests to the nginx on every host, and that tasks reach the application by name and reach the LAN. */
+/** Checks that each host forwards requests to nginx on all hosts. Also checks that tasks reach the LAN, and reach the application by name. */
 async function assertAllPathsWork(): Promise<void> {
   for (const host of lab.hosts) {
     const proxies = new Set<string>();
@@ -138,8 +138,7 @@ function tutorialTests(): void {
   before(async () => {
     await lab.setName('shop.example.com', ...lab.hosts.map(({ address }) => address));
     await onAllHosts('mkdir /srv/backups');
-    // Removes the stack to free port 80. The lab has no Alpine image, but its PostgreSQL image has the programs that apk would
-    // add.
+    // Removes the stack to free port 80. The lab has no Alpine image, so its PostgreSQL image supplies the programs that apk would install.
     await h1.shell(`shoal stack rm app
       docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'
       docker commit base alpine:3.22`);
@@ -165,7 +164,7 @@ function tutorialTests(): void {
   it('when a host loses power, its replica is replaced and the application keeps serving', async () => {
     const [findDatabase, afterLoss] = reader.blocks(tutorial, '5. Lose a machine');
     const owner = /^shop_db +(h\d)/m.exec(await findDatabase!())![1];
-    // The Reader swaps two host names, so that the tutorial's h2 has the database.
+    // The tutorial expects the database on h2, so the Reader swaps the names of h2 and the database's host.
     const database = lab.hosts.find(({ name }) => name === owner)!;
     reader.hosts = lab.hosts.map((host) => (host === database ? h2 : host === h2 ? database : host));
     const lost = reader.hosts[2]!;
@@ -245,7 +244,7 @@ describe('lab: Debian 13 with systemd', function () {
   });
 
   describe('an application behind ufw', () => {
-    it('runs once the first steps of the tutorial and the commands of the README have been followed', async () => {
+    it('runs after the user follows the tutorial’s first steps and the README’s commands', async () => {
       assert.deepEqual(
         await onAllHosts('findmnt -no OPTIONS /run | grep -o noexec'),
         Array(3).fill('noexec'),
@@ -330,7 +329,7 @@ describe('lab: Debian 13 with systemd', function () {
         --with-registry-auth --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock ${registryAddress}/nginx:2`);
       const scoreOf = (name: string) => h1.shell(`cat /proc/$(pgrep -xo ${name})/oom_score_adj`);
       assert.equal(await unit(h1, 'OOMScoreAdjust'), '-500');
-      // Compares with dockerd, whose unit also requests -500: without CAP_SYS_RESOURCE, neither unit gets that score.
+      // Compares the OOM score with dockerd's score. Both units request -500, but neither gets it without CAP_SYS_RESOURCE.
       const engine = await scoreOf('dockerd');
       const scores = await Promise.all(['shoald', 'shoal-names', 'shoal-relay'].map(scoreOf));
       assert.deepEqual(scores, [engine, engine, engine]);
@@ -381,7 +380,7 @@ describe('lab: Debian 13 with systemd', function () {
       assert.match(output, /Swarm: active/);
     });
 
-    it('starts on a request from a member of the docker group, but not on a request from another user', async () => {
+    it('starts when a member of the docker group sends a request, but not when another user does', async () => {
       await h1.shell(
         'systemctl stop shoald.socket shoald; rm /run/shoal/shoal.sock; systemctl start shoald.socket',
       );
@@ -401,7 +400,7 @@ describe('lab: Debian 13 with systemd', function () {
       const lists =
         'ps -eo comm; ps -o args -C haproxy; nft list tables; ls /run; find /etc/systemd /var/lib/systemd';
       assert.doesNotMatch(await h1.shell(lists), /shoal/);
-      // The engine keeps its own rules for the bridges of the containers that still run.
+      // Only Shoal's rules must be gone. The engine keeps its own rules for bridges that still have running containers.
       assert.doesNotMatch(await h1.shell('iptables -S; ip6tables -S'), /SHOAL/);
     });
 

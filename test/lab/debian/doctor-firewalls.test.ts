@@ -37,7 +37,7 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
   /** Waits until doctor reports exactly the expected findings, and runs each finding's printed command on h2. */
   async function repair(...expected: RegExp[]): Promise<void> {
     const found = await waitFor(`the findings [${expected}]`, 2 * minuteMs, async () => {
-      // Without running tasks there would be nothing to find.
+      // Checks that the tasks run, because doctor finds nothing without running tasks.
       assert.equal(await h1.shell("shoal service ls --format '{{.Replicas}}'"), '2/2');
       const findings: Finding[] = JSON.parse(await h1.shell('shoal doctor --format json || true'));
       const lines = findings.map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
@@ -71,7 +71,7 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     await repair();
   });
 
-  it('doctor reports a firewalld that started after Docker and lacks the zone from Shoal’s Debian package', async () => {
+  it('doctor reports the problem when firewalld started after Docker and lacks the zone from Shoal’s Debian package', async () => {
     await h2.shell('rm /usr/lib/firewalld/zones/shoal.xml; systemctl start firewalld');
     await repair(...closedPorts('firewall-cmd '));
     await repair(

@@ -42,7 +42,7 @@ export function readmeHttpsCommands(authorityFlags: readonly string[]): string[]
   );
 }
 
-/** The script that sets up a firewall for a cluster whose nodes have their addresses in the subnet `nodes`. */
+/** Returns the script that sets up a firewall for a cluster. `nodes` is the subnet of the nodes' addresses. */
 export function firewallScript(firewall: 'ufw' | 'firewalld', nodes: string): string {
   return commandsIn('docs/install.md', firewall, /./).join('\n').replaceAll('10.77.0.0/24', nodes);
 }

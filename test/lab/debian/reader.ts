@@ -24,7 +24,7 @@ export class Reader {
     this.#rootFile = onHosts(pebble.rootFile);
   }
 
-  /** Returns a function for each block below `heading`. It runs the block after `prefix`, and returns the output. */
+  /** Returns one function for each code block below `heading`. Each function runs `prefix` and then the block, and returns the output. */
   blocks(page: string, heading: string): ((prefix?: string) => Promise<string>)[] {
     return blocksIn(`docs/${page}`, heading).map(({ where, script }) => async (prefix = '') => {
       const names = where === 'on each machine' ? ['h1', 'h2', 'h3'] : (where.match(/h\d/g) ?? ['h1']);
@@ -52,8 +52,8 @@ export class Reader {
   }
 
   /**
-   * Runs a request from the manual, whose trailing comment is the expected response. A request that the application has counted
-   * is not repeated, because that would hide lost visits.
+   * Runs a request from the manual. The comment at the end of `line` is the expected response. Once the application has counted a request, the request
+   * is not retried, because a retry would hide lost visits.
    */
   async #request(host: DebianHost, line: string): Promise<void> {
     const [command, expected] = line.split(/ +# /) as [string, string];

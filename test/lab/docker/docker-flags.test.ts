@@ -48,7 +48,7 @@ describe('lab: the docker CLI’s flags', () => {
     writeFileSync(registryLog, '');
     const auths = { [registry]: { auth: credentials } };
     writeFileSync(join(folder, 'config.json'), JSON.stringify({ auths }));
-    // The registry exits with the host.
+    // The registry process exits when its host shuts down.
     void first.exec(process.execPath, registryProgram, '5000', registryLog).catch(() => undefined);
     world = {
       client: process.env.SHOAL_DOCKER_CLI ?? 'docker',

@@ -1,6 +1,6 @@
 /**
- * Tests services that mount the Docker socket, as Traefik and Portainer do. On every manager, a task with the docker command
- * lists, scales and follows services, also during and after a restart of shoald, and none of these tasks is replaced.
+ * Tests services that mount the Docker socket, as Traefik and Portainer do. On every manager, a task uses the docker command to list, scale and follow
+ * services. This must also work during and after a restart of shoald, and no such task may be replaced.
  */
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
@@ -104,7 +104,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     );
     await waitFor('lines of the log', boundMs, () => logs().split('tick').length > 3);
     await waitFor('the event', boundMs, async () => {
-      // The update is repeated because the command misses events from before it connected.
+      // Repeats the update, because the command misses events that happen before it has connected.
       await docker(host, 'service', 'update', '--detach', '--label-add', `at=${performance.now()}`, 'web');
       return /service update/.test(events());
     });
@@ -167,7 +167,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     assert.notEqual(next, container);
     assert.match(await runInContainer(lab.host(1), next, 'docker', 'service', 'ls'), /web/);
     await lab.host(1).shoal('service', 'rm', 'local');
-    // Until this service's tasks are removed, they use the relay, and the next test's log would name this service too.
+    // This service's tasks use the relay until they are removed. Without this wait, the next test's log would name this service too.
     await waitFor('its containers to be removed', boundMs, async () => {
       const left = await lab
         .host(1)

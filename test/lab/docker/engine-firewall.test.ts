@@ -44,7 +44,7 @@ describe('lab: an engine that changes to nftables', () => {
   const traced = async () =>
     (await host.shoal('network', 'trace', 'h1:8080').catch(({ stdout }) => ({ stdout }))).stdout;
 
-  it('the node reports that published ports don’t answer while containers use a network from before the change', async () => {
+  it('the node reports that published ports don’t answer while containers still use a network that was created with iptables', async () => {
     await waitFor('the port to answer', 30_000, answers);
     assert.doesNotMatch(await gatewayMode(), /gateway_mode/);
     lab.environment.DOCKER_FIREWALL_BACKEND = 'nftables';

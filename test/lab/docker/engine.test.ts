@@ -137,7 +137,7 @@ function imageTests(labOf: () => Lab): void {
     assert.deepEqual([await ofOld(), await (await digestsOfNew('new'))()], [[first], [second]]);
   });
 
-  it('falling back to a local copy gives a warning for an image from a registry, but not for a loaded image', async () => {
+  it('falling back to a local copy causes a warning if the image was pulled from a registry, but not if it was loaded', async () => {
     const engine = engineOf(host);
     const name = await pushImage(registry, host, image, 'private:1');
     await engine.pull(name, auth, signal);

@@ -1,6 +1,6 @@
 /**
- * Tests one socket for both the cluster and the engine. The stock docker command uses the engine through shoald on a manager, on
- * a worker, outside of a cluster and without an engine.
+ * Tests that one socket serves both the cluster and the engine. The stock docker command connects to shoald on a manager, on a worker, outside of a
+ * cluster, and on a host without an engine.
  */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -78,7 +78,7 @@ describe('lab: one docker context for the cluster and the engine', () => {
   const stateAndDriver = () => docker('info', '--format', '{{.Swarm.LocalNodeState}} {{.Driver}}');
   const driverOfEngine = async () => (await host.engine('info', '--format', '{{.Driver}}')).stdout;
 
-  /** Counts shoald's open sockets. The engine's sockets are not counted, because it may keep its side of a finished attach open. */
+  /** Counts shoald's open sockets. The engine's sockets are not counted, because the engine may keep its socket open after an attach ends. */
   function socketsOfShoald(): number {
     const folder = `/proc/${host.shoaldPids()[0]}/fd`;
     return readdirSync(folder).filter((name) => {

@@ -164,8 +164,8 @@ describe('lab: stock Docker Engines as workers', () => {
       const isNew = tasks.filter((task) => task.Spec.ContainerSpec.Env?.includes('NEW=1'));
       return tasks.length === 2 && isNew.length === 2;
     });
-    // The service allows one task per node. With a task on each node, the task on h5 could not be replaced, and would keep
-    // running.
+    // Removes this service before the drain. It allows one task per node and already has a task on each node, so its task on h5 could not be replaced
+    // and would keep running.
     await manager.docker('service', 'rm', 'full');
     await manager.docker('node', 'update', '--availability=drain', 'h5');
     await waitFor('no container on h5', 60_000, async () => (await containersOn(second)).length === 0);

@@ -1,7 +1,6 @@
 /**
- * Manages the daemons of a fault run. libfaketime gives each daemon its own settable wall clock, because the kernel has only one.
- * Daemons are restarted as an operator would do it: a manager that refuses its damaged log joins again, and its old node is
- * removed.
+ * Manages the daemons of a fault run. The kernel has only one wall clock, so libfaketime gives each daemon a clock that tests can set. Daemons are
+ * restarted as an operator would restart them: a manager with a damaged log joins again, and its old node is removed.
  */
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,7 +17,7 @@ export function clockFile(host: LabHost): string {
   return join(host.dataDir, '..', 'clock');
 }
 
-/** The environment that gives a daemon the wall clock of the host's clock file. */
+/** Returns the environment that makes a daemon read its wall clock offset from the host's clock file. */
 export function ownClock(host: LabHost): string[] {
   return [
     `LD_PRELOAD=${library}`,
@@ -29,7 +28,7 @@ export function ownClock(host: LabHost): string[] {
 }
 
 export class Daemons {
-  /** The reason for each time that a manager had to join again. */
+  /** One reason for each time that a manager had to join the cluster again. */
   readonly rejoined: string[] = [];
   readonly #lab: Lab;
 

@@ -1,7 +1,7 @@
 /**
- * Causes real faults in a cluster of five hosts in the lab: three managers and two workers, each with its own engine
- * and disk, while clients and an operator use it. Then everything is repaired, and the cluster has to reach its
- * desired state with linearizable histories and without the loss of an acknowledged change.
+ * Causes real faults in a lab cluster while clients and an operator use it. The cluster has three managers and two workers, each with its own engine and
+ * disk. After all faults are repaired, the cluster must reach its desired state, every history must be linearizable, and no acknowledged change may be
+ * lost.
  */
 import type { Config, Service } from '../../../proto/objects/objects.ts';
 import { clientOf, containersOn, isReady, nodesSeenBy, runningTasks, tasksOf } from '../cluster.ts';
@@ -128,7 +128,7 @@ async function form(lab: Lab, daemons: Daemons): Promise<void> {
   });
 }
 
-/** Compares the objects that the clients expect with each manager's objects, because a single manager may have lost something. */
+/** Compares each manager's objects with the objects that the clients expect, because data may be lost on only one manager. */
 async function lostOrWrong(lab: Lab, load: Load): Promise<string[]> {
   const found = await Promise.all(
     lab.hosts.slice(0, managers).map(async (host) => {

@@ -33,7 +33,7 @@ interface Register {
   readonly history: RegisterOperation[];
 }
 
-/** What was acknowledged about one config. */
+/** The state of one config, according to the acknowledged requests. */
 interface ConfigState {
   readonly name: string;
   state: 'there' | 'gone' | 'either';
@@ -111,7 +111,7 @@ export class Load {
     const name = `register-${this.#numbers}`;
     for (let isMade = false; !isMade && !this.#isOver; ) {
       const outcome = await this.#create(name);
-      // Status 409: an earlier attempt with an unknown outcome had succeeded.
+      // Status 409 means that an earlier attempt succeeded, although its outcome was unknown.
       isMade =
         outcome.kind === 'answered' && (outcome.answer.status === 201 || outcome.answer.status === 409);
       if (!isMade) await pause(thinkMs);
@@ -137,7 +137,7 @@ export class Load {
     this.#count(outcome);
     if (outcome.kind !== 'answered') return undefined;
     if (outcome.answer.status === 404) {
-      // Records a 404 as an impossible value, because the register was created before any client used it.
+      // The register was created before any client used it, so a 404 is wrong. It is recorded as an impossible value.
       register.history.push({
         kind: 'read',
         value: 'nothing',

@@ -168,7 +168,7 @@ export class Nemesis {
 
   async #stopProcess(host: LabHost): Promise<Undo> {
     const pids = host.shoaldPids();
-    // The daemon's parent, nsenter, is suspended together with the daemon, and would then not collect the daemon's exit status.
+    // Suspending the daemon also suspends its parent, nsenter. A suspended nsenter would not collect the daemon's exit status.
     const parents = pids.map(parentOf);
     for (const pid of pids) process.kill(pid, 'SIGSTOP');
     return async () => {

@@ -34,7 +34,7 @@ describe('lab: machines that change', () => {
     return (await clientOf(host).get<{ Swarm: { NodeAddr: string } }>('/info')).Swarm.NodeAddr;
   }
 
-  /** Starts h3 with a copy of the data directory of `original`, and returns why it was refused. */
+  /** Starts h3 with a copy of the data directory of `original`, and returns the reason why h3 was refused. */
   async function refusalOfCloneOf(original: LabHost): Promise<string> {
     await third.killShoald();
     rmSync(third.dataDir, { recursive: true, force: true });
@@ -153,7 +153,7 @@ describe('lab: machines that change', () => {
     await waitFor('the node to be ready', patienceMs, async () => (await statusOf()).State === 'ready');
   });
 
-  it('when the only manager reboots, its task is replaced on a worker, and the replacement serves during the reboot', async () => {
+  it('when the only manager reboots, its task is replaced on a worker, and the new task serves requests during the reboot', async () => {
     await manager.shoal('service', 'rm', 'web');
     const { NodeID } = await swarmOf(worker);
     await manager.shoal('node', 'update', '--availability', 'pause', NodeID);

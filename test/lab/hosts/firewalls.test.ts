@@ -34,7 +34,7 @@ describe('lab: the firewall and ports of a host', () => {
   const fetched = (port: number) =>
     outside('curl', '-sm', '2', `${second.address}:${port}`).catch(() => 'closed');
 
-  /** Whether the kernel has counted datagrams for which no program of the task listens. */
+  /** Whether the task has received datagrams on a port where no program listens, according to the kernel's counters. */
   async function hasDatagrams(service: string): Promise<boolean> {
     const { stdout } = await first.shoal('task', 'exec', `${service}.1`, 'cat', '/proc/net/snmp');
     return /^Udp: \d+ [1-9]/m.test(stdout);
@@ -51,7 +51,7 @@ describe('lab: the firewall and ports of a host', () => {
     assert.equal(await all(), 'container,mesh,direct');
   });
 
-  it('a UDP client that began sending before the port was published reaches the task from the same source port', async () => {
+  it('a UDP client that was already sending before the port was published reaches the task without changing its source port', async () => {
     const send = `const s = require('dgram').createSocket('udp4').bind(40001); let left = 300;
       setInterval(() => (left-- > 0 ? s.send('x', 5515, '${first.address}') : process.exit()), 200)`;
     const pid = await outside(

@@ -138,7 +138,7 @@ describe('lab: the hosts’ own networks', function () {
     await waitForRunning(h1, 'pinned', 1);
   });
 
-  it('an overlapping cluster network that is in use loses its routes only when it contains the host’s address', async () => {
+  it('when a cluster network in use overlaps a host network, its routes are removed only if it contains the host’s address', async () => {
     const hasRoute = async () => /10\.91\.8\.\S+ dev shoal/.test(await on(h2, 'ip route show table all'));
     await on(h2, 'ip address add 10.91.0.12/16 dev lan');
     await reported(h2, '10.91.0.12/16');
@@ -204,7 +204,7 @@ describe('lab: the hosts’ own networks', function () {
     await waitFor('the container to answer again', 10_000, fetched);
   });
 
-  it('a host that leaves keeps no bridge of the cluster', async () => {
+  it('all bridges of the cluster are removed from a host that leaves', async () => {
     await h2.engine('rm', '-f', 'edge');
     await h2.shoal('swarm', 'leave');
     assert.doesNotMatch(await on(h2, 'ip -o link'), /shoal\d|vx\d/);

@@ -109,7 +109,7 @@ describe('lab: an engine with userns-remap', () => {
     await webAnswers(lab, await containerOf(host, 'web'));
   });
 
-  it('what a task writes to its hosts and resolv.conf files takes no space in the host’s /run', async () => {
+  it('a task’s writes to its hosts and resolv.conf files use no space in the host’s /run', async () => {
     await create(
       host,
       'writer',

@@ -197,7 +197,7 @@ describe('lab: real programs and a private registry', () => {
       assert.match(await inside(client, 'resolve unknown 2>&1 || true'), /not known|does not resolve/);
       assert.match(await inside(client, 'resolve redis 5'), /^\d+$/);
     }
-    // musl does not use search domains with the engine's option ndots:0.
+    // musl ignores search domains when the engine sets the option ndots:0.
     assert.equal(await inside('glibc-client', 'resolve files'), '192.0.2.7');
     for (const transport of ['+notcp', '+tcp'])
       assert.match(await inside('glibc-client', `kdig ${transport} unknown.example`), /status: NXDOMAIN/);

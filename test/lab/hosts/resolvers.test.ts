@@ -60,7 +60,7 @@ describe('lab: name resolution on ordinary hosts', () => {
     ],
     ['neither', []],
   ] as const) {
-    it(`a task with ${what} resolves external names and the names on both its networks from its first command on`, async () => {
+    it(`a task with ${what} can resolve external names and names on both of its networks as soon as it starts`, async () => {
       const name = `app${flags.length}`;
       const once = `{ wget -qO- db && wget -qO- cache && nslookup -type=a wiki.lab.test; } >/var/www/index.html && ${serve}`;
       await create(

@@ -34,7 +34,7 @@ describe('lab: a truncated file of the agent', () => {
     await answers();
     const containers = await containerFingerprint(host);
     await host.killShoald('SIGTERM');
-    // The daemon would write these files only after an engine was killed, or when it has seen an unused image.
+    // Creates these files by hand. The daemon writes them only after an engine was killed or after it has seen an unused image.
     writeFileSync(join(folder, 'engine-remnants.json'), '["shoal4097"]');
     writeFileSync(join(folder, 'unused-images.json'), '{"format":1,"since":{}}');
     assert.ok(existsSync(join(folder, 'settings-before.json')));

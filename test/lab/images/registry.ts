@@ -21,7 +21,7 @@ export interface RegistryUser {
 export interface Registry {
   /** Engines need this certificate as /etc/docker/certs.d/registry:5000/ca.crt. */
   readonly caCertificate: string;
-  /** The users' passwords have three consecutive lengths, because base64 padding depends on the length. */
+  /** The passwords have three consecutive lengths, so that each password has different base64 padding. */
   readonly users: readonly RegistryUser[];
   /** Makes the registry accept connections without answering until `work` has finished. */
   whileFrozen<T>(work: () => Promise<T>): Promise<T>;
@@ -30,8 +30,8 @@ export interface Registry {
 }
 
 /**
- * Starts a registry that keeps its files in `folder`. `enter` is a command prefix that enters the network namespace that hosts
- * know as `registry`, for example `['nsenter', '--net=/run/netns/switch']`.
+ * Starts a registry that keeps its files in `folder`. Hosts reach it under the name `registry`. `enter` is the command prefix that enters the registry's
+ * network namespace, for example `['nsenter', '--net=/run/netns/switch']`.
  */
 export async function startRegistry(folder: string, enter: readonly string[]): Promise<Registry> {
   const inside = (...command: string[]) => run(enter[0]!, [...enter.slice(1), ...command]);

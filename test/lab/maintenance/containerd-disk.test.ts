@@ -12,7 +12,7 @@ describe('lab: a separate disk for containerd’s images', function () {
 
   after(() => lab?.down());
 
-  it('is measured by the node’s disk label, the host checks and the cleanup policy', async function () {
+  it('the node’s disk label, the host checks and the cleanup policy all measure the separate disk', async function () {
     if (labMissing() || newestEngineFolders === undefined) return this.skip();
     lab = await Lab.up(1, 'shoal-containerd', {
       LAB_IMAGE_STORE: 'containerd',

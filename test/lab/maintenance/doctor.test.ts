@@ -200,8 +200,8 @@ describe('lab: shoal doctor', function () {
     const unused = await addImage(h2, 20);
     await h2.exec('fallocate', '-l', '67M', `${engineDirectory(h2)}/ballast`);
     await finds([/^h2: the disk of .*docker is \d\d % full.*shoal swarm update --cleanup-after/s]);
-    // Waits first, because the node opens a new session to report its full disk, which would interrupt the removal and lose its
-    // count.
+    // Waits before the removal. The node opens a new session to report its full disk, which would interrupt the removal and lose the count of removed
+    // images.
     await waitFor('h2 to report its full disk', 60_000, async () => {
       const node = (await nodesSeenBy(h3)).find(({ Description }) => Description.Hostname === 'h2');
       return node?.Description.Engine.Labels[engineDiskLabel] !== undefined;

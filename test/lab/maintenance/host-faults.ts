@@ -32,7 +32,8 @@ export async function useSmallDisk(
     '-c',
     'pid=$(cat /run/docker.pid); kill $pid; while kill -0 $pid; do sleep 0.1; done',
   );
-  // The engine bind-mounts its directory on itself unless it is already a mount point, and that would hide a disk mounted below.
+  // The engine bind-mounts its directory on itself unless the directory is already a mount point. That bind mount would hide a disk that is mounted on a
+  // subdirectory.
   if (directory !== engineDirectory(host))
     await host.exec('mount', '--bind', engineDirectory(host), engineDirectory(host));
   await host.exec('mount', '-t', 'tmpfs', '-o', 'size=100m', 'tmpfs', directory);

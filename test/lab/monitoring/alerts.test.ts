@@ -1,4 +1,4 @@
-/** Prometheus watches three managers and a worker. Each alert fires when its fault is caused, and clears when that is repaired. */
+/** Tests the alerts with a Prometheus that watches three managers and a worker. Each alert must fire during its fault, and clear after the repair. */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { queries, rules } from '../../deploy/monitoring-files.ts';
@@ -164,7 +164,7 @@ describe('lab: monitoring with Prometheus', function () {
       return true;
     });
 
-  it('this test causes a fault for each alert rule', () => {
+  it('every alert rule is covered by a fault in this test', () => {
     const caused = new Set(Object.values(faults).flatMap(({ alerts }) => Object.keys(alerts)));
     assert.deepEqual(caused, new Set(rules.map(({ alert }) => alert)));
   });

@@ -1,6 +1,6 @@
 /**
- * Tests that `shoal doctor`, the dashboard's API, the metrics and a webhook report each fault of the table, and its end. The
- * faults overlap, because each has to last a minute.
+ * Tests that `shoal doctor`, the dashboard's API, the metrics and a webhook report the start and the end of each fault in the fault table. The faults
+ * run at the same time, because each fault has to last a minute.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';

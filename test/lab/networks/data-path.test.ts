@@ -1,6 +1,6 @@
 /**
- * Tests hosts with a separate address for traffic between containers, and without br_netfilter. Also tests a service whose tasks
- * get the client's address in a header (shoal.ingress=proxy-protocol), including requests to a host without a task.
+ * Tests hosts that lack br_netfilter and have a separate address for traffic between containers. Also tests that tasks get the client's address in a
+ * header (shoal.ingress=proxy-protocol), even when the request arrives at a host without a task.
  */
 import assert from 'node:assert/strict';
 import type { Service } from '../../../proto/objects/objects.ts';
@@ -143,7 +143,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
       await waitForRunning(lab.host(1), 'told', 3);
     });
 
-    it('the address arrives through every host, with or without a local task, for clients outside and on 127.0.0.1', async () => {
+    it('tasks get the address of outside clients and of clients on 127.0.0.1 through every host, even a host without a task', async () => {
       for (const { name, address: asked } of lab.hosts) {
         for (const [from, to, client] of [
           ['sw', asked, '10.77.0.1'],

@@ -31,7 +31,7 @@ describe('lab: networks under faults', () => {
     if (missing) return this.skip();
     lab = await Lab.up(hostCount, 'shoal-lab-chaos');
     for (const host of lab.hosts) {
-      // An engine's first container, and its first container with IPv6, add permanent rules and addresses, with or without a
+      // Runs a container first. An engine adds permanent rules and addresses for its first container and its first IPv6 container, even without a
       // cluster.
       await host.engine('run', '--detach', '--name', 'first', 'busybox:lab', 'sleep', '1000');
       await host.engine('network', 'create', '--ipv6', '--subnet', 'fd00:1::/64', 'six');
@@ -58,7 +58,7 @@ describe('lab: networks under faults', () => {
     if (this.currentTest?.state === 'failed') console.log(await networkEvidence(lab, lab.host(1)));
   });
 
-  /** The problems of a host's networks that the managers list. */
+  /** Returns the network problems that the managers list for a host. */
   async function problemsOf(host: LabHost): Promise<string[]> {
     const node = (await nodesSeenBy(lab.host(1))).find(
       ({ Description }) => Description.Hostname === host.name,
@@ -143,8 +143,8 @@ describe('lab: networks under faults', () => {
     this.timeout(healMs * 2);
     for (const host of [...lab.hosts].reverse()) await host.shoal('swarm', 'leave', '--force');
     for (const host of lab.hosts) {
-      // The faults have deleted the engine's rules too. The engine adds them again when it starts, but sets the forwarding policy
-      // to drop only when it finds forwarding disabled.
+      // The faults have also deleted the engine's rules. The engine adds them again when it starts, but it sets the forwarding policy to drop only if
+      // forwarding is disabled at that time.
       await host.exec('sh', '-c', 'echo 0 >/proc/sys/net/ipv4/ip_forward');
       await lab.script('crash', host.name);
       await lab.script('start', host.name);

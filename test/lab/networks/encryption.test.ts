@@ -57,10 +57,7 @@ describe('lab: an encrypted network', () => {
     }
   }
 
-  /**
-   * Sends `count` requests from the other task on `host` to the service, and returns the answers that are not
-   * `words`.
-   */
+  /** Sends `count` requests to the service from the task of `probe` on `host`. Returns the answers that differ from `words`. */
   async function failures(host: LabHost, service: string, words: string, count: number): Promise<string[]> {
     const filter = ['--filter', 'label=com.docker.swarm.service.name=probe'];
     const { stdout: id } = await host.engine('ps', '-q', ...filter);

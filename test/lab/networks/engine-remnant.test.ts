@@ -1,4 +1,4 @@
-/** Tests an engine that has stored a network's bridge but not the network, as happens when it is killed between the two writes. */
+/** Tests an engine that has stored a network's bridge but not the network itself. This happens when the engine is killed between the two writes. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

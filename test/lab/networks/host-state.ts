@@ -39,10 +39,10 @@ export async function hostState(host: LabHost): Promise<string[]> {
   return lines.filter((line) => line !== '' && !volatile.test(line)).sort();
 }
 
-/** Caches each host's KernelRules, as the agent does: detecting them changes rules, and agents reconcile after each change. */
+/** Caches each host's KernelRules, as the agent does. Detection changes the host's rules, and each change makes the agent reconcile. */
 const rulesOf = new WeakMap<LabHost, Promise<KernelRules>>();
 
-/** The state that the agent on `host` received last and has stored. */
+/** Returns the desired state that the agent on `host` last received and stored. */
 export function desiredOn(host: LabHost): DesiredDataPlane {
   return readJson(join(host.dataDir, 'agent', 'network.json'), emptyDataPlane);
 }

@@ -90,7 +90,7 @@ describe('lab: name resolution while an agent is dead', () => {
     assert.deepEqual(await ask('nobody.test'), []);
   }
 
-  it('an alias that two stacks share resolves to the querying task’s own stack, with or without the engine’s resolver', async () => {
+  it('when two stacks have the same alias, a task resolves it to its own stack’s service, with or without the engine’s resolver', async () => {
     // With `--dns`, a task's queries always pass through the engine's resolver.
     const services = { app_db: [], blog_db: ['--dns', second.address] };
     for (const [name, flags] of Object.entries(services)) {

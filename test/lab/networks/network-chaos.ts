@@ -251,7 +251,7 @@ export class NetworkChaos {
     this.steps.push(`${host.name}: a stranger's ${command}`);
     // The command fails when there is nothing to delete.
     await host.exec('sh', '-c', command).catch(() => {});
-    // Reloads the host's firewall. Its drop policy survives a flush, and without the rules that policy would cut the host off.
+    // Reloads the host's firewall. A flush removes the firewall's rules but keeps its drop policy, which would cut the host off.
     await this.#options.lab.script('firewall', host.name);
   }
 

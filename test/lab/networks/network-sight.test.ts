@@ -1,4 +1,4 @@
-/** Tests the diagnostics of overlay networks: a node's problems, the endpoints that nodes have, and the path of a connection. */
+/** Tests the diagnostics of overlay networks: node problems, the endpoints that each node has programmed, and connection traces. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import type { NetworkTrace } from '../../../proto/api/network-trace.ts';
@@ -147,7 +147,7 @@ describe('lab: network diagnostics', () => {
       const lacks = (lines: readonly string[]) =>
         lines.length === 5 && lines.every((line) => line.startsWith('nft add rule inet shoal shoal_pre '));
       await waitFor('what it lacks', boundMs, async () => lacks((await diff('h2')).split('\n')));
-      // A change that is still on its way to the node does not count as missing, and arrives soon.
+      // Polls, because a change may still be on its way to the node. Such a change arrives soon and does not count as missing.
       await waitFor('the other node to lack nothing', boundMs, async () => {
         const ofFirst = await diff('h1');
         if (ofFirst.startsWith('h1: the kernel has')) return true;
@@ -183,7 +183,7 @@ describe('lab: network diagnostics', () => {
       [...Steps, ...Ways.flatMap((way) => [...way.Steps, ...way.Ends.flatMap((end) => end.Steps)])]
         .filter(({ Breaks }) => Breaks)
         .map(({ Node, Text }) => `${Node}: ${Text}`);
-    /** Opens as many connections from the client to web as there are tasks, and returns which were answered. */
+    /** Opens one connection from the client to web for each task, and returns which connections were answered. */
     const connects = async () => {
       const { stdout: id } = await second.engine(
         'ps',
@@ -284,7 +284,7 @@ describe('lab: network diagnostics', () => {
       async () => (await value('shoal_network_reconcile_lag_seconds')) === 0,
     );
     const own = await scrape(second);
-    // There are three tasks of web and three of client, plus the task of hidden on the node that shares its network.
+    // Expects three tasks of `web` and three of `client`. A node that shares a network with `hidden` also counts that service's task.
     assert.match(own.get('shoal_network_endpoints') ?? '', /^[67]$/);
     assert.match(own.get('shoal_network_networks') ?? '', /^[23]$/);
     assert.equal(own.get('shoal_network_problems'), '0');

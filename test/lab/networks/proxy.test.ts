@@ -46,7 +46,7 @@ describe('lab: published ports without nft', () => {
       }
     }
     await formCluster({ hosts: without } as Lab, 1, { environment: [`PATH=${path}`] });
-    // The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy.
+    // A longer heartbeat period keeps nodes from being marked down while other tests load the machine.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '4s');
     await create(first, 'web', '--replicas', '3', '--publish', '8080:80', ...server);
     await waitForRunning(first, 'web', 3);
@@ -131,7 +131,7 @@ describe('lab: published ports without nft', () => {
     await create(first, 'told', ...flags, ...proxyProtocolTasks);
     await waitForRunning(first, 'told', 2);
     for (const { address } of without) {
-      // Both tasks get requests, one of them on the other host.
+      // Repeats the request so that it reaches both the local task and the task on the other host.
       for (let count = 0; count < 4; count += 1) {
         await waitFor(`a task to be asked by ${address}`, 30_000, async () => {
           assert.equal(await receivedHeader(lab, 'sw', address, 8087), `10.77.0.1 ${address} 8087`);
@@ -216,7 +216,7 @@ describe('lab: published ports without nft', () => {
     await answersEverywhere([second!], 8080, 3);
   });
 
-  it('a host with nft reports that it can’t reach tasks on proxy hosts, but once the tasks move to it, every host serves them', async () => {
+  it('a host with nft reports that it can’t reach tasks on proxy hosts; after the tasks move to that host, all hosts serve the port', async () => {
     await withNft.startShoald();
     const { stdout: token } = await first.shoal('swarm', 'join-token', '-q', 'worker');
     await withNft.shoal('swarm', 'join', '--token', token.trim(), `${first.address}:2377`);

@@ -124,7 +124,7 @@ describe('lab: reaching services', () => {
         const what = `${host.name}: ${JSON.stringify([asked[at], answered])}`;
         assert.deepEqual(namesIn(answered), ['h1', 'h2'], what);
       }
-      // The host has no route for this address. The client notices that at once and uses the other address.
+      // The host does not forward connections to ::1. They are refused at once, so a client can use the other address.
       const [itself] = await ask(lab, ['exec', host.name], [published('::1', 'tcp')]);
       assert.deepEqual(itself?.errors, ['ECONNREFUSED'], host.name);
     }
@@ -207,7 +207,7 @@ describe('lab: reaching services', () => {
       return namesIn(answer!).length > 0;
     });
     const onSwitch = (script: string) => lab.script(...outside, 'sh', '-c', script);
-    // Without these settings the neighbour itself would drop the answers from 127.0.0.1.
+    // Without these settings, the switch itself would drop replies that come from 127.0.0.1.
     await onSwitch('sysctl -w net.ipv4.conf.br0.route_localnet=1 net.ipv4.conf.br0.accept_local=1');
     await onSwitch(`ip route replace table local 127.0.0.1/32 via ${third.address} src 10.77.0.1`);
     const [own, foreign, second] = await Promise.all([

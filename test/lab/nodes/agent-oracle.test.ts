@@ -1,7 +1,7 @@
 /**
- * Tests our agent with Docker's managers (a stock Swarm) and with our managers. The stock docker CLI runs the same cases with
- * both, and Docker's managers define the right results. Two cases run only with Docker's managers: they use features of a stock
- * Swarm that our agent refuses with an error message.
+ * Tests our agent with Docker's managers (a stock Swarm) and with our managers. The stock docker CLI runs the same cases against both clusters, and the
+ * results with Docker's managers count as correct. Two cases run only with Docker's managers, because they use Swarm features that our agent refuses
+ * with an error message.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
@@ -143,7 +143,7 @@ interface Case {
 
 const certificatePath = (host: LabHost): string => join(host.dataDir, 'certificates', 'swarm-node.crt');
 
-/** What a container shows about its task. It must be the same with both kinds of managers, except for ids. */
+/** The task's settings as seen from inside its container. They must be the same with both kinds of managers, except for ids. */
 const shown: Partial<Record<Side, unknown>> = {};
 
 const cases: readonly Case[] = [

@@ -1,6 +1,6 @@
 /**
- * A manager's wall clock was a year ahead for a while, and its daemon was restarted meanwhile. Once the clock is correct, the
- * manager's node, a Shoal worker and a stock worker must run tasks again, and the wrong stored times must delay nothing.
+ * Tests a manager whose wall clock was a year ahead for a while, and whose daemon restarted during that time. Once the clock is correct, the manager, a
+ * Shoal worker and a stock worker must run tasks again. The wrong timestamps in the store must cause no delay.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -51,7 +51,7 @@ describe('lab: a manager whose clock was a year ahead', function () {
       throw new Error(`ready: ${ready}`);
     });
 
-  it('regains all its nodes once the clock is corrected, and completes an update that began under the wrong clock', async () => {
+  it('gets all its nodes back after the clock is corrected, and completes an update that began while the clock was wrong', async () => {
     setClock('+365d');
     await manager.killShoald();
     await manager.startShoald({ environment: ownClock(manager) });

@@ -23,7 +23,7 @@ describe('lab: daemons that restart', () => {
     if (missing) return this.skip();
     lab = await Lab.up(4, 'shoal-lab-restart');
     await formCluster(lab, 3);
-    // The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy.
+    // A longer heartbeat period keeps nodes from being marked down while other tests load the machine.
     await lab.host(1).shoal('swarm', 'update', '--dispatcher-heartbeat', '3s');
     const flags = ['--replicas', String(replicas), '--publish', '8080:80', ...httpServer.flags];
     await create(lab.host(1), 'web', ...flags, 'busybox:lab', ...httpServer.command);

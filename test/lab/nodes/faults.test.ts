@@ -70,7 +70,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       return new Set(running.map((task) => task.Slot)).size === replicas;
     });
     const { ID } = await nodeNamed(first, host.name);
-    // The failed tasks in the history ended when an earlier test stopped the engine.
+    // Ignores failed tasks. They ended when an earlier test stopped the engine.
     const left = (await tasksOf(first, 'web')).filter(
       (task) => task.NodeID === ID && task.Status.State !== 'failed',
     );
@@ -131,7 +131,7 @@ describe('lab: engines, hosts and networks that fail', () => {
       await restartEngine();
       await worker.startShoald();
       await hasFailed(2);
-      // The earlier engine restart must not fail a task that exits by itself while shoald is down.
+      // A task that exits by itself while shoald is down must not count as failed because of the earlier engine restart.
       const [job] = (await tasksOf(first, 'job')).filter(({ Status }) => Status.State === 'running');
       await worker.killShoald('SIGTERM');
       await worker.engine('stop', job!.Status.ContainerStatus!.ContainerID);
@@ -143,13 +143,13 @@ describe('lab: engines, hosts and networks that fail', () => {
       await converged(first);
     });
 
-    it('when an engine is killed, the node reports that and its tasks move; no slot has two tasks after the engine returns', async () => {
+    it('when an engine is killed, its tasks move and the node reports the fault; no slot has two tasks after the engine returns', async () => {
       await lab.script('crash', worker.name);
       await saysSo(worker);
       await movedFrom(worker);
       await lab.script('start', worker.name);
       await converged(first);
-      // Tasks don't move back by themselves, and the next test needs some on this node.
+      // Forces an update, because the next test needs tasks on this node, and tasks don't move back by themselves.
       await first.shoal('service', 'update', '--force', '--quiet', '--update-parallelism', '0', 'web');
       await converged(first);
       assert.ok((await containersOn(worker)).length > 0);

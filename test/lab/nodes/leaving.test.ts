@@ -1,6 +1,6 @@
 /**
- * The only manager of a swarm can't start, and the operator makes it leave by mistake. The swarm can be restored, and
- * its containers never stop.
+ * Tests an operator who makes the only manager leave by mistake when that manager can't start. The swarm must be restorable, and its containers must
+ * never stop.
  */
 import assert from 'node:assert/strict';
 import { containerFingerprint, formCluster, isReady, nodesSeenBy } from '../cluster.ts';

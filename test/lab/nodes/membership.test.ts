@@ -207,7 +207,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       return (await runningTasks(h1, 'web')).filter((task) => task.NodeID === ID).length;
     };
 
-    it('drain moves a node’s tasks away, and active lets the node get tasks again', async () => {
+    it('"drain" moves a node’s tasks away, and "active" lets the node get tasks again', async () => {
       assert.ok((await countOn(h4)) > 0);
       await h1.docker('node', 'update', '--availability', 'drain', 'h4');
       await waitFor('h4 to be empty', 40_000, async () => (await countOn(h4)) === 0);
@@ -226,7 +226,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await waitForRunning(h1, 'web', 8);
     });
 
-    it('pause keeps running tasks and allows no new tasks', async () => {
+    it('"pause" keeps a node’s running tasks and gives the node no new tasks', async () => {
       const before = await containersOn(h4);
       await h1.shoal('node', 'update', '--availability', 'pause', 'h4');
       await create(h1, 'pinned', '--constraint', 'node.hostname==h4', ...idle);

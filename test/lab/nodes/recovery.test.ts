@@ -1,6 +1,6 @@
 /**
- * Tests the permanent loss of managers: a new group is started from any one remaining manager, and a backup that was taken while
- * clients write is restored on new hosts with other addresses. Workers and their containers are not affected.
+ * Tests recovery from the permanent loss of managers. Any one remaining manager can start a new Raft group. A backup is taken while clients write, and
+ * is restored on new hosts with other addresses. Workers and their containers must not be affected.
  */
 import assert from 'node:assert/strict';
 import { rmSync, statSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ const patienceMs = 40_000;
 
 type Moment = 'before' | 'meanwhile' | 'after';
 
-/** Records the clients' writes around a backup, and the responses. The clients create configs and remove some of them again. */
+/** Records the clients' writes and their responses before, during and after a backup. The clients create configs and remove some of them. */
 class WriteHistory {
   acknowledged = 0;
   #isOver = false;
@@ -64,9 +64,8 @@ class WriteHistory {
   }
 
   /**
-   * Checks that `restored` has every change acknowledged before the backup was requested, and no change that began after the
-   * backup ended. `versions` has the log indexes of the lost cluster's configs: exactly those up to `index` must be in
-   * `restored`.
+   * Checks that `restored` has every change that was acknowledged before the backup was requested, and no change that began after the backup ended.
+   * `versions` has the log index of each config in the lost cluster. `restored` must contain exactly the configs up to `index`.
    */
   check(restored: ReadonlyMap<string, number>, versions: ReadonlyMap<string, number>, index: number): void {
     const names = [...restored.keys()].filter((name) => name.startsWith('load-'));
@@ -141,7 +140,7 @@ describe('lab: permanently lost managers', () => {
     });
   }
 
-  /** Joins all hosts at once. Each host waits for its turn to join, but not for the previous host to become a voter. */
+  /** Joins all hosts at once. The joins happen in turn, but no host waits for the previous host to become a voter. */
   async function joinAsManagers(hosts: readonly LabHost[], observer: LabHost): Promise<void> {
     const flags = ['--token', await tokenOf('manager', observer), '--availability', 'drain'];
     await Promise.all(

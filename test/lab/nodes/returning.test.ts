@@ -111,7 +111,7 @@ describe('lab: nodes that are offline when certificates expire', () => {
     await allReady('h1', 'h2', 'h3', 'h4', 'h5');
   });
 
-  it('Shoal managers and workers re-enrol by themselves when all certificates have expired after two hours', async () => {
+  it('Shoal managers and workers re-enrol by themselves when two hours have passed and all certificates have expired', async () => {
     await stock.engine('swarm', 'leave');
     await Promise.all([...managers, worker].map((host) => host.killShoald()));
     await Promise.all([...managers, worker].map((host) => startAt(host, '+2h')));

@@ -72,7 +72,7 @@ function withVolumes(model: Model, rows: readonly VolumeRow[]): Model {
   const listed = rows
     .map(({ Name, Node, Users, State }) => `\n  ${Name} on ${Node}, ${State}, used by ${Users}`)
     .join('');
-  // A service's temporary pin to a node (`slot:…`) must have been replaced by the record of its directory.
+  // A pin (`slot:…`) binds a service to a node only temporarily. By now, the record of the service's directory must have replaced the pin.
   assert.ok(!rows.some(({ Name }) => Name.startsWith('slot:')), `volume ls shows a pin:${listed}`);
   return withStores(model, model.stores, (store) => {
     const user = new RegExp(`\\b${projectName}_${model.settings[store.name]!.service}\\b`);
@@ -151,7 +151,7 @@ async function checkData({ model, client }: Operator, { name, contents }: Store)
   }
 }
 
-/** Checks that no store has answered from empty or partly loaded data since `sinceMs`. */
+/** Checks that no store has answered a request with empty or partly loaded data since `sinceMs`. */
 export function checkAnswersSince({ model, client }: Operator, before: Model, sinceMs: number): void {
   for (const { name, contents } of model.stores) {
     const writes = writesToPartialData(

@@ -83,7 +83,7 @@ export class Client {
       agent: false,
       signal: AbortSignal.timeout(timeoutMs),
     });
-    // Errors are ignored here, because an error after the response has begun also makes reading the body fail.
+    // Errors can be ignored here. Once the response has begun, the same error also occurs when the body is read.
     request.on('error', () => {});
     const [response] = await once(request, 'response');
     const lines = (await text(response)).trim().split('\n');

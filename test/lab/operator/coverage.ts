@@ -28,7 +28,7 @@ export function nextStep(
 ): Step {
   // Always begins with `up`, because the cluster knows a directory only after a service has started with it.
   if (covered.size === 0) return { operation: 'up' };
-  // Most operations need a project that is up, and `up` may need the node that is off.
+  // Prefers `up`, because most operations need a running project. If `up` was refused, the node that is off must be powered on first.
   const urgent = model.isUpRefused ? 'power on' : 'up';
   const isNew = (step: Step) => combinationsOf(model, step).some((key) => !covered.has(key));
   const choices = names

@@ -1,7 +1,4 @@
-/**
- * A pure model of what must be true after a sequence of operations: where each store's data is, and which of the client's writes
- * it contains.
- */
+/** A pure model of the expected state after a sequence of operations. It records where each store's data is, and which client writes the data contains. */
 
 export const images = ['registry', 'built'] as const;
 export const mounts = [
@@ -36,10 +33,7 @@ export interface Interval {
   readonly toMs: number;
 }
 
-/**
- * The periods whose writes a store's data covers. Acknowledged writes must be present if the period `isCertain`, and may be
- * present otherwise.
- */
+/** The periods in which a store's data was written. If a period `isCertain`, its acknowledged writes must be present. Otherwise they may be present. */
 export type Contents = readonly (Interval & { readonly isCertain: boolean })[];
 
 export interface Store extends StoreKind {
@@ -52,7 +46,7 @@ export interface Store extends StoreKind {
   readonly contents: Contents;
   /** The store's snapshots, newest first. */
   readonly snapshots: readonly { readonly id: string; readonly contents: Contents }[];
-  /** Whether the volume was removed or assigned since its last restore. A restore then has to name its snapshot. */
+  /** Whether the volume was removed or assigned since its last restore. If so, the next restore must specify a snapshot. */
   readonly hasStartedAgain?: boolean;
   readonly archive?: Contents;
   /** The hosts that still have outdated data, because the store got new data on another host. */
@@ -165,7 +159,7 @@ export function stopped(model: Model): Model {
   return { ...model, isUp: false, deployments: [] };
 }
 
-/** Returns the stores that `down -v` removes. The command keeps data that Compose would store in a directory. */
+/** Returns the stores that `down -v` removes. The command keeps the data of bind-mounted directories, as Compose does. */
 export function removedWithVolumes({ stores }: Model): Store[] {
   return stores.filter(({ mount }) => mount === 'named volume' || mount === 'image VOLUME');
 }
@@ -181,8 +175,8 @@ export function removed(model: Model, stores: readonly Store[], { toMs }: Interv
 }
 
 /**
- * Applies a drain, which doesn't move the host's directories. While the project is down, the cluster can't tell which volumes are
- * mounted with those directories, so the volumes that `output` names may stay too.
+ * Applies a drain to the model. A drain doesn't move the host's directories. While the project is down, the cluster can't tell which volumes are mounted
+ * together with those directories. The volumes named in `output` may then stay too.
  */
 export function drained(model: Model, host: string, output: string): Model {
   const left = output
@@ -214,7 +208,7 @@ export interface Moment {
   readonly model: Model;
 }
 
-/** Returns the contents of a copy that reportedly has all changes up to `untilMs`. The copy has no changes from later steps. */
+/** Returns the expected contents of a copy that is reported to have all changes up to `untilMs`. Changes from later steps are excluded. */
 export function contentsAt(history: readonly Moment[], { name }: Store, untilMs: number): Contents {
   const at = history.findLastIndex(({ atMs }) => atMs <= untilMs);
   const { contents } = storeNamed(history[at]!.model, name);
@@ -276,7 +270,7 @@ export function wrongRows(
   };
 }
 
-/** Returns the writes since `sinceMs` that a store acknowledged while it had too few rows for both `before` and `after`. */
+/** Returns the writes since `sinceMs` that a store acknowledged while its data was incomplete: it had too few rows to match either `before` or `after`. */
 export function writesToPartialData(
   before: Contents,
   after: Contents,

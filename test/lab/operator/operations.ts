@@ -68,7 +68,7 @@ const hasSnapshot = ({ snapshots }: Store) => snapshots.length > 0;
 const drainable = (model: Model) => (model.drained ? [] : eachHost(liveHosts(model)));
 const fullName = ({ settings }: Model, { name }: Store) => `${projectName}_${settings[name]!.service}`;
 
-/** Pairs each store with its current host if that host can run the store, and otherwise with each host that can. */
+/** Pairs each store with its current host. If that host can't run the store, pairs the store with every host that can. */
 function placesFor(model: Model, isPossible: (store: Store) => unknown): Target[] {
   const usable = usableHosts(model);
   return model.stores
@@ -109,7 +109,7 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
   const next = withSettings(operator.model, [store], () => ({ service }));
   const flags = `${build} --remove-orphans`;
   if (store.mount !== 'image VOLUME') return up(operator, next, flags, !isReachable(next, store));
-  // This volume is named after its service, so the renamed service would start empty, as with Compose.
+  // The volume's name contains the service's name, so a renamed service would start with an empty volume, as it does with Compose.
   await up(operator, next, `${flags} --scale ${service}=0`);
   const volume = `${projectName}_${service}.data.1`;
   await operator.run(
@@ -122,7 +122,7 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
 
 function move(operator: Operator, store: Store, host: string): Promise<boolean> {
   const mayBeRefused = !isReachable(operator.model, store) || !usableHosts(operator.model).includes(host);
-  // The host may still have data from before a restore, which a move replaces only with --force.
+  // The host may still have data from before a restore. A move overwrites that data only with --force.
   const force = store.outdatedOn?.includes(host) ? ' --force' : '';
   return operator.attempt(`shoal volume move ${store.volume} ${host}${force}`, mayBeRefused, (model) =>
     withStores(model, [store], () => ({ host })),
@@ -330,7 +330,7 @@ const table = {
     async run(operator, { host }) {
       operator.log(`${host} loses power`);
       await operator.machines.host(host).powerOff();
-      // If another host is already off, this host boots again at once, because the cluster would have no quorum.
+      // If another host is already off, boots this host again at once. With two hosts off, the cluster would have no quorum.
       if (operator.model.off) await operator.machines.boot(host);
       else operator.model = { ...operator.model, off: host };
     },

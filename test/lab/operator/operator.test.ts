@@ -1,4 +1,4 @@
-/** Runs a fixed sequence of the steps that `npm run operator` chooses at random, with four of its stores. */
+/** Runs a fixed sequence of operator steps on four stores. `npm run operator` chooses such steps at random. */
 import { workstationMissing } from '../clients/workstation.ts';
 import { Lab } from '../lab.ts';
 import { isOldestRsyncMissing } from '../volumes/rsync-versions.ts';

@@ -8,7 +8,7 @@ import { type Interval, liveHosts, type Model, type Moment } from './model.ts';
 import { projectFiles } from './project.ts';
 
 const commandLimitSeconds = 240;
-/** Matches the remedy that every refusal must have: a command, a flag, or what to do with a node. */
+/** Every refusal must suggest a remedy that matches this pattern: a command, a flag, or an action on a node. */
 const wayOut = /\bshoal [a-z]+ |\s--[a-z]+|\b(start (the |that )?node|start it|choose node|try again)\b/i;
 
 export interface Result extends Interval {
@@ -35,7 +35,7 @@ export class Operator {
     this.log = log;
   }
 
-  /** Begins a step or a recommended command. */
+  /** Marks the start of a step, or of a command that doctor recommended. */
   begin(): Moment {
     const moment = { atMs: nowMs(), model: this.model };
     this.history.push(moment);

@@ -25,8 +25,8 @@ export const allStores: readonly StoreKind[] = [
 ];
 
 /**
- * When a store is stopped, it overwrites the end of the file `tail` with zeros. In a move this happens between the passes of
- * rsync, and rsync before 3.3.0 skips such zeros when it writes sparse files in place.
+ * On shutdown, a store overwrites the end of the file `tail` with zeros. During a move, this happens between two rsync passes. rsync before 3.3.0 skips
+ * such zeros when it writes sparse files in place.
  */
 const serve = `#!/bin/sh
 cd /data
@@ -67,7 +67,7 @@ printf 'Content-Type: text/plain\\r\\n\\r\\n'
 exec timeout 20 wget -qO- "http://\${PATH_INFO#/}.store/cgi-bin/rows?$QUERY_STRING"
 `;
 
-/** The build context of the images in the registry. The project's built stores start from the same image. */
+/** The build context for the registry's images. The stores that the project builds use the same image as their base. */
 export const storeImageFiles = {
   serve,
   rows,

@@ -20,8 +20,8 @@ import type { Operator, Result } from './operator.ts';
 import { projectName } from './project.ts';
 
 /**
- * Applies a recommended command's effect to the model. Unknown commands are assumed to change nothing, which the checks verify.
- * `copyOf` returns the contents that a copy must have, according to the age that doctor has stated.
+ * Applies a recommended command's effect to the model. Unknown commands are assumed to change nothing, and the later checks verify that. `copyOf`
+ * returns the expected contents of a copy, based on the age that doctor reported for the copy.
  */
 function effectOf(command: string, model: Model, result: Result, copyOf: (store: Store) => Contents): Model {
   const [, noun, verb, ...words] = command.split(' ');
@@ -67,7 +67,7 @@ async function askDoctor(operator: Operator): Promise<Finding[]> {
   return JSON.parse(stdout);
 }
 
-/** Waits until doctor reports the node that is down and the services that can't run, and no other node or service. */
+/** Waits until doctor reports the node that is down and the services that can't run. No other node or service may be reported. */
 function trueFindings(operator: Operator): Promise<Finding[]> {
   const { model } = operator;
   const waiting = model.stores.filter((store) => model.isUp && !runs(model, store));
@@ -77,7 +77,7 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
   const allowed = isHealthy(model) ? [] : [...required, ...volumes, 'cluster'];
   return waitFor('doctor to report what is wrong, and nothing else', settleMs, async () => {
     const findings = await askDoctor(operator);
-    // The model does not track failed backups, but their remedies must still fix them.
+    // The model does not track failed backups, so findings about backups are allowed. Their remedies must still work.
     const untrue = findings.filter(({ where, kind }) => kind !== 'backup' && !allowed.includes(where));
     const missing = required.filter(
       (one) => !findings.some(({ where, planned }) => where === one && !planned),

@@ -35,7 +35,7 @@ export interface HttpsReport {
   /** The successful requests, by address. */
   readonly succeeded: Record<string, AddressCounts>;
   readonly failures: string[];
-  /** For each websocket, whether it has just echoed a message, and the task that it is connected to. */
+  /** For each websocket: the task that it is connected to, and whether it echoed the latest message. */
   readonly websockets: readonly { address: string; task: string; isOpen: boolean }[];
 }
 
@@ -47,7 +47,7 @@ export interface HttpsLoad {
   finish(): Promise<HttpsReport>;
 }
 
-/** The number of keep-alive and new-connection clients for each address. Their pauses leave CPU time for the cluster. */
+/** The number of clients per address that use keep-alive connections or new connections. The clients pause to leave CPU time for the cluster. */
 const clients = { kept: { count: 10, pauseMs: 10 }, new: { count: 1, pauseMs: 50 } } as const;
 const timeoutMs = 20_000;
 const posted = Buffer.alloc(200, 'x');

@@ -1,7 +1,4 @@
-/**
- * Runs Debian's pebble, an ACME server for tests, on a lab's switch. It validates challenges on port 80 of the addresses from the
- * lab's resolver.
- */
+/** Runs Debian's pebble, an ACME server for tests, on a lab's switch. Pebble resolves names with the lab's resolver, and validates challenges on port 80. */
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

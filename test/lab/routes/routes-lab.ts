@@ -10,7 +10,7 @@ export async function startRoutesLab(name: string): Promise<Lab> {
   const lab = await Lab.up(3, name);
   await lab.allow(80, 443);
   await formCluster(lab, 3);
-  // The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy.
+  // A longer heartbeat period keeps nodes from being marked down while other tests load the machine.
   await lab.host(1).shoal('swarm', 'update', '--dispatcher-heartbeat', '15s');
   return lab;
 }

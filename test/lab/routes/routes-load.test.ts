@@ -1,7 +1,7 @@
 /**
- * Tests that while the cluster changes, no HTTPS request to any node fails, and websockets to surviving tasks stay open. One load
- * runs through all tests. Certificates last 45 s until the first renewal. Then the cluster gets another authority, because such a
- * short-lived certificate could expire on a node whose shoald is stopped.
+ * Tests that no HTTPS request to any node fails while the cluster changes, and that websockets to surviving tasks stay open. The same load runs during
+ * all tests. Until the first renewal, certificates are valid for 45 s. The cluster then switches to another certificate authority, because such a
+ * short-lived certificate could expire on a node while its shoald is stopped.
  */
 import assert from 'node:assert/strict';
 import type { Service } from '../../../proto/objects/objects.ts';

@@ -191,7 +191,7 @@ function stackTests(): void {
     await assert.rejects(getOwn(h3, '-m', '2', `${own}/events`), { code: 28, stdout: /^data: \w+\n\n$/ });
   });
 
-  it('an updated task gets its configured share of the requests, even on a single connection', async () => {
+  it('an updated task gets its configured share of the requests, even when all requests use one connection', async () => {
     await deploy('2', { order: 'start-first', delay: '1h' });
     const versions = async () => {
       const text = await getOwn(h3, '-w', 'connections %{num_connects}\n', `${own}/[1-400]`);

@@ -19,7 +19,7 @@ describe('lab: autoscaling', () => {
 
   const replicas = async (on: LabHost, name: string): Promise<number | undefined> =>
     (await clientOf(on).get<Service>(`/services/${name}`)).Spec.Mode.Replicated?.Replicas;
-  /** Waits for `count` replicas. It calls `meanwhile` repeatedly, because a task may be replaced when a busy node is marked down. */
+  /** Waits for `count` replicas, and calls `meanwhile` repeatedly during the wait, because a task may be replaced when a busy node is marked down. */
   const reaches = (on: LabHost, name: string, count: number, meanwhile = async () => {}, most = count) =>
     waitFor(`${count} replicas of ${name}`, 120_000, async () => {
       await meanwhile();
@@ -73,7 +73,7 @@ describe('lab: autoscaling', () => {
     await host.shoal('service', 'rm', 'web');
   });
 
-  it('scales up from zero tasks and back by another service’s metric, with labels set by the stock CLI', async () => {
+  it('scales up from zero tasks and back to zero based on another service’s metric, with labels set by the stock CLI', async () => {
     const serve = 'mkdir /www; echo "jobs 0" > /www/metrics; exec httpd -f -p 80 -h /www';
     await host.docker('service', 'create', '--detach', '--name', 'queue', 'busybox:lab', 'sh', '-c', serve);
     const labels = {
@@ -102,7 +102,7 @@ describe('lab: autoscaling', () => {
     await say(12);
     await reaches(host, 'work', 2);
     await waitFor('its tasks', 60_000, async () => (await runningTasks(host, 'work')).length === 2);
-    // The stock CLI sends the spec that it has read, with the present number of replicas.
+    // The stock CLI sends back the spec that it has read, including the current number of replicas.
     await host.docker('service', 'update', '--detach', '--env-add', 'A=1', 'work');
     assert.equal(await replicas(host, 'work'), 2);
     await say(0);

@@ -61,7 +61,7 @@ export class Lifetimes {
     }
     const until = (one: Lifetime) => {
       const told = toldMs.get(one.taskId);
-      // When the managers have already removed the task, the container's exit time is used, because the exit came first.
+      // If the managers have already removed the task, uses the container's exit time. The container exited before the removal.
       return Math.min(one.endedMs, told ?? one.endedMs);
     };
     return this.#countedAt(service, sinceMs, until).most;

@@ -1,4 +1,4 @@
-/** A tag is pushed repeatedly to a real private registry. Two hosts must run the same image that Docker would run. */
+/** Pushes a tag repeatedly to a real private registry, and checks that both hosts run the image that Docker would run. */
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -45,7 +45,7 @@ describe('lab: a tag that is pushed again', () => {
     return lab?.down();
   });
 
-  /** Moves the tag to a new image that no engine has under that name, and returns the image's version. */
+  /** Points the tag to a new image, and returns the image's version. No engine has the new image under that tag. */
   async function push(): Promise<number> {
     pushed += 1;
     const { stdout: former } = await host.engine('images', '-q', '--no-trunc', image);
@@ -56,7 +56,7 @@ describe('lab: a tag that is pushed again', () => {
     return pushed;
   }
 
-  /** Lists the containers as the engines report them, not the managers. */
+  /** Lists the containers by asking the engines, not the managers. */
   async function containers(): Promise<{ on: LabHost; id: string; version: number }[]> {
     const found = await Promise.all(
       lab.hosts.map(async (on) => {
@@ -102,7 +102,7 @@ describe('lab: a tag that is pushed again', () => {
     return id;
   }
 
-  /** Runs a command and polls for the result, because the CLI would watch the converged service for several more seconds. */
+  /** Runs a command and polls for the result. That is faster than the CLI, which keeps watching a converged service for several seconds. */
   async function run(...args: string[]) {
     const output = await host.shoal(...args);
     await waitFor('the update to end or pause', 60_000, async () => {
@@ -165,7 +165,7 @@ describe('lab: a tag that is pushed again', () => {
     await replacesWith(pushed - 1, () => run('service', 'rollback', '-d', service));
   });
 
-  it('shoal updates a stack that the docker CLI deployed, but refuses a plan from before the tag moved', async () => {
+  it('shoal updates a stack that the docker CLI deployed, but refuses a plan that was made before the tag moved', async () => {
     await replacesWith(pushed, () => host.docker('stack', 'deploy', '-d', auth, '-c', file, 'shop'));
     await waitForRunning(host, service, 2);
     const plan = async () => {

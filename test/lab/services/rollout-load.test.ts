@@ -23,7 +23,7 @@ const fewer = Math.ceil(replicas * 0.3);
 const rates = (process.env.SHOAL_LOAD_PER_SECOND ?? '40').split(',').map(Number);
 const keptConnections = 8;
 const figuresFile = process.env.SHOAL_LOAD_FIGURES;
-/** The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy. */
+/** A longer heartbeat period keeps nodes from being marked down while other tests load the machine. */
 const heartbeatSeconds = 4;
 /** A node is down after 3.25 missed heartbeats. The other nodes then have `withdrawalMs` to confirm the change. */
 const detectionMs = 3.25 * heartbeatSeconds * 1_000;
@@ -76,7 +76,7 @@ describe('lab: a service under load', () => {
     return ['exec', first.name, 'nsenter', '-t', pid.trim(), '-n'];
   }
 
-  /** Counts the tasks that were stopped before all nodes had confirmed that they no longer route new connections to the task. */
+  /** Counts the tasks that were stopped too early, before every node had confirmed that it sends them no new connections. */
   function unconfirmedDrains(): number {
     const logs = lab.hosts.map((host) => readFileSync(host.logPath, 'utf8'));
     return logs.join('').split('nodes did not confirm in time').length - 1;
@@ -211,7 +211,7 @@ describe('lab: a service under load', () => {
     assert.ok(downAtMs - offAtMs < detectionMs * 2, `it took ${downAtMs - offAtMs} ms to be known`);
     for (const { failures, beganAtMs, sent, sentForMs } of results) {
       const sentAtMs = failures.map((failure) => beganAtMs + failure.sentMs);
-      // Requests that were in progress at the power cut were sent shortly before it.
+      // Allows failures from one second before the power cut, because those requests may still have been in progress.
       const early = sentAtMs.filter((atMs) => atMs < offAtMs - 1_000);
       const late = sentAtMs.filter((atMs) => atMs > downAtMs + withdrawalMs);
       assert.deepEqual([early, late], [[], []], JSON.stringify({ offAtMs, downAtMs }));

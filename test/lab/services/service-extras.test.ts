@@ -1,6 +1,6 @@
 /**
- * Tests how shoal shows the waiting reasons, plans, start order and history of services, and how much of that the stock docker
- * CLI shows. It uses two hosts with real engines, and the last test cuts the power of both.
+ * Tests how shoal shows why tasks wait, and the plans, start order and history of services. Also tests how much of this the stock docker CLI shows. The
+ * tests use two hosts with real engines, and the last test cuts the power of both hosts.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -265,7 +265,7 @@ describe('lab: reasons, plans, order and history of services', () => {
         return (await runOf('shop_web')).startedMs > before.startedMs;
       });
       const [databases, web] = await Promise.all([runsOf('shop_db'), runOf('shop_web')]);
-      // The database may have restarted again if its node was marked down, so any of its containers may have preceded web.
+      // The database restarts again if its node is marked down, so web may have waited for any of the database's new containers.
       const anew = databases.filter((db) => db.startedMs > before.startedMs);
       assert.ok(
         anew.some((db) => web.startedMs > db.startedMs + 1000),

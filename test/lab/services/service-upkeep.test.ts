@@ -1,7 +1,7 @@
 /**
- * Tests maintenance without interruptions, and partitions: nodes are drained, get tasks by rebalancing, or are lost or isolated.
- * It uses our client, and labels through the stock docker CLI. The containers' start and exit times show how many tasks ran at
- * each moment, and that no slot ever had two. The cluster has one manager and three workers.
+ * Tests maintenance without interruptions, and network partitions. Nodes are drained, get tasks by rebalancing, or are lost or isolated. The tests use
+ * our client, and set labels with the stock docker CLI. The containers' start and exit times show how many tasks ran at each moment, and that no slot
+ * ever had two tasks. The cluster has one manager and three workers.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -26,7 +26,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
     [host, last] = [lab.host(1), lab.host(4)];
     lifetimes = new Lifetimes(lab.hosts);
     await formCluster(lab, 1);
-    // The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy.
+    // A longer heartbeat period keeps nodes from being marked down while other tests load the machine.
     await host.shoal('swarm', 'update', '--dispatcher-heartbeat', '4s');
   });
 
@@ -46,7 +46,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
       .length;
   }
 
-  /** Makes sure that the service has tasks on h4, in case that node was down for a moment when they were scheduled. */
+  /** Makes sure that the service has tasks on h4. That node may have been down briefly when the tasks were scheduled. */
   const isOnLast = (service: string) =>
     waitFor(`${service} to have tasks on h4`, 90_000, async () => {
       if ((await countOn(service, last)) > 0) return true;
@@ -156,7 +156,7 @@ describe('lab: maintenance without interruptions, and partitions', () => {
   });
 
   describe('a node that joins', () => {
-    it('gets tasks from services with the rebalance label, start-first and within the label’s limit, and from other services on command', async () => {
+    it('gets tasks start-first from services with the rebalance label, up to the label’s limit; other services rebalance only on request', async () => {
       await last.shoal('swarm', 'leave');
       await waitFor('the manager to see it', 30_000, async () => {
         await host.shoal('node', 'rm', '--force', last.name);

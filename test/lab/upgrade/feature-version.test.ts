@@ -1,5 +1,5 @@
 /**
- * Tests the feature version with real daemons of the previous release, on loopback with simulated engines: what upgrades and
+ * Tests the feature version with real daemons of the previous release, which run on loopback with simulated engines. The tests check what upgrades and
  * backups preserve, and which errors older daemons get afterwards. Each test continues from the previous test's state.
  */
 import assert from 'node:assert/strict';
@@ -184,7 +184,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     await late.end();
   });
 
-  it('the previous release refuses an upgraded manager’s directory, and leaves that directory usable', async () => {
+  it('the previous release refuses an upgraded manager’s data directory, and does not damage it', async () => {
     const said = await restart(m3, previous).then(
       async () => (await m3.shoalWith(unlockKey, 'swarm', 'unlock')).stderr + m3.log,
       (error: Error) => error.message,
@@ -194,7 +194,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.deepEqual(await contentsOf(m3), contentsBefore);
   });
 
-  it('a manager that was reset to the previous release is rejected, and both it and the other managers say why', async () => {
+  it('a manager that was reset to the previous release is rejected, and all managers report the reason', async () => {
     await m3.end();
     rmSync(m3.dataDir, { recursive: true });
     cpSync(join(folder, 'older-data'), m3.dataDir, { recursive: true });

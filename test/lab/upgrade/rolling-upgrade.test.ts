@@ -69,7 +69,7 @@ describe('lab: an upgrade from the previous release', function () {
     managers = lab.hosts.slice(0, 3);
     await formCluster(lab, managers.length);
     const first = lab.host(1);
-    // The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy.
+    // A longer heartbeat period keeps nodes from being marked down while other tests load the machine.
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     await first.shoal('network', 'create', '-d', 'overlay', 'app');
     await sendSnapshots(first);
@@ -130,8 +130,8 @@ describe('lab: an upgrade from the previous release', function () {
   const leading = (): Promise<LabHost> => waitFor('a leader', boundMs, () => leaderHost(lab, managers[0]!));
 
   /**
-   * Stops a manager, and waits until it has missed so many changes that it needs a snapshot. The writers are fast only during
-   * this wait. Otherwise a slow machine collects so many configs that a snapshot exceeds the time limit for a change.
+   * Stops a manager, and waits until it has missed so many changes that it needs a snapshot. The writers speed up only during this wait. If they were
+   * always fast, a slow machine would collect so many configs that a snapshot would exceed the time limit for a change.
    */
   async function stopUntilSnapshot(manager: LabHost): Promise<void> {
     const changes = () => writers.reduce((sum, { made }) => sum + made.length, 0);
@@ -230,12 +230,12 @@ describe('lab: an upgrade from the previous release', function () {
         assert.deepEqual(await lacking(host), []);
       }
       assert.equal(await install(previous, last), repositoryRoot, 'this release leads the previous one');
-      // These tasks start under both releases, and one of their hosts is then downgraded to the previous release.
+      // These tasks start while the hosts run a mix of both releases. One of the hosts is later downgraded to the previous release.
       await create(last, 'late', ...lookingUp);
       await waitForRunning(last, 'late', lab.hosts.length);
       await reachesWeb('late');
       assert.deepEqual(failed(await lookUps('early')), expected);
-      // A manager can be downgraded as long as another manager runs the previous release, even after this release wrote its log.
+      // A manager can be downgraded while another manager still runs the previous release, even if this release has written the manager's log.
       const leader = await leading();
       const returned = upgraded.find((host) => host !== leader)!;
       await createUser(returned, 'during');

@@ -50,7 +50,7 @@ describe('lab: backups of volumes', () => {
       return !Operation && Outcome;
     });
 
-  /** Starts a backup that blocks until the returned function is called, either in rsync during the pause or in restic after the upload. */
+  /** Starts a backup that blocks until the returned function is called. It blocks in rsync while the tasks are paused, or in restic after the upload. */
   async function heldBackup(name: string, program = 'rsync'): Promise<() => void> {
     fs.writeFileSync(join(folder, `hold-${program}`), '');
     fs.rmSync(join(folder, 'held'), { force: true });
@@ -102,7 +102,7 @@ describe('lab: backups of volumes', () => {
 
   after(() => lab?.down());
 
-  it('a backup of volumes that are mounted together pauses their writers once, and includes a change that kept size and mtime', async () => {
+  it('a backup of volumes that are mounted together pauses their writers only once, and detects a changed file with the same size and mtime', async () => {
     const write = (name: string, text: string) => {
       fs.writeFileSync(pathOf(name, 'state'), text);
       fs.utimesSync(pathOf(name, 'state'), 1e9, 1e9);
@@ -257,7 +257,7 @@ describe('lab: backups of volumes', () => {
     assert.deepEqual([await problems(), (await snapshots('files')).length], [[], 1]);
   });
 
-  it('a dump is saved only when the dump command succeeds, and is restored only beside the existing data', async () => {
+  it('a dump is saved only when the dump command succeeds, and can be restored only under a new volume name', async () => {
     const dumpWith = async (command: string) => {
       await shoal(
         'service',
@@ -396,7 +396,7 @@ describe('lab: backups of volumes', () => {
     assert.equal((await worker.exec('sh', '-c', search)).stdout, '');
   });
 
-  it('another node restores and backs up a volume after its owner died while holding a repository lock', async () => {
+  it('another node can restore and back up a volume after the volume’s node died while it held a repository lock', async () => {
     const [files] = await snapshots('files');
     await killPrune(join(folder, 'target/volumes/files'), password, 'h2');
     await worker.powerOff();

@@ -1,4 +1,4 @@
-/** Tests bind mounts of Compose projects on real engines. The hosts share their files, except for one private directory each. */
+/** Tests bind mounts of Compose projects on real engines. The hosts share all files, except that each host has one private directory. */
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -157,7 +157,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.match(await up(project(`${own}/elsewhere/imported`, services)), /Nothing to change/);
   });
 
-  it('the suggested commands recover the data of a renamed project directory, and undo the import of a directory', async () => {
+  it('the suggested commands undo the import of a directory, and recover the data after the project directory is renamed', async () => {
     const write = (name: string, mode: string, style: string) =>
       project(
         `${own}/${name}`,
@@ -304,7 +304,7 @@ describe('lab: mounts of Compose projects', () => {
     assert.equal((await h1.exec('cat', `${data}/file`, `${state}/file`)).stdout, 'three\nthree\n');
   });
 
-  it('a service runs on the node that has or creates its absolute path, and stays bound to that node while it is down', async () => {
+  it('a service that mounts an absolute path runs on the node that has or creates the path, and does not move while that node is down', async () => {
     await h2.exec('sh', '-c', `mkdir ${own}/media && echo film > ${own}/media/film`);
     const directory = project(`${own}/paths`, {
       player: service([`${own}/media:/media`, '/etc/hostname:/host:ro']),

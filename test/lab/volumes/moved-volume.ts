@@ -1,6 +1,6 @@
 /**
- * A service that writes numbered lines with its host name to a volume. The lab hosts have an rsync 3.2.7 that can be blocked at
- * each step of a move.
+ * A test service that writes numbered lines with its host name to a volume. The lab hosts use rsync 3.2.7, and a test can block rsync at each step of a
+ * move.
  */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -116,8 +116,8 @@ export class MovedVolume {
   }
 
   /**
-   * Waits until exactly one host has both volumes, no staging volume is left, and the service's only container writes on that
-   * host. Returns the host and the number of lines written, after checking that no line is missing.
+   * Waits until exactly one host has both volumes, no staging volume is left, and the service's only container is writing on that host. Then checks that
+   * no line is missing, and returns the host and the number of lines.
    */
   settled(): Promise<{ owner: LabHost; lines: number }> {
     let before: number | undefined;

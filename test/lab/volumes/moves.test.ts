@@ -139,7 +139,7 @@ describe('lab: moving volumes', () => {
     await clientOf(db.observer).post('/swarm/volumes/data/move', { Node: target.name });
     if (step !== 'stop') await db.held();
     if (step === 'activate') {
-      // Blocks the activation by making the staging directory a mount point, which can't be renamed.
+      // Blocks the activation by making the staging directory a mount point, because a mount point can't be renamed.
       const staged = `${db.volumesOn(target)}/shoal-staging-*-${(await db.inspect('extra')).ID}/_data`;
       await target.exec('sh', '-ec', `mount --bind ${staged} ${staged}`);
       db.release();
@@ -227,7 +227,7 @@ describe('lab: moving volumes', () => {
     assert.deepEqual([Node, State], ['h3', 'ready']);
   });
 
-  it('an import replaces data only with --force and a complete archive, and the old copy can be brought back', async () => {
+  it('an import replaces data only with --force and a complete archive, and the replaced data can be recovered', async () => {
     await moveTo(lab.host(3));
     const { Generation } = await db.inspect();
     await assert.rejects(shell('shoal volume import data data.tar.gz'), /Add --force/);

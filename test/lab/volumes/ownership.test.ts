@@ -53,7 +53,7 @@ async function markerPath(host: LabHost, volume: string): Promise<string> {
 
 describe('lab: volumes stay with their tasks', () => {
   let lab: Lab;
-  /** The database's first host, and a second host that runs the client and never has a fault. */
+  /** `owner` is the host on which the database starts. `client` runs the database client and never has a fault. */
   let owner: LabHost;
   let client: LabHost;
 
@@ -152,7 +152,7 @@ describe('lab: volumes stay with their tasks', () => {
       }
     });
 
-    // The longer faults outlast the agent's session and the grace period for a silent daemon.
+    // The longer faults exceed both the agent's session timeout and the grace period for a daemon that sends no heartbeats.
     for (const [fault, cure, seconds] of [
       ['partition', 'heal', 5],
       ['freeze', 'thaw', 5],
@@ -322,7 +322,7 @@ describe('lab: volumes stay with their tasks', () => {
     assert.equal(rejected.Status.State, 'rejected');
   });
 
-  it('a running task’s volume gets an owner and a marker file without a restart when sticky=false is removed', async () => {
+  it('removing sticky=false gives a running task’s volume an owner and a marker file, without restarting the task', async () => {
     const mount = ['--mount', 'type=volume,source=cache,target=/data'];
     await create(client, 'cache', '--label', 'shoal.volume.sticky=false', ...mount, ...idle);
     const task = await running('cache');

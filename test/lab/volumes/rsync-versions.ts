@@ -1,4 +1,4 @@
-/** Locates the oldest rsync that Shoal supports, which deploy/setup.sh unpacks. Tests use the installed rsync as the newest. */
+/** Locates the oldest rsync that Shoal supports. deploy/setup.sh unpacks that version, and tests use the installed rsync as the newest version. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { repositoryRoot } from '../lab.ts';

@@ -1,8 +1,8 @@
 /**
- * PostgreSQL is backed up under load, and each backup must restore with correct balances. Then all machines are lost, and new
- * machines get the cluster and its data back with the commands of docs/guides/restoring.md. The old machines use Debian's restic,
- * and also load a dump, even after the database's node is lost. With `--all`, the target is an S3 server and the new machines
- * have a newer restic; otherwise the target is a shared directory.
+ * Tests that PostgreSQL backups taken under load restore with correct balances, and that the cluster survives the loss of all machines. New machines
+ * restore the cluster and its data with the commands of docs/guides/restoring.md. The old machines use Debian's restic. They also load a dump, even
+ * after the database's node is lost. With `--all`, the target is an S3 server and the new machines have a newer restic. Otherwise the target is a shared
+ * directory.
  */
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, rmSync, statSync } from 'node:fs';

@@ -204,7 +204,7 @@ describe('allocator: addresses', () => {
     assert.equal(addressOf(world.task('t7')), '10.9.0.3/29');
   });
 
-  it('are still assigned in ascending order after the cooldown of a released address has passed', () => {
+  it('are still assigned in ascending order when a released address has finished its cooldown', () => {
     const world = onNetwork();
     propose(world, creations(['t1', 't2']));
     end(world, 't2');

@@ -165,7 +165,7 @@ describe('allocator: virtual addresses', () => {
     assert.deepEqual(vips(cluster.serve('rr', ['a'], { EndpointSpec: { Mode: 'dnsrr' } })), []);
   });
 
-  it('stay the same in an update, follow changes of the networks and the endpoint mode, and are not reused soon after release', () => {
+  it('change in an update only when the networks or the endpoint mode change, and are not reused soon after their release', () => {
     const cluster = new Cluster({ a: {}, b: {} });
     cluster.serve('web', ['a']);
     const on = (networks: string[], mode?: 'dnsrr'): SpecOver => ({
@@ -180,7 +180,7 @@ describe('allocator: virtual addresses', () => {
     assert.deepEqual(vips(cluster.serve('last', ['a'])), ['10.57.0.4/24']);
   });
 
-  it('tasks wait with a reason while no virtual address is free, until there are addresses for both the service and its tasks', () => {
+  it('tasks wait and show the reason until there are free addresses for both the service and its tasks', () => {
     const cluster = new Cluster({ small: { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/30' }] } } });
     cluster.serve('one', ['small']);
     assert.deepEqual(vips(cluster.serve('two', ['small'])), []);
@@ -391,7 +391,7 @@ describe('allocator: addresses of nodes on overlay networks', () => {
     assert.deepEqual(cluster.nodeAddresses('d1'), ['10.57.0.3/24']);
   });
 
-  it('a node gets an address for tasks that an earlier release assigned to it', () => {
+  it('a node gets an address when an earlier release has already assigned tasks to the node', () => {
     const cluster = new Cluster({ a: {} });
     cluster.node('h1').serve('web', ['a']);
     cluster.running('web', 'h1', { NetworksAttachments: [{ NetworkID: 'a' as NetworkId, Addresses: [] }] });

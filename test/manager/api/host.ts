@@ -149,7 +149,7 @@ export class TestHost implements ApiHost {
     this.#state = { kind: 'manager', cluster: this.#cluster() };
   }
 
-  /** The nodes whose agents were notified of an exec session, each with the session's id. */
+  /** Each notification of an exec session, with the ids of the notified node and of the session. */
   readonly dispatched: { readonly nodeId: NodeId; readonly execId: string }[] = [];
   /** If set, notifying an agent of an exec session fails with this error. */
   unreachable: Error | undefined;
@@ -203,7 +203,7 @@ export class TestHost implements ApiHost {
     return Promise.resolve();
   }
 
-  /** The leader's response to the question of which nodes have programmed a network. */
+  /** The leader's response when it is asked which nodes have programmed a network. */
   programmed: ProgrammedResponse = {};
   /** Returns the response of a node's data plane to a question. */
   nodeAnswers: (nodeId: NodeId, question: EndpointsQuestion) => EndpointsAnswer = () => ({});
@@ -231,7 +231,7 @@ export class TestHost implements ApiHost {
     return Promise.resolve(this.engineFacts);
   }
 
-  /** Runs `action` after the next request has decided its changes, and before they are applied. */
+  /** Runs `action` after the next request has computed its changes, but before the changes are applied. */
   beforeNextCommit(action: () => unknown): void {
     this.#beforeCommit.push(action);
   }

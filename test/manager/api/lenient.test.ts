@@ -60,7 +60,7 @@ describe('api: unusual service specs from existing clients', () => {
     assert.match(created.json.Warnings[1], /rejected.*source must be an absolute path: "here"/);
   });
 
-  it('a named generic resource means any one resource of its kind, as in Docker', async () => {
+  it('a request for a named generic resource is met by any one resource of that kind, as in Docker', async () => {
     const GenericResources = [{ NamedResourceSpec: { Kind: 'gpu', Value: 'left' } }];
     const created = await api.post(
       '/services/create',

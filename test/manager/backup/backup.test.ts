@@ -198,8 +198,8 @@ describe('backup: restore', function () {
     store.restore(plan.restored.stateIndex, plan.restored.state);
     const before = store.cluster()!;
     assert.deepEqual(store.applyEntry(plan.restored.index, { now, changes: plan.changes }), { ok: true });
-    // The old cluster may have continued after the backup. Skipping indexes keeps its later object versions from being valid
-    // here.
+    // The old cluster may have kept running after the backup. The restore skips log indexes, so that object versions from that time are invalid in the
+    // restored cluster.
     assert.ok(plan.restored.index >= backup.facts.index + 1_000_000);
     assert.ok(plan.restored.term > backup.facts.term);
     assert.deepEqual(store.cluster()!.JoinTokens, before.JoinTokens);

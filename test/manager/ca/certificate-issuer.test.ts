@@ -77,7 +77,7 @@ describe('certificate service', () => {
     });
   }
 
-  it('returns the root certificate to any caller, in exactly the bytes that the digest in the join tokens covers', async () => {
+  it('returns the root certificate to any caller, and its bytes match the digest in the join tokens', async () => {
     const root = await fetchUnverifiedRoot(authority.address);
     const { Worker, Manager } = authority.cluster.JoinTokens;
     assert.equal(rootDigestOf(root), parseJoinToken(Worker).rootDigest);
@@ -210,7 +210,7 @@ describe('certificate service', () => {
       assert.ok(digests()?.includes(x509Reader.digest(self.identity.certificatePem)));
     });
 
-    it('when two managers issue certificates at the same time, accepts both and uses the node’s current role', async () => {
+    it('when two managers issue certificates at the same time, accepts both certificates and uses the node’s current role', async () => {
       const { store, clock, random } = authority;
       const request = async () => ({
         applicant: {
@@ -368,7 +368,7 @@ describe('certificate service', () => {
   });
 
   it('refuses an expired certificate', async () => {
-    // With a negative lifetime, the certificate is already expired when issued: it covers only part of the hour of backdating.
+    // Certificates are backdated by an hour. With this negative lifetime, the certificate has already expired when it is issued.
     const NodeCertExpiry = -1_800_000_000_000;
     await authority.edit((cluster) => ({
       ...cluster,

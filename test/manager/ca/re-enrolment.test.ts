@@ -113,7 +113,7 @@ describe('re-enrolment of a node', () => {
     );
   });
 
-  it('is refused with a retryable error while the manager’s clock is behind the time recorded for the node’s certificate', async () => {
+  it('is refused with a retryable error while the manager’s clock is earlier than the certificate’s recorded issue time', async () => {
     const last = await issue(startMs - 800 * dayMs);
     const { requestPem } = await issue();
     const known = knowing(last.identity.certificatePem);
@@ -152,7 +152,7 @@ describe('re-enrolment of a node', () => {
     }
   });
 
-  it('is allowed with a newer certificate that the current root signed, but not with one that a replaced root signed', async () => {
+  it('is allowed with a newer certificate from the current root, but not with a certificate from a replaced root', async () => {
     const last = await issue(startMs);
     const own = await issue(startMs + 100 * dayMs);
     const { requestPem } = await issue();
@@ -164,7 +164,7 @@ describe('re-enrolment of a node', () => {
       TLSInfo: { ...cluster.TLSInfo, TrustRoot: next.certificatePem },
       Private: { ...cluster.Private, CaKeyPem: next.keyPem },
     };
-    // Anyone with the key of a replaced root can create such a certificate, which is why the root was replaced.
+    // Anyone who has the old root's key can create such a certificate. Replacing the root must make that key useless.
     refuses(
       () => authorizeReEnrolment(replaced, known, bring(own, requestPem), startMs),
       'permission-denied',

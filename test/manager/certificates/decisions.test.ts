@@ -79,7 +79,7 @@ describe('manager/certificates: choosing the next step', () => {
     );
   }
 
-  it('does nothing before the ACME terms are accepted, and keeps the back-off of a host name that has no route', () => {
+  it('does nothing until the ACME terms are accepted, and remembers the back-off of a host name without a route', () => {
     const present = { now: day(1) };
     assert.equal(nextStep(bare, { agreement: undefined, isRouted: true }, present).do, 'nothing');
     const record = { ...bare, Failure: failedAt(day(1)) };

@@ -159,7 +159,7 @@ describe('manager/certificates: ordering from the ACME server pebble', function 
     assert.notEqual(cluster.record(host).Private.Key, Key);
   });
 
-  it('uses the DNS records to explain a failed connection, and retries on request or when the settings change', async () => {
+  it('uses the DNS records to explain a failed connection, and retries when a user asks or the settings change', async () => {
     pebble.addresses.set(host, ['127.0.0.2']);
     begin();
     const { Message, Remedy } = await cluster.failure(host);
@@ -281,7 +281,7 @@ describe('manager/certificates: ordering from the ACME server pebble', function 
     assert.match(`${Message}; ${Remedy}`, /rejects the email address: .*--acme-email/);
   });
 
-  it('orders a new certificate through a proxy when the ACME directory changes, and keeps the old certificate until then', async () => {
+  it('orders a new certificate through a proxy when the ACME directory changes, and keeps the old certificate until the new one is issued', async () => {
     const port = Number(new URL(pebble.directory).port);
     const proxy = http.createServer().on('connect', (_request, client) => {
       const server = connect(port, '127.0.0.1').on('error', () => {});

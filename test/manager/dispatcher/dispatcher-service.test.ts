@@ -108,7 +108,7 @@ describe('dispatcher over gRPC', () => {
     const message = await next<SessionMessage__Output>(session);
     assert.deepEqual(message.managers, [
       { peer: { node_id: 'manager2', addr: '10.0.0.2:2377' }, weight: '10' },
-      // If the other managers were not listed, the engine would only retry a leader that has just failed.
+      // The list includes the other managers. Otherwise the engine would keep retrying a leader that has just failed.
       { peer: { node_id: 'manager1', addr: '10.0.0.1:2377' }, weight: '1' },
       { peer: { node_id: 'manager3', addr: '10.0.0.3:2377' }, weight: '1' },
     ]);

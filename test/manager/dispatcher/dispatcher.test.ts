@@ -217,7 +217,7 @@ describe('dispatcher', () => {
       assert.deepEqual(bed.node('node1').Status, { State: 'ready', Addr: '10.0.0.1' });
     });
 
-    it('a longer heartbeat period applies as soon as it is stored, even to nodes that still use the shorter period', async () => {
+    it('a longer heartbeat period applies as soon as it is stored, even to nodes that have not switched to it yet', async () => {
       await bed.register();
       await bed.clock.run(2_000);
       const { Spec, ID: id } = bed.store.cluster()!;
@@ -308,7 +308,7 @@ describe('dispatcher', () => {
       assert.equal(bed.proposals.length, 1);
     });
 
-    it('share a proposal when they arrive together, and each task’s most advanced state wins', async () => {
+    it('are stored in one proposal when they arrive together, and the most advanced state of each task is kept', async () => {
       for (let index = 0; index < 50; index++) {
         bed.commit({ op: 'create', kind: 'task', object: makeTask(`t${index}`, 'node1') });
       }

@@ -98,7 +98,7 @@ class Published extends TestBed {
 }
 
 describe('endpoints of published ports on nodes with a proxy', () => {
-  it('are reachable through the overlay address and the node’s published port, or through a port that the engine assigned', () => {
+  it('are reachable through the overlay address and the node’s published port, or else through a port that the engine assigned', () => {
     const bed = new Published();
     assert.deepEqual(bed.endpoints(), [
       ['t1', { [networkId]: '10.1.0.11' }, '192.0.2.1', { '80': 8080 }],
@@ -106,7 +106,7 @@ describe('endpoints of published ports on nodes with a proxy', () => {
     ]);
   });
 
-  it('are not reached through a node port that another program uses, or before the task’s own port is known', () => {
+  it('are not reached through a node port while another program uses that port, or while the task’s own port is unknown', () => {
     const bed = new Published();
     const Problems = [{ Message: 'held', ServiceID: serviceId, Since: '' }];
     bed.commit({ op: 'merge', kind: 'node', id: asId('n1'), fields: { Problems } });

@@ -8,7 +8,7 @@ function entry(index: number, bytes: number): Entry {
 }
 
 describe('manager/event-loop/entry-arena', () => {
-  it('copies large entries to memory outside V8’s accounting, and small entries to ordinary memory', () => {
+  it('copies large entries to memory that V8 does not count, and small entries to ordinary memory', () => {
     const room = new EntryArena();
     const sizes = [100, 10_000, 3_000_000, 3_000_000, 0, 9_000_000, 20_000];
     const entries = sizes.map((bytes, index) => entry(index + 1, bytes));

@@ -16,7 +16,7 @@ export function openOldBackup(version: string): Promise<Backup> {
   return openBackup(readFileSync(join(formats, `${version}.backup`)), 'a key for tests only');
 }
 
-/** Returns the objects that release `version` itself read from its data folder and its backup. */
+/** Returns the objects from the data folder and the backup of release `version`, as that release read them. */
 export function oldContents(version: string): {
   objects: { [K in Kind]?: ObjectOf[K][] };
   audit: AuditRecord[];

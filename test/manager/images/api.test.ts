@@ -150,7 +150,7 @@ describe('images: the API', () => {
     assert.deepEqual(cluster.host.store.find('service', 'name', 'my_app'), []);
   });
 
-  it('while managers run 0.3.0, accepts a deploy that races with the removal of its image, and can later roll back to that spec', async () => {
+  it('while managers run 0.3.0, accepts a deploy whose image is removed concurrently, and allows a later rollback to that spec', async () => {
     const { host } = cluster;
     const setFeatureVersion = (FeatureVersion: number) =>
       host.apply([{ op: 'update', kind: 'cluster', object: { ...host.store.cluster()!, FeatureVersion } }]);
@@ -191,7 +191,7 @@ describe('images: the API', () => {
     assert.deepEqual(await left(), ['used:latest', 'tagged:latest']);
   });
 
-  it('denies a user who is limited to one stack the images and layers of other stacks', async () => {
+  it('a user who is limited to one stack can’t access the images and layers of other stacks', async () => {
     const { Reference } = await push(api, 'ledger', first, { Stack: 'bank' });
     const user = await cluster.user({ Stacks: ['shop'] });
     assert.deepEqual(await list(user), []);

@@ -85,7 +85,7 @@ describe('images: distribution to managers and nodes', function () {
     return worker;
   }
 
-  it('an image is committed once a majority of managers has it, is copied to the other managers later, and is removed from all', async () => {
+  it('an image is committed once a majority of managers has it, is later copied to the others, and is deleted from all on removal', async () => {
     const seats = await form(3);
     const [, second, third] = seats as [Seat, Seat, Seat];
     await managers.stop(third);
@@ -110,7 +110,7 @@ describe('images: distribution to managers and nodes', function () {
     const [first, second] = (await form(2)) as [Seat, Seat];
     await push(api, 'app', image);
     await allHave([first, second], 3);
-    // The manager does not notice the missing file, because it scans its directory only when an event requires it.
+    // The manager does not notice the missing file, because it rescans its directory only after certain events.
     rmSync(layerOn(first));
     const node = store().get('node', second.nodeId)!;
     const object = { ...node, Spec: { ...node.Spec, Role: 'worker' as const } };

@@ -273,7 +273,7 @@ describe('manager/leader/reconcile-loop', () => {
     });
   });
 
-  it('reconciles other keys between the batches of an unfinished key, and does not restart the unfinished key', async () => {
+  it('reconciles other keys between the batches of one key, and then continues with that key instead of restarting it', async () => {
     const bench = new Bench();
     const asked: string[] = [];
     const piece = (number: number): Reconciliation => {
@@ -328,7 +328,7 @@ describe('manager/leader/reconcile-loop', () => {
     await loop.stop();
   });
 
-  it('pauses after a very slow reconciliation for as long as that reconciliation took', async () => {
+  it('after a very slow reconciliation, pauses for the same length of time', async () => {
     const bench = new Bench();
     const work = workOn(bench.clock);
     const times: number[] = [];

@@ -132,7 +132,7 @@ describe('a manager that is being replaced', () => {
     assert.equal(node('old').Spec.Role, 'manager');
   });
 
-  it('is removed from its successor’s record when the old manager’s node is removed before the replacement ends', () => {
+  it('is removed from the successor’s record when its node is removed during the replacement', () => {
     apply(2, [{ op: 'remove', kind: 'node', id: asId<NodeId>('old') }]);
     apply(3, next(member('new', true)));
     assert.equal(node('new').Private.Replaces, undefined);

@@ -187,7 +187,7 @@ describe('logs/reader', () => {
       assert.deepEqual(told, ['a', 'b', 'c', 'd', 'e', 'of another task', 'f']);
     });
 
-    it('requests only the last minute, without the tail option, when all past lines have already been received', async () => {
+    it('requests only the last minute of logs and omits the tail option when it has already received all past lines', async () => {
       const { opened, open } = source();
       const abort = new AbortController();
       const told: string[] = [];

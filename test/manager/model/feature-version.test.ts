@@ -106,7 +106,7 @@ describe('the cluster’s feature version', () => {
     assert.throws(() => requireManagerRelease(store, 'node w1', '0.3.0'), /need Shoal 0\.4\.0/);
   });
 
-  it('the error names the managers to upgrade when another user does not fit into the cluster object', () => {
+  it('the error names the managers to upgrade when the cluster object has no room for another user', () => {
     const store = olderStore(Array.from({ length: 1_000 }, (_, number) => testUser(`user${number}`)));
     const others = () => [member('m2', 1), member('m3', 2), member('m4')];
     requireFeatures(store, [changeOfUser(store, 'user7', undefined)], others);

@@ -114,7 +114,7 @@ describe('access: grants', () => {
     });
   }
 
-  it("a user can't exec into, change or restore a service that an admin gave access to the host", async () => {
+  it("a user can't exec into, change or restore a service after an admin has given the service access to the host", async () => {
     const { local, host } = cluster;
     const client = await cluster.user({ Stacks: ['shop'] });
     const { ID } = (await succeeds(local.post('/services/create', mount('bind', '/')))).json;
@@ -179,7 +179,7 @@ describe('access: grants', () => {
     );
   });
 
-  it("a user needs the grant bind-mounts to mount a volume that an admin's service binds to a host directory", async () => {
+  it("a user needs the bind-mounts grant to mount a volume when an admin's service binds that volume to a host directory", async () => {
     const client = await cluster.user({ Stacks: ['shop'] });
     const bound = mount('volume', 'shop_host', {
       VolumeOptions: { DriverConfig: { Options: { o: 'bind', device: '/etc' } } },

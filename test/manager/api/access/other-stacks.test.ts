@@ -10,7 +10,7 @@ import { base64, file, hasPassword, labelsOf, serviceSpec, succeeds, TwoStacks }
 const suffixes = { service: 'web', network: 'net', secret: 'key', config: 'settings' } as const;
 const kinds = ['service', 'network', 'secret', 'config'] as const;
 
-/** Mostly picks the user's own stack, so that requests often have just one foreign part. `loose` objects are in no stack. */
+/** Usually picks the user's own stack, so that many requests refer to only one object of another stack. `loose` objects are in no stack. */
 const owner = fc.oneof(
   { weight: 6, arbitrary: fc.constant('shop') },
   fc.constantFrom('bank', 'shop_eu', 'loose'),

@@ -12,7 +12,7 @@ export const base64 = (text: string) => Buffer.from(text).toString('base64');
 export const labelsOf = (stack: string | undefined) => (stack === undefined ? {} : { [stackLabel]: stack });
 export const file = { Name: 'file', UID: '0', GID: '0', Mode: 0o444 };
 
-/** Returns the text that every confidential value of a stack contains, either as plain text or in base64. */
+/** Returns the marker text of a stack. Every confidential value of the stack contains this text, either plain or in base64. */
 export const passwordOf = (stack: string) => `${stack}-password`;
 export const hasPassword = (text: string, stack: string) =>
   text.includes(passwordOf(stack)) || text.includes(base64(passwordOf(stack)));

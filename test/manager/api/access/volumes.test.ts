@@ -59,7 +59,7 @@ describe('access: volumes', () => {
     assert.equal((await shop.get(`/swarm/volumes/${cluster.volume('bank_data').ID}`)).status, 403);
   });
 
-  it("responses about a user's volume don’t name other stacks' services that mount it, or the volumes of those services", async () => {
+  it("responses about a user's volume hide the other stacks' services that mount the volume, and hide those services' volumes", async () => {
     await cluster.create('bank_reports', ['shop_data', 'bank_data'], {
       Labels: labelsOf('bank'),
       Constraints: ['node.hostname==h1'],
@@ -76,7 +76,7 @@ describe('access: volumes', () => {
     assert.equal((await assign(guest, 'bank_data')).status, 403);
   });
 
-  it("a user can’t mount a volume that is recorded for another stack, even when its name has the prefix of the user's stack", async () => {
+  it("a user can’t mount another stack’s volume, even when the volume’s name has the prefix of the user’s stack", async () => {
     for (const name of ['shop_old', 'shop_part-2', 'shop_new']) cluster.record(name, 'h2', 'bank');
     for (const source of [
       'shop_old',

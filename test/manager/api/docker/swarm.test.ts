@@ -151,7 +151,7 @@ describe('api: membership', () => {
 });
 
 describe('api: a follower', () => {
-  it('never returns state that is older than a write that another manager has acknowledged', async () => {
+  it('never returns stale state after another manager has acknowledged a write', async () => {
     const leader = await TestApi.start();
     const follower = await TestApi.start();
     // The leader's commits reach the follower's store only when a read waits for them.

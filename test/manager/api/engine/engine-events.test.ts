@@ -112,7 +112,7 @@ describe('api: events of the cluster and of the engine', () => {
 
   it('does not query the engine when only cluster events are requested', async () => {
     const events = [follow(filters({ scope: ['swarm'] })), follow(filters({ type: ['secret', 'node'] }))];
-    // The first received event shows that the watch is open. Until then, each attempt causes another event.
+    // Causes events until one is received, which shows that the watch is open.
     let round = 0;
     while (events.some((one) => one.actions().length === 0)) {
       await secret(`s${round++}`);

@@ -295,7 +295,8 @@ describe('api: proxying requests to the container engine', () => {
       FakeEngine.raw((socket) => {
         socket.on('error', () => {});
         socket.once('data', () => socket.end(`HTTP/1.1 101 UPGRADED\r\nUpgrade: tcp\r\n\r\n${words}`));
-        // With any proxy, a reset would make a client that is still writing lose the unread data in its kernel buffer.
+        // Closes only after the client has ended its side. With any proxy, a reset would make a writing client lose the unread data in its kernel
+        // buffer.
         socket.once('end', () => socket.destroy());
       }),
     );
@@ -337,7 +338,7 @@ describe('api: proxying requests to the container engine', () => {
     wire.socket.destroy();
   });
 
-  it('reports the lower of its own and the engine’s API version, and the engine’s features', async () => {
+  it('reports the engine’s features, and the lower of the proxy’s and the engine’s API versions', async () => {
     let version = '1.41';
     await behind(
       FakeEngine.http((_request, response) => {

@@ -167,7 +167,7 @@ describe('api: histories', () => {
     assert.equal((await history('/stacks/app')).length, 3);
   });
 
-  it('the history of a stack from the docker CLI is inferred from its services, with near-simultaneous changes combined', async () => {
+  it('the history of a stack deployed by the docker CLI is inferred from its services, and nearly simultaneous changes form one entry', async () => {
     const labels = { 'com.docker.stack.namespace': 'old' };
     const spec = (name: string, image: string) => ({
       Name: `old_${name}`,

@@ -135,7 +135,7 @@ describe('api: tracing a connection', () => {
     assert.equal(lost.Outcome, 'broken');
   });
 
-  it('explains from the store’s data when no network is shared, a port is published, or a node has problems', async () => {
+  it('uses the store’s data to explain a missing shared network, a published port, or a node’s problem', async () => {
     answers({ trace: { steps: [{ text: 'no such name', breaks: true }], ways: [] } });
     const apart = await trace('hidden:80');
     assert.equal(apart.Outcome, 'broken');
@@ -161,7 +161,7 @@ describe('api: tracing a connection', () => {
     assert.deepEqual([asked, answer.Outcome], [[], 'broken']);
   });
 
-  it('for a connection from outside, queries the entry node about the published port and the tasks’ nodes about the target port', async () => {
+  it('for a connection from outside, asks the entry node about the published port, and asks the tasks’ nodes about the target port', async () => {
     const from = async (words: string) => {
       const answer = await api.get(`/nodes/${words}`);
       assert.equal(answer.status, 200, answer.text);

@@ -10,7 +10,7 @@ describe('api: overview and usage', () => {
   });
   afterEach(() => cluster.close());
 
-  it('the overview sends a changed task together with its service, and again when the task’s reason changes over time', () => {
+  it('the overview sends a changed task with its service, and sends the task again when its reason changes as time passes', () => {
     const { host } = cluster;
     const rows = new ChangedRows(host.store, () => []);
     host.store.onCommit((commit) => commit.kind === 'changed' && rows.note(commit));

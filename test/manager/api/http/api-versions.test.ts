@@ -87,7 +87,7 @@ describe('api: the API version in the request path', () => {
     assert.equal(initForVersion({ SubnetSize: 24 }, 38).ignored.length, 1);
   });
 
-  it('a field that is too new for the version causes a warning for a service, and a refusal for a config template', async () => {
+  it('a field that is too new for the API version causes a warning in a service, but is refused in a config template', async () => {
     const api = await TestApi.start();
     try {
       const web = { Name: 'web', TaskTemplate: { ContainerSpec: { Image: 'a', Sysctls: { a: 'b' } } } };

@@ -1,4 +1,4 @@
-/** Tests that a port that is bound to one address is never sent in a form that an older agent would open on all addresses. */
+/** Tests how ports that are bound to one address are sent to agents. An older agent must never open such a port on all addresses. */
 import assert from 'node:assert/strict';
 import { AssignmentSet } from '../../../../manager/dispatcher/assignments.ts';
 import { buildServiceState } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';

@@ -33,7 +33,7 @@ function begin(isAttachable = true) {
 }
 
 describe('dispatcher: network attachments of standalone containers', () => {
-  it('are stored in the node’s record for as long as its agent requests them, whether by network name or by network id', async () => {
+  it('are stored in the node’s record for as long as the node’s agent requests them by network name or id', async () => {
     const { bed, ask, stored, words } = begin();
     await ask({ id: 'a', network: 'front', names: ['one'] });
     assert.deepEqual(bed.node('n1').ContainerAttachments, [

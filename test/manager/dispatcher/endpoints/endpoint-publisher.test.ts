@@ -128,7 +128,7 @@ describe('endpoints', () => {
     assert.deepEqual(endpointsOf(first), ['t1', 't2']);
   });
 
-  it('later messages have only changes: a stopping task’s endpoint drains, an ended task’s endpoint is removed, and nothing is repeated', async () => {
+  it('later messages have only new changes: the endpoint of a stopping task drains, and is removed when the task has ended', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
     await bed.stopTask('t2');
@@ -182,7 +182,7 @@ describe('endpoints', () => {
     assert.deepEqual(endpointsOf(sink.messages.at(-1)), ['t1']);
   });
 
-  it('simultaneous changes are sent in one message, and changes during a send are followed by the newest state', async () => {
+  it('simultaneous changes are sent in one message, and the newest state is sent after a blocked send has finished', async () => {
     const bed = new Harness();
     const { sink } = await bed.watcher('n1');
     sink.isBlocked = true;
@@ -372,7 +372,7 @@ describe('draining an endpoint', () => {
     assert.deepEqual(agent.told(), ['t1 RUNNING', 't1 SHUTDOWN']);
   });
 
-  it('is not confirmed by a node’s report about an earlier state', async () => {
+  it('is not confirmed when a node’s report refers to an earlier state', async () => {
     const bed = new Harness();
     const watchers = [await bed.watcher('n1'), await bed.watcher('n2')];
     const before = watchers.map(({ sink }) => sink.messages.at(-1));

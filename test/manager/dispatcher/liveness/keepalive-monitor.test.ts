@@ -113,7 +113,7 @@ describe('keepalives in a large cluster', () => {
     });
   }
 
-  it('keep a node ready between heartbeats, but are no substitute for heartbeats', async () => {
+  it('keep a node ready between heartbeats, but not when the heartbeats stop', async () => {
     await firstHeartbeat(1_000);
     for (let count = 0; count < 9; count += 1) {
       await bed.clock.run(1_400);

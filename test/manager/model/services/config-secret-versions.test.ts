@@ -90,7 +90,7 @@ describe('versions of configs and secrets', () => {
     assert.deepEqual(update('dGhyZWU=').changes, [], 'the same content is no new version');
   });
 
-  it('a service that restarts for the new version gets a new spec, and rolling that service back uses the previous version', () => {
+  it('with rotation by restart, a service gets a new spec, and a rollback of the service uses the previous version', () => {
     const { store, config, service, add, run, update, given } = setUp();
     run('t1', add('web'), 'ours');
     const { services } = update('dHdv');
@@ -185,7 +185,7 @@ describe('new registry credentials', () => {
     },
   });
 
-  it('changing only the credentials affects no task, running update or rollback, and the next task pulls with the new credentials', () => {
+  it('changing only the credentials does not affect tasks, a running update or a rollback, and the next task pulls with the new credentials', () => {
     const { store, ids, apply, add, run, service } = setUp();
     run('t1', add('web'), 'ours');
     const change = (spec: ServiceSpec) =>

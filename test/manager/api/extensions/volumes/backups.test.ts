@@ -105,7 +105,7 @@ describe('API: backups of volumes', () => {
     await succeeds(restore('shop_data', { Node: 'h2' }));
   });
 
-  it('restoring a volume that the cluster does not know records it in the stack that the snapshot names', async () => {
+  it('restoring an unknown volume adds the volume to the stack that is named in the snapshot', async () => {
     cluster.report('h2', 'pg');
     await refused(restore('pg', { Node: 'h2' }), 400, /has data. Add --force/);
     const { json } = await succeeds(restore('pg', { Node: 'h2', Force: true }));
@@ -120,7 +120,7 @@ describe('API: backups of volumes', () => {
     [{ With: ['wal'] }, ['pg dd11', 'wal ee11']],
     [{ Node: 'h2' }, /Add --with wal/],
   ] as const) {
-    it(`a restore overwrites a host directory that is mounted with the volume only if the request names the directory: ${JSON.stringify(body)}`, async () => {
+    it(`when a host directory is mounted together with the volume, a restore overwrites the directory only if the request names it: ${JSON.stringify(body)}`, async () => {
       for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
       await cluster.create('db', ['pg', 'wal']);
       cluster.changeVolume('wal', { Path: '/srv/wal' });

@@ -71,7 +71,7 @@ describe('API: leftover copies of volumes', function () {
     ]);
   });
 
-  it('refuses to remove the current data, and needs force to remove a copy that could replace lost data', async () => {
+  it('refuses to remove a volume’s current data, and needs force to remove a copy that could replace lost data', async () => {
     assert.match((await remove('data', 'h1', true)).json.message, /current data.*shoal volume rm data/);
     assert.match((await remove('data', 'h3')).json.message, /node h3 has no copy/);
     cluster.markDown('h1');
@@ -97,7 +97,7 @@ describe('API: leftover copies of volumes', function () {
     cluster.host.apply([{ op: 'remove', kind: 'volume', id: cluster.volume('wiki').ID }]);
     assert.match(await warnings('wiki'), /^service wiki: .* volume wiki on node h2.*"shoal volume rm wiki"/);
 
-    // The machine with the volume has left the cluster, so the machine is not recognized when it joins again.
+    // The volume's machine has left the cluster. When the machine joins again, the cluster treats it as a different node.
     cluster.record('files', 'h3');
     cluster.removeNode('h3');
     await succeeds(cluster.api.delete('/swarm/volumes/files?force=true'));
@@ -108,14 +108,14 @@ describe('API: leftover copies of volumes', function () {
     assert.deepEqual([await warnings('of-compose'), await warnings('data')], ['', '']);
   });
 
-  it('lists the copies that remain after a forced removal of the volume as removed', async () => {
+  it('after a volume is removed with force, lists its remaining copies as "removed"', async () => {
     cluster.markDown('h1');
     const { Warnings } = (await succeeds(cluster.api.delete('/swarm/volumes/data?force=true'))).json;
     assert.match(Warnings[1], /stays on node h2, and is not used again.*shoal volume rm --node h2 data/);
     assert.deepEqual(await listed(), ['data h1 removed', 'data h2 removed', `${old} h3 old`]);
   });
 
-  it('needs force to remove an unrecorded volume on a node that is down, and then lists that copy as removed', async () => {
+  it('needs force to remove an unrecorded volume on a node that is down, and then lists that copy as "removed"', async () => {
     cluster.report('h3', 'shop_left', { Stack: 'shop' });
     cluster.markDown('h3');
     assert.match((await remove('shop_left', 'h3')).json.message, /while that node is down/);

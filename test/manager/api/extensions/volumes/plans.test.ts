@@ -48,7 +48,7 @@ describe('api: plans for volumes', () => {
     assert.equal(volumes.volume('db'), undefined);
   });
 
-  it('the plan for a move lists the targets, and the move is refused when another volume would have to move too', async () => {
+  it('the plan for a move lists the target nodes, and the move is refused when a volume outside the plan would have to move too', async () => {
     volumes.markDown('h2');
     const { Targets, NodeID, Version } = await plan('/swarm/volumes/db/move/plan');
     assert.equal(NodeID, volumes.node('h3').ID);

@@ -65,7 +65,7 @@ describe('API: restores of volumes', () => {
 
   describe('a restore without a snapshot id', () => {
     for (const mode of ['pause', 'dump']) {
-      it(`is refused after assign --empty, and suggests the last snapshot before the assignment and the newest one after it (mode ${mode})`, async () => {
+      it(`is refused after assign --empty, and suggests the newest snapshots from before and after the assignment (mode ${mode})`, async () => {
         save('orders', 'aa', 30, { mode });
         save('orders', 'bb', 6, { mode });
         await assignEmpty('orders', 'h2');
@@ -91,7 +91,7 @@ describe('API: restores of volumes', () => {
       assert.equal(operation('orders').Snapshots[0]?.ID, 'aa');
     });
 
-    it('suggests the last snapshot of a removed volume or another cluster, in a command that keeps the user’s flags', async () => {
+    it('suggests commands for the last snapshots of a removed volume and of another cluster, and keeps the user’s flags in them', async () => {
       save('orders', 'aa', 9, { cluster: 'lost', series: 'first-0' });
       save('orders', 'bb', 6, { series: 'removed-0' });
       save('orders', 'cc', 3);
@@ -119,7 +119,7 @@ describe('API: restores of volumes', () => {
       );
     });
 
-    it('uses a snapshot that was made after an earlier restore, but is refused again after assign --empty', async () => {
+    it('succeeds once a snapshot is newer than the last restore, but is refused again after assign --empty', async () => {
       save('orders', 'aa', 9, { series: 'removed-0' });
       save('orders', 'bb', 6);
       const volume = cluster.volume('orders');
@@ -156,7 +156,7 @@ describe('API: restores of volumes', () => {
       );
     });
 
-    it('lets only the node that loads the dump pull the service’s built image', async () => {
+    it('allows pulling the service’s built image only on the node that loads the dump', async () => {
       await cluster.create('db', ['orders'], { Labels });
       const mayGet = (image: string) =>
         ['h1', 'h2', 'h3'].filter((name) => needsImage(cluster.host.store, cluster.node(name).ID, image));

@@ -49,7 +49,7 @@ describe('API: volumes', () => {
       });
     }
 
-    it('lists a volume without a record only while a task waits for the user to choose one of its copies', async () => {
+    it('lists an unrecorded volume only while a task waits for the user to choose one of the volume’s copies', async () => {
       await cluster.createAmbiguous('queue', 'jobs');
       for (const node of ['h1', 'h2']) cluster.report(node, 'other');
       assert.deepEqual(
@@ -208,7 +208,7 @@ describe('API: volumes', () => {
       assert.equal(cluster.volume('old').Operation, undefined);
     });
 
-    it('tells the user to remove a volume without a record through the engine', async () => {
+    it('tells the user to use the engine to remove an unrecorded volume', async () => {
       cluster.report('h3', 'plain');
       assert.match((await remove('plain')).json.message, /not found .* on the engine of h3/);
     });
@@ -303,14 +303,14 @@ describe('API: volumes', () => {
       assert.equal(owner(), 'h1 1');
     });
 
-    it('accepts the current owner as the target when only the node’s report shows that the volume was lost', async () => {
+    it('can assign a volume to its current owner when the loss of the volume is known only from the node’s report', async () => {
       cluster.report('h1', 'data', 'none');
       cluster.changeVolume('data', { Seen: undefined as never });
       await succeeds(assign('data', 'h1', true));
       assert.equal(owner(), 'h1 2');
     });
 
-    it('accepts the current owner as the target after the volume was recreated or lost on that node', async () => {
+    it('can assign a volume to its current owner after the volume was recreated or lost on that node', async () => {
       cluster.report('h1', 'data');
       await succeeds(assign('data', 'h1'));
       assert.deepEqual([owner(), (await inspect('data')).State], ['h1 2', 'ready']);
@@ -320,7 +320,7 @@ describe('API: volumes', () => {
       assert.deepEqual([owner(), (await inspect('data')).State], ['h1 3', 'ready']);
     });
 
-    it('records the chosen copy when there are several, in the stack of the volume’s service', async () => {
+    it('when there are several copies, records the chosen copy in the stack of the volume’s service', async () => {
       await cluster.createAmbiguous('queue', 'jobs', { Labels: { 'com.docker.stack.namespace': 'mail' } });
       assert.equal((await succeeds(assign('jobs', 'h2'))).json.GivenUp[0].Node, 'h1');
       assert.deepEqual([owner('jobs'), (await inspect('jobs')).Stack], ['h2 1', 'mail']);
