@@ -24,7 +24,7 @@ export interface IdentityProvider {
   tlsInfo(): TLSInfo | undefined;
   /** Calls `listener` when the certificate or the root CAs change. Returns a function that removes the listener. */
   onChange(listener: () => void): () => void;
-  /** To be called when a manager rejected the certificate. */
+  /** To be called when a manager has rejected the node's certificate. */
   onCertificateRejected?(): void;
 }
 
@@ -69,11 +69,11 @@ export interface AgentOptions extends Runtime {
     /** Settings for HAProxy. Absent when this node serves no routes. */
     readonly haproxy?: HaproxyOptions;
   };
-  /** Settings for shoald's replacement of the Docker socket. When absent, tasks that mount the socket get the engine's own. */
+  /** Settings for the Docker socket that shoald provides to tasks. When absent, tasks that mount the socket get the engine's socket. */
   readonly dockerSocket?: Pick<DockerSocketOptions, 'program' | 'enginePath'> | undefined;
   /** Called for each network update, with the time from its arrival until its rules were programmed. */
   readonly onProgrammed?: (tookMs: number) => void;
-  /** Why this node has no overlay networks. Absent when it has them, or when they are not wanted. */
+  /** Why this node has no overlay networks. Absent when the node has overlay networks or does not want any. */
   readonly dataPlaneMissing?: string | undefined;
   readonly networkCauses?: NetworkCauses | undefined;
   /** Set when a TCP proxy serves published ports instead of a data plane. `limits` describes what the proxy can't do. */

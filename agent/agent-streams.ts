@@ -1,4 +1,4 @@
-/** The list of the streams that the agent keeps open to the manager of its session. */
+/** Lists the streams that the agent keeps open to its current manager. */
 import { HostMaintenance, type HostMaintenanceOptions } from './maintenance/maintenance.ts';
 import { type EndpointsListener, endpointsStream } from './network/endpoints-watch.ts';
 import type { AgentStream } from './reconnecting-stream.ts';

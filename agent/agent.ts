@@ -1,8 +1,7 @@
 /**
- * The agent: runs the tasks that the managers assign to this node. In: the node's identity, its engine, the
- * managers' addresses. Out: containers, networks and files for the tasks, and status reports. Stopping the
- * agent leaves all containers running; only leaving the cluster removes them. It imports no manager code: a
- * manager in the same process is one more address.
+ * The agent runs the tasks that the managers assign to this node. In: the node's identity, its engine, the managers' addresses. Out: containers,
+ * networks and files for the tasks, and status reports. Stopping the agent leaves all containers running; only leaving the cluster removes them. The
+ * agent imports no manager code, and treats a manager in the same process like any other manager.
  */
 
 import { join } from 'node:path';
@@ -154,12 +153,11 @@ export class Agent {
   }
 
   /**
-   * Closes the session and leaves containers running. `end` is set when the daemon or its host shuts down gracefully, which is
-   * first announced to the managers. The announcement takes a few seconds at most, during which a manager in this process must
-   * keep running.
+   * Closes the session and leaves containers running. `end` is set when the daemon or its host shuts down gracefully. The agent then notifies the
+   * managers first, which takes a few seconds at most. A manager in this process must keep running during that time.
    */
   async stop(end?: OrderlyEnd): Promise<void> {
-    // While the engine is down, the tasks may not be running, so a restart is not announced and the managers don't wait for it.
+    // Don't announce a restart while the engine is down. The tasks may not be running, so the managers should not wait for this node.
     if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
       await announceEnd(end, this.#session, this.#options.clock, this.#options.log);
     }
@@ -224,8 +222,8 @@ export class Agent {
   }
 
   /**
-   * Addresses of all possible managers, including former managers and the last reported leader. They are the fallback when no
-   * other address works.
+   * The addresses of all possible managers, including former managers and the last reported leader. These addresses are tried when no other address
+   * works.
    */
   get managerAddresses(): readonly string[] {
     return this.#remotes.addresses();
@@ -242,12 +240,12 @@ export class Agent {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Passes the leader's address (host:port) from the manager in this process to the session. */
+  /** Tells the session the leader's address (host:port), as reported by the manager in this process. */
   leaderHint(address: string): void {
     this.#session.leaderHint(address);
   }
 
-  /** Releases the addresses of removed containers now. Resolves with the ids of the other attachments, if they are known. */
+  /** Releases the addresses of removed containers now. Resolves with the ids of the remaining attachments, if they are known. */
   async checkAttachments(): Promise<string[] | undefined> {
     await this.#attachments?.look();
     return this.#attachments?.requests()?.map(({ id = '' }) => id);

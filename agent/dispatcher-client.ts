@@ -1,6 +1,6 @@
 /**
- * The agent's side of the worker protocol: an interface, so that it can be simulated, and its gRPC
- * implementation. A client is one connection to one manager. It does not retry.
+ * The agent's client for the worker protocol, as an interface that can be simulated and a gRPC implementation. A client is one connection to one
+ * manager, and does not retry.
  */
 import type {
   ClientDuplexStream,
@@ -68,7 +68,7 @@ export interface DuplexStream<Message> extends Stream {
 
 /** A stream of log lines to a manager. */
 export interface LogUpload {
-  /** Resolves when more can be sent; rejects when the other side is gone. */
+  /** Resolves when more lines can be sent. Rejects when the manager has disconnected. */
   send(message: PublishLogsMessage): Promise<void>;
   /** Ends the stream. Resolves when the manager has received the whole stream. */
   close(): Promise<void>;

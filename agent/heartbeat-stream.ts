@@ -1,6 +1,6 @@
 /**
- * Sends heartbeats as messages on one open stream, which costs both sides a third as much as separate calls. Each heartbeat still
- * has its own response, error and timeout. In a large cluster, the manager also asks for keepalives between heartbeats.
+ * Sends heartbeats as messages on one open stream. For both sides, this costs a third as much as separate calls. Each heartbeat still has its own
+ * response, error and timeout. In a large cluster, the manager also asks for keepalives between heartbeats.
  */
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../proto/generated/shoal/v1/SessionHeartbeat.ts';
@@ -10,13 +10,13 @@ import { fromGrpcError } from '../proto/rpc/grpc-status.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock, Timer } from '../proto/runtime/runtime.ts';
 
-/** How long a busy manager gets to read the notice that the agent is closing the stream on purpose. */
+/** How long to wait for a busy manager to read that the agent is closing the stream on purpose. */
 const closingMs = 20_000;
 const batchMs = 100;
 
 /**
- * Shortens `waitMs` so that the wait ends on a multiple of 100 ms. Messages from many nodes then arrive together, which helps
- * because waking up costs a manager more than reading a message.
+ * Shortens `waitMs` so that the wait ends on a multiple of 100 ms. Messages from many nodes then arrive together. This saves the manager work, because
+ * waking up costs more than reading a message.
  */
 export function batchedWaitMs(waitMs: number, now: number): number {
   return waitMs > 10 * batchMs ? waitMs - ((now + waitMs) % batchMs) : waitMs;
@@ -33,7 +33,7 @@ export class HeartbeatStream {
   timeoutFactor = 1;
   readonly #call: ClientDuplexStream<SessionHeartbeat, Response>;
   readonly #clock: Clock;
-  /** Heartbeats that await a response, oldest first, which is the order in which responses arrive. */
+  /** The heartbeats that await a response, oldest first. Responses arrive in the same order. */
   readonly #unanswered: Unanswered[] = [];
   #failure: ShoalError | undefined;
   #closingTimer: Timer | undefined;
@@ -85,7 +85,7 @@ export class HeartbeatStream {
     });
   }
 
-  /** A manager that expects keepalives, or is about to ask for them, interprets a cancelled stream as a crash of the agent. */
+  /** If a manager expects keepalives or is about to ask for them, it treats a cancelled stream as a crash of the agent. */
   #endCall(): void {
     if (this.#keepaliveMs === 0 && this.#unanswered.length === 0) {
       this.#call.cancel();

@@ -42,7 +42,7 @@ export interface AgentStatus {
   readonly ports?: ContainerState['ports'];
   /** The digests of the container's image. Absent when the task's image reference already has a digest. */
   readonly imageDigests?: readonly string[];
-  /** Why the task uses the node's copy of the image, which may be outdated. */
+  /** Why the task uses the node's local image, which may be outdated. */
   readonly pullWarning?: string | undefined;
   /** Set when the task failed before its program was executed. */
   readonly isStartFailure?: true;

@@ -63,8 +63,8 @@ export class NodeDescriber {
   }
 
   /**
-   * Waits for the container listing, and reports the engine as unavailable on a timeout. Until the containers are listed, the
-   * managers must not assume that tasks still run, because other tasks may depend on them.
+   * Waits for the container listing, and reports the engine as unavailable on a timeout. Without the listing, the managers must not assume that this
+   * node's tasks still run, because other tasks may depend on these tasks.
    */
   async awaitListing(listed: Promise<unknown>): Promise<void> {
     if (this.#unavailableBecause !== undefined) return;
@@ -118,7 +118,7 @@ export class NodeDescriber {
   #labels(): Record<string, string> {
     const { dataPathAddress, dataPlane, dataPlaneMissing, networkCauses, proxy } = this.#options;
     const own = {
-      // Managers also recognize our agents by this label, so it is set even before the engine has answered.
+      // Set this label even before the engine has answered, because managers also use it to recognize Shoal agents.
       [engineIdLabel]: this.#engine?.engineId ?? '',
       [capabilitiesLabel]: agentCapabilities.join(','),
       [daemonVersionLabel]: packageVersion(),
@@ -143,7 +143,7 @@ export class NodeDescriber {
     if (event.kind === 'engine-back') {
       this.#unavailableTimer?.cancel();
       this.#unavailableTimer = undefined;
-      // Managers trust task statuses as soon as the engine is reported as available, so the statuses must be acknowledged first.
+      // Wait until the task statuses are acknowledged, because managers trust the statuses as soon as the engine is reported as available.
       const acknowledged = within(this.#options.clock, describeTimeoutMs, this.#reporter.acknowledged());
       void Promise.all([this.describeEngine(), acknowledged]).then(() => this.#sendChanges());
     } else if (event.kind === 'engine-lost') {
@@ -195,7 +195,7 @@ export class NodeDescriber {
     this.#diskTimer = this.#options.clock.after(measureEveryMs, () => void this.#watchDisks());
   }
 
-  /** Queries the engine every 30 s. Calls `onChange` when the description differs from the last description returned. */
+  /** Queries the engine every 30 s. Calls `onChange` when the node's description has changed since it was last returned. */
   watch(onChange: () => void): void {
     this.#onChange = onChange;
     this.#refreshTimer = this.#options.clock.after(describeEveryMs, async () => {

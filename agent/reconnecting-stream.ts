@@ -94,7 +94,7 @@ export class ReconnectingStream<Method extends MethodName> {
     const reopen = (): void => {
       if (!isCurrent()) return;
       this.#close();
-      // Receiving a message does not reset the back-off, because that message may be what makes the stream fail each time.
+      // Don't reset the back-off when a message arrives, because that same message may make the stream fail each time.
       const waits = this.#clock.monotonicMs() - openedMs >= longestRetryMs ? 0 : failures;
       const waitMs = backoffMs(waits, firstRetryMs, longestRetryMs);
       this.#retry = this.#clock.after(waitMs, () => this.#open(client, waits + 1));
@@ -120,7 +120,7 @@ export class ReconnectingStream<Method extends MethodName> {
             { stream: this.#method, reason: reasonOfEnd(error) },
             'a stream to the manager ended',
           );
-          // An older manager lacks the method. Retrying is pointless, because upgrading the manager would end this session.
+          // An older manager lacks the method. Don't retry: an upgrade of the manager would start a new session anyway.
           if (isShoalError(error, 'not-supported')) this.#close();
           else reopen();
         },

@@ -67,7 +67,7 @@ export class Remotes {
     this.#failures.set(address, (this.#failures.get(address) ?? 0) + 1);
   }
 
-  /** Like `failed`, but tries `successor` next if it is still a manager, which saves asking another manager for the leader. */
+  /** Like `failed`, but tries `successor` next if it is still a manager. The agent then need not ask another manager who the leader is. */
   lostLeader(address: string, successor: string | undefined): void {
     this.failed(address);
     if (this.#managers.some((manager) => manager.address === successor)) this.#hint ??= successor;

@@ -1,10 +1,10 @@
 /**
- * The agent's session with the managers. In: the managers' addresses and the node's description. Out: one session at a time with
- * the leader, which carries heartbeats, assignments, status reports and the streams of agent-streams.ts. When a session fails, a
- * new session is opened immediately, with another manager if necessary. Retries never stop, and tasks are not affected.
+ * Keeps the agent's session with the managers open. In: the managers' addresses and the node's description. Out: one session at a time with the leader.
+ * The session carries heartbeats, assignments, status reports and the streams of agent-streams.ts. When a session fails, a new session is opened
+ * immediately, with another manager if necessary. Retries never stop, and tasks are not affected.
  *
- * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the leader, because
- * opening a session costs a busy leader more than a minute of heartbeats.
+ * A leader that does not answer may be dead or just busy. The agent keeps its session while it asks other managers who the leader is, because opening a
+ * new session costs a busy leader more work than a minute of heartbeats.
  */
 import { noCertificate } from '../proto/rpc/caller-identity.ts';
 import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
@@ -27,18 +27,18 @@ import type { StatusReporter } from './status-reporter.ts';
 import type { Worker } from './tasks/assigned-tasks.ts';
 import type { KnownManager } from './tasks/task-store.ts';
 
-/** If a timer fires more than this late, the event loop is considered to have been busy. */
+/** A timer that fires later than this indicates that the event loop was busy. */
 const lateMs = 100;
 const readMs = 100;
 
 /**
- * The minimum timeout for opening a session. The actual timeout is the last heartbeat period, which grows with the cluster and
- * thus with a new leader's load. It doubles after each unanswered attempt. It starts short because a host without power never
- * answers, and a node that waits for it would itself be considered lost.
+ * The minimum timeout for opening a session. The actual timeout starts at the last heartbeat period, because that period and a new leader's load both
+ * grow with the cluster. The timeout doubles after each unanswered attempt. The first timeout is short because a host without power never answers, and a
+ * node that waited too long would itself be considered lost.
  */
 const shortestOpenTimeoutMs = 1_000;
 const longestOpenTimeoutMs = 5_000;
-/** The longest wait for a manager whose host accepts connections, and which is therefore assumed to be busy. */
+/** The longest wait for a manager that accepts connections but does not answer. Such a manager is assumed to be busy. */
 const longestBusyMs = 20_000;
 const firstRetryMs = 50;
 const lastRetryMs = 1_500;
@@ -47,12 +47,12 @@ const shortestPeriodMs = 100;
 /** If a heartbeat is unanswered for this long, the agent asks other managers who the leader is. */
 const shortestAnswerMs = 1_000;
 const longestAnswerMs = 2_000;
-/** A session is closed after its manager has been silent this long, even if it still leads: the connection may be broken. */
+/** A session is closed when its manager has been silent this long, even if that manager is still the leader, because the connection may be broken. */
 const keepSessionMs = 12_000;
 const firstAskMs = 200;
 /** The maximum number of consecutive leader hints to follow, because hints may form a loop. */
 const maxHintsInARow = 3;
-/** Being refused as a duplicate is final only the second time. The first refusal may be caused by this agent's previous session. */
+/** The agent gives up only when it is refused as a duplicate for the second time. The first refusal may be caused by its own previous session. */
 const finalRefusal = 2;
 
 export interface SessionOptions extends Runtime {
@@ -109,7 +109,7 @@ export class Session {
   /** The number of attempts in a row without any answer. */
   #unanswered = 0;
   #periodMs = shortestOpenTimeoutMs;
-  /** The multiplier that extends the longest timeouts in a large cluster. */
+  /** The factor by which the longest timeouts are extended in a large cluster. */
   #timeoutFactor = 1;
   #isRunning = false;
   #reason = 'not connected yet';
@@ -244,8 +244,7 @@ export class Session {
     if (attempt.hasEnded) return;
     const { remotes, onManagers, onMessage } = this.#options;
     const managers = managersOf(message);
-    // Before a session exists, the list of managers has only the leader. Ignore it, since the following error names the leader
-    // too.
+    // Ignore the list of managers until a session exists. Before that, it contains only the leader, which the error that follows names too.
     if (managers.length > 0 && (message.session_id || attempt.sessionId !== undefined)) {
       remotes.replace(managers);
       onManagers(managers);
@@ -377,7 +376,7 @@ export class Session {
       this.#open();
       return;
     }
-    // The leader is elected but not ready yet. Retry it for a while, because other managers would only redirect back to it.
+    // The leader is elected but not ready yet. Keep trying the same address for a while, because other managers would only redirect to it.
     if (leader === address && this.#retryMs < lastRetryMs / 2) remotes.hint(address);
     else if (!wasEstablished) remotes.failed(address);
     else if (!isStaleSession(error)) remotes.lostLeader(address, attempt.client.successor);

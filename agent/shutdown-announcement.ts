@@ -13,10 +13,7 @@ export type OrderlyEnd = 'daemon' | 'host';
 const announceTimeoutMs = 4_000;
 const retryMs = 100;
 
-/**
- * Sends the announcement to the leader. Resolves on success, and also when sending is impossible, in which case the managers
- * treat the node as lost.
- */
+/** Sends the announcement to the leader. Also resolves when the announcement can't be sent; the managers then treat the node as lost. */
 export async function announceEnd(
   end: OrderlyEnd,
   session: Pick<Session, 'established'>,

@@ -9,7 +9,7 @@ import { type AgentStatus, statusToWire, type WireStatus } from './message-conve
 
 /** Changes within this time are sent together: a task often changes its state twice within milliseconds. */
 const gatherMs = 10;
-/** How often a report of short-lived states may be postponed, because each report causes a write on all managers. */
+/** How often a report may be postponed while it has only short-lived states. Postponing helps because each report causes a write on all managers. */
 const maxPostponements = 8;
 const briefStates: readonly AgentStatus['state'][] = ['accepted', 'preparing', 'starting'];
 const retryMs = 500;
@@ -32,7 +32,7 @@ export class StatusReporter {
   readonly #waiting: (() => void)[] = [];
   #deliver: Deliver | undefined;
   #timer: Timer | undefined;
-  /** The connection on which a batch is in flight. Batches on earlier connections may never be answered, so they are not awaited. */
+  /** The connection on which a batch is in flight. A batch on an earlier connection is not awaited, because it may never be answered. */
   #sending: Deliver | undefined;
 
   constructor(clock: Clock, log: Log, nodeId: () => string) {

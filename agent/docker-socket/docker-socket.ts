@@ -1,7 +1,7 @@
 /**
- * Provides the Docker socket for a node's tasks. In: tasks that mount the engine's socket. Out: the same tasks with a socket that
- * the node's shoald serves and a relay (relay.ts) keeps open. The relay starts with the first such task and stops with the last.
- * A restarted shoald reconnects to the running relay.
+ * Provides the Docker socket for a node's tasks. In: tasks that mount the engine's socket. Out: the same tasks with a replacement socket. shoald serves
+ * that socket, and a relay (relay.ts) keeps it open. The relay runs as long as any task uses the socket. A restarted shoald reconnects to the running
+ * relay.
  */
 import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -28,7 +28,7 @@ export interface DockerSocketOptions extends ClockAndLog {
 export class DockerSocket {
   readonly #options: DockerSocketOptions;
   readonly #sockets: ReturnType<typeof relaySockets>;
-  /** Task id → service, for each task that uses the socket. */
+  /** Task id → the task's service, for each task that uses the socket. */
   readonly #users = new Map<string, string>();
   /** The control connection to the relay. It closes when the relay exits. */
   #relay: Socket | undefined;

@@ -1,7 +1,7 @@
 /**
- * Relays the Docker socket that tasks mount. In: connections to that socket. Out: the same bytes on a connection to the node's
- * shoald, and back. A container bind-mounts the socket file itself, so the socket must outlive every shoald. The relay therefore
- * never interprets the data and is never upgraded. Connections wait while shoald is down.
+ * Relays connections from the Docker socket that tasks mount to the node's shoald. A container bind-mounts the socket file itself, so the socket must
+ * stay open when shoald restarts or is upgraded. The relay therefore never interprets the data and is never upgraded. Connections wait while shoald is
+ * down.
  */
 import { existsSync } from 'node:fs';
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
@@ -14,7 +14,7 @@ const retryMs = 100;
 /** How often the relay checks that its control socket still exists. Without that socket, shoald could never stop the relay. */
 const checkEveryMs = 60_000;
 
-/** The sockets in the directory of a relay. Their names must stay the same in all versions. */
+/** Returns the paths of the sockets in a relay's directory. The file names must stay the same in all versions. */
 export function relaySockets(directory: string) {
   return {
     /** The socket that containers mount. */
@@ -63,7 +63,7 @@ function listening(server: Server, path: string): Promise<void> {
   });
 }
 
-/** Connects `client` to shoald, and tries again while shoald does not listen. */
+/** Connects `client` to shoald, and retries until shoald is listening. */
 function connectToShoald(client: Socket, path: string, options: RelayOptions): void {
   const { clock } = options;
   const untilMs = clock.monotonicMs() + (options.holdMs ?? holdMs);

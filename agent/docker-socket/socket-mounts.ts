@@ -1,6 +1,6 @@
 /**
- * Decides which tasks get shoald's socket in place of the engine's socket, and rewrites their mounts. Pure. In: a task as the
- * managers sent it. Out: the task from which the container is created, which the managers never see.
+ * Decides which tasks get shoald's socket in place of the engine's socket, and rewrites their mounts. Pure. In: a task as the managers sent it. Out: a
+ * local copy of the task, from which the container is created. The managers never see this copy.
  */
 import { dockerSocketLabel } from '../../proto/options/docker-socket.ts';
 import type { WireTask } from '../message-conversion.ts';
@@ -10,7 +10,7 @@ const usualPaths = ['/var/run/docker.sock', '/run/docker.sock'];
 
 type Mounts = NonNullable<NonNullable<NonNullable<WireTask['spec']>['container']>['mounts']>;
 
-/** Whether `task` mounts the engine's socket at `enginePath`, and its service has not opted out of the cluster's socket. */
+/** Whether `task` should get shoald's socket: the task mounts the engine's socket at `enginePath`, and its service has not opted out. */
 export function wantsClusterSocket(task: WireTask, enginePath: string): boolean {
   if (task.service_annotations?.labels?.[dockerSocketLabel] === 'engine') return false;
   return (task.spec?.container?.mounts ?? []).some((mount) => isEngineSocket(mount, enginePath));

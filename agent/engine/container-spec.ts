@@ -1,7 +1,6 @@
 /**
- * Converts a task to the engine's request for its container. Pure. In: the task as the managers sent it, the
- * node, the engine's networks that it is attached to, its files of secrets and configs. Out: the request. It
- * sets what Docker's swarm mode sets, so that `docker inspect` of a task's container shows the same.
+ * Converts a task to the engine request that creates its container. Pure. In: the task, the node, the task's engine networks, and its secret and config
+ * files. Out: the request. The request sets the same fields as Docker's swarm mode, so `docker inspect` shows the same output for the container.
  */
 
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
@@ -40,7 +39,7 @@ export interface NodeForTasks {
   readonly hasProxy?: boolean;
 }
 
-/** A network of the engine that the task's container joins. */
+/** An engine network that the task's container joins. */
 export interface AttachedNetwork {
   readonly name: string;
   /** Addresses in CIDR form, as the managers allocated them. */
@@ -51,7 +50,7 @@ export interface AttachedNetwork {
   readonly nameservers: readonly string[];
 }
 
-/** A resolv.conf that the agent mounts into a container, and the DNS options that are passed to the engine instead. */
+/** A resolv.conf that the agent mounts into a container. The engine gets `engineOptions` instead of the DNS options in that file. */
 export interface OwnResolvConf {
   readonly target: string;
   readonly text: string;
@@ -263,7 +262,7 @@ function resources(task: WireTask): Record<string, unknown> {
   };
 }
 
-/** The environment variables by which Docker passes a task its generic resources. */
+/** Returns the environment variables that tell a task its generic resources, as Docker sets them. */
 function genericResourceEnv(task: WireTask): string[] {
   const byKind = new Map<string, string[]>();
   for (const {
@@ -319,8 +318,8 @@ function portConfigOf(port: WirePort): PortConfig {
 }
 
 /**
- * Returns the container's DNS servers. The engine queries at most three, in order. The node's server comes first, because only it
- * knows the services' names. Each of its addresses answers for all of the task's networks.
+ * Returns the container's DNS servers. The engine queries at most three servers, in order. The node's DNS server comes first, because no other server
+ * knows the service names. It answers for all of the task's networks on each of its addresses.
  */
 function nameservers(attachment: Attachment, own: readonly string[]): readonly string[] {
   return attachment.kind === 'mode'

@@ -1,7 +1,7 @@
 /** The state of a container that has just been created. */
 import type { ContainerRequest, ContainerState } from './engine.ts';
 
-/** Builds a new container's state without querying the engine, which is possible because nothing is running yet. */
+/** Builds a new container's state from its request. The engine need not be queried, because the container has not started yet. */
 export function createdContainer(id: string, request: ContainerRequest): ContainerState {
   return {
     id,

@@ -1,4 +1,4 @@
-/** The named volumes of an engine, with the cluster's markers. Part of the engine's contract (engine.ts). */
+/** The interface to an engine's named volumes and their marker files. It is part of the Engine interface (engine.ts). */
 import type { Labels } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
@@ -14,7 +14,7 @@ export interface EngineVolume {
    */
   readonly directory?: string;
   readonly marker?: VolumeMarker;
-  /** The host directory that this volume name stands for. While that directory is missing, `directory` is absent. */
+  /** The host directory that is registered under this volume name. `directory` is absent while the host directory is missing. */
   readonly hostPath?: string;
 }
 
@@ -64,7 +64,7 @@ export interface EngineVolumes {
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume>;
   /** Throws 'not-found' when the volume is missing, and 'already-exists' while any container mounts it. */
   remove(name: string): Promise<void>;
-  /** Lists the running and stopped containers that mount the volume. If `showsData` is given, it selects the mounts instead of `name`. */
+  /** Lists the running and stopped containers that mount the volume. If `showsData` is given, mounts are matched with that function instead of by `name`. */
   containersUsing(name: string, showsData?: (mount: ContainerMount) => boolean): Promise<VolumeContainer[]>;
   /**
    * Replaces the marker durably; undefined removes it. Resolves with false when the volume is missing or can't have a

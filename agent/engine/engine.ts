@@ -1,11 +1,10 @@
 /**
- * The engine that runs containers. There are two implementations, Docker Engine (docker-engine.ts, the only
- * user of the engine's socket) and a simulated one (simulated-engine.ts); both pass
- * test/agent/engine/compliance.ts.
+ * The interface to the engine that runs containers. There are two implementations: Docker Engine (docker-engine.ts, the only user of the engine's
+ * socket) and a simulation (simulated-engine.ts). Both pass test/agent/engine/compliance.ts.
  *
- * It executes requests and reports state; it decides nothing and has no notion of a cluster. Errors:
- * ShoalError 'unavailable' while the engine does not answer, 'not-found' for a container or image that does
- * not exist, 'invalid-argument' or 'permission-denied' for what the engine rejects, with its own message.
+ * An engine executes requests and reports state. It makes no decisions and knows nothing about the cluster. Methods throw a ShoalError: 'unavailable'
+ * while the engine does not answer, 'not-found' for a missing container or image, and 'invalid-argument' or 'permission-denied' with the engine's
+ * message for a rejected request.
  */
 import type { Duplex } from 'node:stream';
 import type { ExecCommand } from '../../proto/engine/exec-command.ts';
@@ -24,8 +23,8 @@ export interface ContainerRequest {
 
 export type ContainerPhase = 'created' | 'running' | 'exited' | 'dead';
 /**
- * `ended` means that the container exited without having failed its health check. `paused` means that the container is paused, or
- * that its health check has not reached a verdict since the pause.
+ * `ended` means that the container exited without failing its health check. `paused` means that the container is paused, or that its health check has
+ * had no result since the pause.
  */
 export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy' | 'ended' | 'paused';
 
@@ -77,8 +76,8 @@ export interface ContainerState {
 export type ContainerAction = 'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'unpause' | 'connect';
 
 /**
- * An event after which a container or volume is inspected again. `engine-lost` means that the event stream broke. `engine-back`
- * is sent whenever the stream opens, including the first time. Events before it may have been missed.
+ * An event that causes a container or volume to be inspected again. `engine-lost` means that the event stream broke. `engine-back` is sent whenever the
+ * stream opens, including the first time, and means that earlier events may have been missed.
  */
 export type EngineEvent =
   | {
@@ -244,7 +243,7 @@ export interface EnginePauses {
   isPaused(containerId: string): Promise<boolean>;
 }
 
-/** The task context of an image pull. */
+/** Information about the task for which an image is pulled. */
 export interface PullOccasion {
   /** The version of the task's spec. A tag is pulled again for each version. */
   readonly revision?: string | undefined;
@@ -296,7 +295,7 @@ export interface Engine {
    * index. Absent on engines without images.
    */
   imageDigests?(imageId: string): Promise<readonly string[]>;
-  /** Whether an engine shutdown stopped a container whose exit the agent missed. Undefined when the engine can't tell. */
+  /** Whether the container was stopped by an engine shutdown. Used when the agent missed the container's exit. Undefined when the engine can't tell. */
   endedWithEngine(containerId: string): Promise<boolean | undefined>;
   /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */
   imageVolumes(image: string): Promise<readonly string[] | undefined>;
@@ -323,7 +322,7 @@ export interface Engine {
    */
   removeNetwork(name: string, endedLabel?: string): Promise<boolean>;
   /**
-   * Returns the addresses that containers have, or get back when they start, without prefix length. Absent on engines without
+   * Returns the addresses (without prefix length) that running containers have and stopped containers will get back. Absent when the engine has no
    * addresses.
    */
   addressesInUse?(): Promise<ReadonlySet<string>>;

@@ -71,7 +71,7 @@ export class ImagePuller {
   readonly #log: Log;
   readonly #pulls = new Map<string, Promise<PullResult>>();
   readonly #results = new Map<string, { readonly result: PullResult; readonly untilMs: number }>();
-  /** Keyed by registry and credentials, because registries count pulls per account, or per address for anonymous pulls. */
+  /** The back-offs by registry and credentials. Registries count pulls per account, or per IP address for anonymous pulls. */
   readonly #backOffs = new Map<string, BackOff>();
 
   constructor(store: ImageStore, clock: Clock, log: Log) {

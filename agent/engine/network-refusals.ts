@@ -1,12 +1,12 @@
-/** Parses the engine's error messages about networks and the containers on them, because the engine has no codes for these errors. */
+/** Recognizes the engine's network errors by their messages, because these errors have no codes. */
 import { isShoalError } from '../../proto/runtime/errors.ts';
 
-/** Returns the Shoal bridge that, according to `message`, the engine still uses for another network. */
+/** Returns the name of a Shoal bridge if `message` says that the engine still uses that bridge for another network. */
 export function conflictingBridgeIn(message: string): string | undefined {
   return /conflicts with network [0-9a-f]{64} \((shoal\d+)\): networks have /.exec(message)?.[1];
 }
 
-/** Returns the Shoal interface that, according to `message`, occupies the name of a bridge that the engine wants to create. */
+/** Returns the name of a Shoal interface if `message` says that the engine can't create a bridge because that interface has its name. */
 export function placeholderIn(message: string): string | undefined {
   return /existing interface (shoal\d+) is not a bridge/.exec(message)?.[1];
 }

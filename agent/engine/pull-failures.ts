@@ -22,7 +22,7 @@ export function isRateLimit(reason: string): boolean {
   return /toomanyrequests|too many requests|HTTP 429|status(?: code)?:? 429/i.test(reason);
 }
 
-/** Whether the image was built or loaded on this node and its name has no registry, so a pull is expected to fail. */
+/** Whether a pull is expected to fail, because the image was built or loaded on this node and its name has no registry. */
 export function isOnlyLocal(
   image: PresentImage,
   { reference, hasCredentials, reason }: PullFailure,
@@ -51,7 +51,7 @@ export function fallbackWarning({ reference, reason }: PullFailure): string {
 export function missingImageError({ reference, reason }: PullFailure): string {
   const mayBeLocal = registryOf(reference) === dockerHub && !reference.includes('@');
   const remedy = mayBeLocal
-    ? `. If only your Docker has it, run \`shoal image push ${reference}\` and deploy again with shoal`
+    ? `. If the image exists only in your local Docker, run \`shoal image push ${reference}\` and deploy again with shoal`
     : '';
   return `No such image: ${reference} (${reason})${remedy}`;
 }

@@ -1,11 +1,10 @@
 /**
- * A node's certificate, key and trusted roots on disk, under SwarmKit's file names. Each file is replaced
- * atomically; after a power failure between two replacements the files either match, or the next read repairs
- * them.
+ * Stores a node's certificate, key and trusted roots on disk, under SwarmKit's file names. Each file is replaced atomically. If power fails between two
+ * replacements, the files either still match or are repaired by the next read.
  *
- * A new key is first written to a file beside the old one, and renamed once the new certificate is in place.
- * A read that finds a certificate that matches only the new key completes this step. The key is stored
- * unencrypted or, with autolock, encrypted under the unlock key (PKCS#8, which `openssl pkey` reads as well).
+ * A new key is first written to a second file, which is renamed once the new certificate is in place. If a read finds that the certificate matches only
+ * the new key, it completes the rename. With autolock, the key is encrypted with the unlock key (as PKCS#8, which `openssl pkey` can read). Otherwise it
+ * is not encrypted.
  */
 import { createPrivateKey } from 'node:crypto';
 import { mkdir, readFile, rename, rm } from 'node:fs/promises';

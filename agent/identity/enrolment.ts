@@ -1,7 +1,7 @@
 /**
- * The calls by which a node gets a certificate from a manager: enrolment, which checks the root certificates
- * against the join token, and re-enrolment, for a node whose certificate TLS rejects. In: addresses, a token
- * or the present identity, a request. Out: verified certificates. It keeps no state and writes no files.
+ * Requests a node's certificate from a manager. Enrolment checks the root certificates against the join token. Re-enrolment is for a node whose
+ * certificate is rejected by TLS. In: addresses, a token or the current identity, a request. Out: verified certificates. This file keeps no state and
+ * writes no files.
  */
 import { sign } from 'node:crypto';
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
@@ -149,12 +149,12 @@ function verified(certificatePem: string, { keyPem, rootsPem }: Enrolment): Node
 
 const wireAvailability = { active: 'ACTIVE', pause: 'PAUSE', drain: 'DRAIN' } as const;
 
-/** Errors that concern the manager rather than the request: the manager was removed from the group, is locked, or has failed. */
+/** Errors that are caused by the manager and not by the request: the manager was removed from the Raft group, is locked, or has failed. */
 const managerErrors: ReadonlySet<ErrorCode> = new Set(['not-a-manager', 'locked', 'internal', 'corrupted']);
 
 /**
- * Calls `ask` with each address in order, and returns the first response. A manager is skipped when it is unreachable or has an
- * error of its own, but a rejection is final. The error names each address and its reason.
+ * Calls `ask` with each address in order, and returns the first response. An unreachable or failing manager is skipped, but a rejection of the request
+ * is final. The error lists each address and why it failed.
  */
 export async function fromFirst<T>(
   addresses: readonly string[],

@@ -1,11 +1,9 @@
 /**
- * The node's identity in its cluster: its certificate, key and trusted roots, kept on disk and renewed when
- * renewal-schedule.ts says so.
+ * Manages the node's identity: its certificate, key and trusted roots. The identity is kept on disk, and renewal-schedule.ts decides when it is renewed.
  *
- * In: a join token and addresses, or an identity that was created locally; the session's messages about role
- * and roots. Out: the identity, and a notification of each new one. It never decides on a role, trusts only
- * roots that match a token's digest or come from an authenticated manager, and never lets a key leave its
- * directory.
+ * In: a join token and addresses, or a locally created identity; the session's messages about role and roots. Out: the identity, and a notification when
+ * it changes. This class never chooses the node's role. It trusts only roots that match a token's digest or come from an authenticated manager. The key
+ * never leaves its directory.
  */
 import pLimit from 'p-limit';
 import type { NodeAvailability, NodeRole, TLSInfo } from '../../proto/objects/objects.ts';
@@ -46,7 +44,7 @@ export class AgentIdentity {
   #stored: NodeIdentity | undefined;
   /** Whether the certificate in `#stored` was not yet valid when it arrived. Another renewal would not help in that case. */
   #isStoredEarly = false;
-  /** False from the time a manager rejects the certificate until the node has a new certificate. */
+  /** Set to false when a manager rejects the certificate, and to true again when the node gets a new certificate. */
   #isAccepted = true;
   /** The managers' last error in response to a re-enrolment. */
   #reEnrolmentError: unknown;
@@ -95,9 +93,8 @@ export class AgentIdentity {
   }
 
   /**
-   * Encrypts the key on disk with `unlockKey` (managers only), or decrypts it when `unlockKey` is undefined. `alongside`
-   * re-encrypts the manager's other files in the same step, so after a power failure at any point, either the old or the new
-   * unlock key opens everything.
+   * Encrypts the key on disk with `unlockKey` (managers only), or decrypts it when `unlockKey` is undefined. `alongside` re-encrypts the manager's other
+   * files in the same step. After a power failure at any point, either the old or the new unlock key opens all files.
    */
   sealUnder(unlockKey: string | undefined, alongside: () => Promise<void> = async () => {}): Promise<void> {
     return this.#enqueue(async () => {
@@ -123,7 +120,7 @@ export class AgentIdentity {
   async obtain({ token, addresses, availability = 'active', signal }: JoinOptions): Promise<HeldIdentity> {
     const parsed = parseJoinToken(token);
     const context = { clock: this.#options.clock, version: this.#options.version, signal };
-    // All addresses get the same request, so that managers recognize a request that was committed but whose response was lost.
+    // Send the same request to every address. If a request was committed but its response was lost, the managers then recognize the retry.
     const request = await this.#calls.makeRequest();
     const identity = await fromFirst(
       addresses,
@@ -145,7 +142,7 @@ export class AgentIdentity {
     return this.#enqueue(() => this.#store(identity, unlockKey));
   }
 
-  /** Stores `identity`. `own` is a self-issued certificate that the node uses until `identity` is needed. */
+  /** Stores `identity` on disk. If the self-issued certificate `own` is given, the node uses `own` for now, because `identity` is not valid yet. */
   async #store(
     identity: NodeIdentity,
     unlockKey = this.#sealedUnder,
@@ -208,9 +205,9 @@ export class AgentIdentity {
   }
 
   /**
-   * When this manager's clock is behind the issuer's, `renewed` is not valid yet here, and no connection to or from this manager
-   * would work. The manager then issues itself a certificate. That certificate is never stored, because the cluster has no record
-   * of it and the node could not re-enrol with it.
+   * Issues this manager a temporary certificate if `renewed` is not valid yet. That happens when this manager's clock is behind the issuer's clock, and
+   * all of its connections would then fail. The temporary certificate is never stored, because the cluster has no record of it and the node could not
+   * re-enrol with it.
    */
   async #ownIfEarly(renewed: NodeIdentity): Promise<NodeIdentity | undefined> {
     const { role, notBeforeMs } = this.#calls.verifyIdentity(renewed);
@@ -224,9 +221,9 @@ export class AgentIdentity {
   }
 
   /**
-   * Replaces a manager's currently invalid certificate with a self-issued certificate, because other managers, which may be in
-   * the same state, would refuse to connect. The certificate that the other managers know stays on disk until they get a newer
-   * one, and is used again if a wrong clock is corrected. Resolves with true when issuing failed but may succeed later.
+   * Replaces a manager's invalid certificate with a self-issued certificate. Otherwise the other managers, whose certificates may be invalid too, would
+   * refuse to connect. The old certificate stays on disk until the managers know a newer certificate, and is used again if a wrong clock is corrected.
+   * Resolves with true when issuing failed but may succeed later.
    */
   async #issueToSelf(): Promise<boolean> {
     const { log, issueToSelf } = this.#options;
@@ -244,7 +241,7 @@ export class AgentIdentity {
       this.#isStoredEarly = false;
       this.#setCurrent({ identity: own, certificate: this.#calls.verifyIdentity(own) });
     });
-    log.warn({}, "this manager's certificate is not valid at this time; it issued itself a new one");
+    log.warn({}, "this manager's certificate is not valid at the current time, so the manager issued itself a new certificate");
     return false;
   }
 
@@ -335,8 +332,8 @@ export class AgentIdentity {
   }
 
   /**
-   * Replaces the trusted roots with roots from an authenticated manager. If they did not issue this node's certificate, the node
-   * could no longer connect, so it rejects them and renews its certificate instead.
+   * Replaces the trusted roots with roots from an authenticated manager. If none of the new roots issued this node's certificate, the node could no
+   * longer connect. In that case it keeps the old roots and renews its certificate.
    */
   setRoots(rootsPem: string): Promise<void> {
     return this.#enqueue(() => this.#replaceRoots(rootsPem));

@@ -12,7 +12,7 @@ const renewFrom = 0.5;
 const renewUntil = 0.8;
 const retryFirstMs = 500;
 const retryMaxMs = 300_000;
-/** The longest time between attempts while the managers reject the certificate. */
+/** The longest retry delay while the managers reject the certificate. */
 const shutOutRetryMaxMs = 10_000;
 /** How often a manager checks that its certificate is still valid, because the system clock may be changed. */
 export const clockCheckMs = 10_000;

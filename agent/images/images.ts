@@ -1,6 +1,6 @@
 /**
- * Pulls images that are stored in the cluster into this node's engine. In: a task's image, and the managers' addresses. Out: the
- * image in the engine, under a name that does not depend on the port from which it was pulled.
+ * Pulls images that are stored in the cluster into this node's engine. In: a task's image, and the managers' addresses. Out: the image in the engine,
+ * under a name that does not contain the local registry's port.
  */
 import type { ConnectionOptions } from '../../proto/bulk/connection.ts';
 import { askManager, readBlob } from '../../proto/images/blob-requests.ts';
@@ -35,8 +35,8 @@ export class ClusterImages {
   }
 
   /**
-   * Resolves when the engine has the image. While no manager can send it, this calls `onWait` with the reason and tries again.
-   * Throws 'not-found' when the image is lost or the engine refuses it, and 'unavailable' when the engine does not answer.
+   * Resolves when the engine has the image. While no manager can send the image, this calls `onWait` with the reason and retries. Throws 'not-found'
+   * when the image is lost or the engine refuses it, and 'unavailable' when the engine does not answer.
    */
   async ensure(image: string, signal: AbortSignal, onWait: (reason: string) => void): Promise<void> {
     for (let waits = 0; ; waits++) {
@@ -45,7 +45,7 @@ export class ClusterImages {
       this.#pulls.set(image, pull);
       const reason = await untilAborted(pull, signal);
       if (reason === undefined) return;
-      // The first wait is not reported, because followers learn of a new task slightly later than its node does.
+      // Don't report the first wait. It is normal, because Raft followers learn of a new task slightly later than the task's node.
       if (waits > 0) onWait(reason);
       await untilAborted(delay(this.#options.clock, backoffMs(waits, firstRetryMs, lastRetryMs)), signal);
     }
@@ -96,8 +96,8 @@ export class ClusterImages {
   }
 
   /**
-   * Finds the managers to pull from, starting with the first that has all blobs. A manager tries itself first, so that no layer
-   * crosses the network twice.
+   * Lists the managers to pull from. The first manager in the list has all blobs. If this node is a manager, it is tried first, so that no layer crosses
+   * the network twice.
    */
   async #find(
     image: string,
@@ -120,10 +120,10 @@ export class ClusterImages {
       });
       if (found) return found;
     }
-    // A manager reports an image as lost only after it has asked all other managers.
+    // One "not-found" is enough, because a manager reports an image as lost only after asking all other managers.
     const lost = failures.find((error) => isShoalError(error, 'not-found'));
     if (lost) throw lost;
-    return failures.length > 0 ? messageOf(failures[0]) : 'this node knows no manager';
+    return failures.length > 0 ? messageOf(failures[0]) : 'this node does not know the address of any manager';
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Applies the cleanup policy to the node's engine. The leader confirms each removal just before it happens, so an isolated node
- * removes nothing. Engines don't record when an image was last used, so a file stores when each image was first seen unused.
+ * Applies the cleanup policy to the node's engine. The leader confirms each removal just before it happens, so an isolated node removes nothing. Engines
+ * don't record when an image was last used, so the cleaner saves the time at which it first found each image unused.
  */
 import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -61,10 +61,7 @@ export class Cleaner {
     this.#options = options;
   }
 
-  /**
-   * Applies `policy` immediately and then periodically, until it is replaced or `pause` is called. Resolves after the first run,
-   * and never rejects.
-   */
+  /** Applies `policy` now and then periodically, until another policy is set or `pause` is called. Resolves after the first run, and never rejects. */
   async follow(policy: CleanupPolicy): Promise<void> {
     const { clock, log } = this.#options;
     this.pause();
@@ -108,7 +105,7 @@ export class Cleaner {
     };
   }
 
-  /** Returns the engine's image directory if the policy depends on its free space and that space can't be measured. */
+  /** Returns the engine's image directory if its free space can't be measured although the policy needs that value. */
   async unmeasuredDirectory(): Promise<string | undefined> {
     return this.#policy.min_free_percent && !(await this.#disk()) ? this.#options.directory() : undefined;
   }
@@ -204,7 +201,7 @@ export class Cleaner {
     }
   }
 
-  /** The cleanup continues when the file is damaged or the disk is full, because without the file images are merely kept longer. */
+  /** Saves since when each image is unused. A damaged file or a full disk does not stop the cleanup: without the file, images are just kept longer. */
   async #record(unused: readonly StoredImage[]): Promise<void> {
     const { file, clock, log } = this.#options;
     const warn = (error: unknown) =>
@@ -225,7 +222,7 @@ export class Cleaner {
     if (!isDeepStrictEqual(since, before)) await writeJsonFile(file, { format: 1, since }).catch(warn);
   }
 
-  /** Discards the recorded times. They would become wrong, because image use is not observed while the policy is off. */
+  /** Discards the recorded times. Image use is not tracked while the policy is off, so the times would become wrong. */
   async #forget(): Promise<void> {
     this.#unusedSince = {};
     await rm(this.#options.file, { force: true });

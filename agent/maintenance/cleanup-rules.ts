@@ -10,7 +10,7 @@ import type { StoredContainer, StoredContainerDetails, StoredImage } from '../en
 /** Images and containers with the label `shoal.cleanup=keep` are never removed. */
 const cleanupLabel = 'shoal.cleanup';
 const composeProjectLabel = 'com.docker.compose.project';
-/** This minimum applies even on a full disk, because an image may just have been loaded for a service that is about to be created. */
+/** Unused images are kept at least this long, even on a full disk, because a user may have just loaded an image for a new service. */
 const shortestUnusedMs = 10 * 60_000;
 
 /** Returns all names by which a service may refer to the image. */
@@ -80,10 +80,7 @@ interface PlanInput extends EngineContents {
   readonly disk: DiskUse | undefined;
 }
 
-/**
- * Plans what the policy does with stopped containers, and with images that are unused or become unused once those containers are
- * removed.
- */
+/** Plans the cleanup of stopped containers and unused images. This includes images that become unused when those containers are removed. */
 export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPlanItem[] {
   const { images, containers, stopped, needed, nodeId, nowMs, unusedSince, disk } = input;
   const limitMs = limitMsOf(policy, disk);
@@ -114,7 +111,7 @@ export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPla
     ),
   );
   const children = groupBy(images, ({ parentId }) => parentId);
-  // An image is kept as long as any image that was built from it. NaN means that it is never removed.
+  // An image is kept as long as any image that was built from it is kept. NaN means that the image is never removed.
   const dueMsOf = (image: StoredImage): number =>
     unused.has(image)
       ? Math.max((since[image.id] ?? nowMs) + limitMs, ...(children.get(image.id) ?? []).map(dueMsOf))

@@ -1,6 +1,6 @@
 /**
- * Decides whether a host's firewall refuses every new IPv4 connection from other networks to a TCP port, which a node can't probe
- * by itself. Any unrecognized rule is treated as one that might accept the connection. Pure.
+ * Decides from a host's firewall rules whether a TCP port is closed to all new IPv4 connections from other networks. A node can't test this by probing
+ * itself. Any unrecognized rule is assumed to accept the connection. Pure.
  */
 
 export interface Chain {
@@ -37,7 +37,7 @@ function mayMatch(rule: string, port: number): boolean {
   if (rule.includes('!')) return true;
   if ([otherProtocol, otherState, ownInterface].some((pattern) => pattern.test(rule))) return false;
   const listed = portList.exec(rule)?.[1];
-  // A rule for specific sources counts only if it names the port, because such a rule is meant for a load balancer.
+  // Ignore a rule for specific sources unless it names the port. A rule that names the port is meant for a load balancer.
   if (listed === undefined) return rule.includes('dport') || !someSources.test(rule);
   return [...listed.matchAll(/(\d+)(?:[:-](\d+))?/g)].some(
     ([, first, last = first]) => Number(first) <= port && port <= Number(last),

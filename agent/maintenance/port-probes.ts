@@ -1,6 +1,6 @@
 /**
- * Tests ports between hosts. A TCP probe opens a connection. The UDP ports belong to the kernel, which doesn't answer probes, so
- * the receiver counts UDP probes in a temporary nftables chain that runs after the host firewall's chains.
+ * Tests whether ports are reachable between hosts. A TCP probe opens a connection. UDP probes get no answer, because the kernel owns those ports.
+ * Instead, the receiver counts UDP probes in a temporary nftables chain that runs after the chains of the host's firewall.
  */
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -19,7 +19,7 @@ const countForMs = 300_000;
 const table = 'inet shoal_probes';
 /** These commands succeed whether or not the table exists. */
 const removeTable = [`add table ${table}`, `delete table ${table}`];
-/** The token is at the end of the datagram. The zeros before it are not a valid vxlan or WireGuard header. */
+/** The token is at the end of the datagram. It is preceded by zeros, so that the probe is not a valid vxlan or WireGuard packet. */
 const tokenOffset = portProbeBytes - 4;
 const tokenField = `@th,${8 * (8 + tokenOffset)},32`;
 
@@ -59,8 +59,7 @@ async function sendDatagrams(
     socket.bind(0, local || undefined);
     await isBound;
     for (let sent = 0; sent < datagramsPerProbe; sent += 1) {
-      // A send fails when this host's firewall drops the datagram. The error is ignored, because the receiver's count shows it
-      // too.
+      // Sending fails when this host's firewall drops the datagram. Ignore the error, because the receiver will report the probe as missing.
       socket.send(datagram, port, address, () => {});
       await delay(clock, datagramGapMs);
     }

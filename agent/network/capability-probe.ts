@@ -14,7 +14,7 @@ import type { RulesetOptions } from './nftables/ruleset.ts';
 /** An abstract socket: its name belongs to the network namespace, not to a file system. */
 const lockName = '\0shoal-data-plane';
 const testInterface = 'shoal-trial';
-/** Test rules that nftables before 1.0 rejects because of the chain's name and the port that is balanced over two tasks. */
+/** Test rules that publish a port for two tasks. nftables before 1.0 rejects both the chain's name and the load balancing rule. */
 const publishedPort = [
   'add chain inet shoal_trial out',
   'add rule inet shoal_trial out meta nfproto 2 meta l4proto 6 dnat ip to numgen inc mod 2 map { 0 : 192.0.2.1 . 80, 1 : 192.0.2.2 . 80 }',
@@ -104,7 +104,7 @@ async function hasBridgeFilter(kernel: Kernel): Promise<boolean> {
   return isLoaded();
 }
 
-/** The TCP states that keep the host's timeouts, as a map from nft's state name to the sysctl name. */
+/** The TCP states for which the host's timeouts are kept: nft's state name → the sysctl name. */
 const states = {
   syn_recv: 'syn_recv',
   established: 'established',

@@ -1,10 +1,10 @@
 /**
- * The data plane of one node: keeps the kernel's network, the engine's bridges and the DNS server in the
- * state that the managers want. In: updates of shoal.v1.Endpoints/Watch, events of the engine and of the
- * kernel. Out: the kernel reconciled at start, on each change, on events and every 30 s; the revision that is
- * programmed and what failed, reported to the managers. The last state received is kept on disk and stays in
- * force while no manager can be reached. This file decides when to reconcile; reconciler.ts does it,
- * reconcile-plan.ts works out the steps, and only kernel.ts executes commands.
+ * Keeps one node's data plane (the kernel's network, the engine's bridges and the DNS server) in the state that the managers want. In: updates of
+ * shoal.v1.Endpoints/Watch, and engine and kernel events. Out: reports to the managers with the programmed revision and any failures.
+ *
+ * The kernel is reconciled at start, on each change or event, and every 30 s. The last received state is kept on disk and stays in force while no
+ * manager is reachable. This file decides when to reconcile. reconciler.ts reconciles, reconcile-plan.ts plans the steps, and only kernel.ts executes
+ * commands.
  */
 
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
@@ -46,7 +46,7 @@ import type { TraceContext } from './trace/task-trace.ts';
 const gatherMs = 30;
 /** The retry delay after a failed reconciliation. It doubles with each failure, because a reconciliation starts ten processes. */
 const retryMs = 1_000;
-/** The time allowed for all nodes to report a port that they can't publish, and for the managers to send back the result. */
+/** How long to wait until all nodes have reported the ports that they can't publish and the managers have sent back the result. */
 const portReportsMs = 3_000;
 
 /** Sends a report to the managers. */
@@ -58,7 +58,7 @@ export interface DataPlaneOptions extends ReconcilerOptions {
   readonly nodeId: () => string;
   /** The source address of this node's vxlan packets. When it is empty, the host chooses an address for each peer. */
   readonly local: string;
-  /** Returns the managers' addresses as host:port. No network's subnet may contain them. */
+  /** Returns the managers' addresses as host:port. A network's subnet must not contain any of these addresses. */
   readonly managers?: () => readonly string[];
   /** Called with the time from an update's arrival until its rules were programmed. */
   readonly onProgrammed?: ((tookMs: number) => void) | undefined;
@@ -218,7 +218,7 @@ export class DataPlane {
     const haveNetworksChanged =
       before.networks !== this.#received.networks || accepted.networks !== this.#desired.networks;
     if (haveNetworksChanged) this.#invalidate();
-    // An update may contain refused networks, in which case the DNS server gets the whole state instead of the update.
+    // If networks are refused, send the DNS server the whole state, because the update may contain the refused networks.
     const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
     this.#dnsUpdated = this.#dns.setState(
       this.#desired,
@@ -235,7 +235,7 @@ export class DataPlane {
     this.#schedule(gatherMs);
   }
 
-  /** To be called when the engine lacks a network that was ready, for example after `docker network prune`. */
+  /** To be called when a network that was ready is missing from the engine, for example after `docker network prune`. */
   onMissingNetwork(): void {
     this.#readiness.suspend();
     this.onEngine();

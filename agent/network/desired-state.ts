@@ -85,10 +85,7 @@ export interface Endpoint {
   readonly weight?: number;
   /** HOST[/PATH] → the task's port for that route, if it differs from the port in the service's label. */
   readonly routePorts?: Readonly<Record<string, number>>;
-  /**
-   * The host address and ports (by target port) at which the task's published TCP ports are reachable without a cluster network,
-   * if any.
-   */
+  /** The host address and host ports (by target port) that reach the task's published TCP ports without a cluster network. Absent if there are none. */
   readonly host?: { readonly address: string; readonly ports: Readonly<Record<string, number>> };
 }
 
@@ -150,7 +147,7 @@ export function withUpdate(before: DesiredDataPlane, update: EndpointsUpdate): D
   };
 }
 
-/** A new leader knows a peer's keys only after that peer has reported them. Until then, the previous keys are kept. */
+/** Keeps a peer's previous keys when an update has none. A new leader knows a peer's keys only after that peer has reported them. */
 function withKeys(before: DesiredDataPlane, networks: readonly OverlayNetwork[]): DesiredNetwork[] {
   const known = new Map<string, string>();
   for (const { peers } of before.networks) {

@@ -1,6 +1,6 @@
 /**
- * Tracks which networks are ready, and wakes the callers that wait for them. In: the results of reconciliations. Out: the details
- * for attaching a container to a network as soon as it is ready, or after a timeout the reason why it is not.
+ * Tracks which networks are ready, and wakes the callers that wait for them. In: the results of reconciliations. Out: the details for attaching a
+ * container to a ready network, or an error when the network is not ready in time.
  */
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
@@ -103,8 +103,8 @@ export class NetworkReadiness {
   }
 
   /**
-   * Returns the network if it is ready with this node's current addresses. A recreated network has different addresses. A
-   * container that got the old addresses would send its DNS queries to a dead address for its whole lifetime.
+   * Returns the network if it is ready and has this node's current addresses. The addresses change when a network is recreated. A container with the old
+   * addresses would send its DNS queries to a dead address for its whole lifetime.
    */
   #currentNetwork(id: string): ReadyNetwork | undefined {
     const ready = this.#ready.get(id);

@@ -4,12 +4,12 @@ import { type DesiredDataPlane, portKey } from './desired-state.ts';
 import type { Problem } from './network-readiness.ts';
 import { meshProblems } from './proxy/proxied-ports.ts';
 
-/** How long a failure must last before it affects scheduling. This hides failures that the first retry repairs. */
+/** How long a failure must last before it affects scheduling. Failures that the first retry repairs therefore have no effect. */
 const lastingMs = 2_000;
 
 /**
- * Adds to each problem the time since which its network has been unusable, carried over from `before`. Lasting problems block new
- * tasks. `nowMs` is monotonic.
+ * Records in each problem since when its network has been unusable, using the times in `before`. Problems that last too long block new tasks. `nowMs` is
+ * monotonic.
  */
 export function withDurations(
   problems: readonly Problem[],

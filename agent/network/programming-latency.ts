@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../proto/runtime/runtime.ts';
 
-/** The most pending updates that are tracked. Further updates count as if they had arrived with the last tracked update. */
+/** The maximum number of pending updates to track. Further updates get the arrival time of the last tracked update. */
 const maxWaiting = 1_000;
 
 export class ProgrammingLatency {

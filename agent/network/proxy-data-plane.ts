@@ -1,7 +1,7 @@
 /**
- * The data plane of a node that can't have overlay networks: a TCP proxy in the agent serves published ports. In: updates of
- * shoal.v1.Endpoints/Watch. Out: the proxy's targets, and reports of their revision and of failures to the managers. The last
- * state received is kept on disk. It changes nothing in the kernel.
+ * The data plane for a node that can't have overlay networks. A TCP proxy in the agent serves the published ports, and nothing changes in the kernel.
+ * In: updates of shoal.v1.Endpoints/Watch. Out: the proxy's targets, and reports to the managers with the applied revision and any failures. The last
+ * received state is kept on disk.
  */
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -18,7 +18,7 @@ import { proxiedPorts, proxyProblems, type ServiceProblem } from './proxy/proxie
 import { TcpProxy } from './proxy/tcp-proxy.ts';
 import { StateFile } from './state-file.ts';
 
-/** How often to retry ports that another program uses, or whose address the host lacks. */
+/** How often to retry a port that another program uses, or that is bound to an address that the host lacks. */
 const periodMs = 30_000;
 
 export interface ProxyDataPlaneOptions extends ClockAndLog {

@@ -1,6 +1,6 @@
 /**
- * The data plane's plan: the operations that lead from the actual to the desired state. Pure. The same plan
- * is executed (plan-executor.ts), printed (`shoal network diff`) and tested.
+ * Plans the operations that turn the data plane's actual state into the desired state. Pure. The same plan is executed (plan-executor.ts), printed
+ * (`shoal network diff`) and tested.
  */
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
@@ -28,7 +28,7 @@ export interface ActualDataPlane {
   readonly tunnels: Tunnels;
   /** The engine's bridges whose names follow our naming scheme. */
   readonly bridges: ReadonlySet<string>;
-  /** The bridges that belong to no network of the cluster or the engine any more. Absent when that is not known. */
+  /** The bridges that no longer belong to any cluster network or engine network. Absent when that is not known. */
   readonly orphans?: ReadonlySet<string>;
   /** Our placeholder interfaces, which hold the names of the engine's stale bridges (stale-networks.ts). Defaults to none. */
   readonly holders?: ReadonlySet<string>;
@@ -139,9 +139,8 @@ export function drainedAddresses(before: DesiredDataPlane, after: DesiredDataPla
 }
 
 /**
- * Adds the orphan bridges to `actual`. When the engine fails halfway through creating a network, it leaves the bridge behind,
- * treats it as someone else's, and keeps it when the network is removed. `engineBridges` are the bridges of the engine's
- * networks, or undefined when they are not known.
+ * Adds the orphan bridges to `actual`. If the engine fails while creating a network, it leaves the bridge behind. It then treats that bridge as foreign,
+ * and keeps it when the network is removed. `engineBridges` are the bridges of the engine's networks, or undefined when they are not known.
  */
 export function withOrphanBridges<T extends Pick<ActualDataPlane, 'bridges'>>(
   actual: T,
@@ -153,8 +152,8 @@ export function withOrphanBridges<T extends Pick<ActualDataPlane, 'bridges'>>(
 }
 
 /**
- * Whether all of the engine's networks for this cluster are still desired. Returns false when they are not known. While an
- * unwanted network exists, the engine may still change the host's settings for it, as it does when it starts.
+ * Whether all of the engine's networks for this cluster are still desired. Returns false when those networks are not known. As long as an unwanted
+ * network exists, the engine may change the host's settings for it, for example when the engine starts.
  */
 export function hasNoOther(
   engineBridges: ReadonlySet<string> | undefined,
@@ -174,8 +173,7 @@ export function planWithoutRules(
   const tunnels = planTunnels(desired, options.keys ?? []);
   operations.push(...tunnelOperations(actual.tunnels, tunnels));
   const links = linkCommands(actual.links, planLinks(desired, actual.bridges, options));
-  // Placeholder interfaces stay as long as there are networks: without them the engine would create the stale
-  // bridge again at each start.
+  // Keep placeholder interfaces while the node has networks. Without them, the engine would recreate its stale bridges at each start.
   const holders = desired.networks.length === 0 ? [...(actual.holders ?? [])] : [];
   const orphans = [...(actual.orphans ?? []), ...holders].map((name) => `link delete ${name}`);
   if (links.ip.length + orphans.length > 0) {

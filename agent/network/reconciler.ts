@@ -1,8 +1,7 @@
 /**
- * Reconciles a node's data plane: the engine's bridges, then the rules, then interfaces, routes and settings.
- * It caches the kernel's state in between, so that a change of endpoints alone reads nothing from the kernel.
- * In: the desired state, and calls that invalidate the cache. Out: the kernel in the desired state, or a list
- * of problems. When to reconcile and what to do about problems is decided in data-plane.ts.
+ * Reconciles a node's data plane: first the engine's bridges, then the rules, then interfaces, routes and settings. The kernel's state is cached between
+ * runs, so a change that affects only endpoints reads nothing from the kernel. In: the desired state, and calls that invalidate the cache. Out: the
+ * kernel in the desired state, or a list of problems. data-plane.ts decides when to reconcile and how to handle problems.
  */
 
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
@@ -73,8 +72,8 @@ export interface ReconcileRequest {
   /** Programs the rules of the newest state. With `readsKernel`, it compares with the kernel's rules instead of the cached rules. */
   readonly syncRules: (readsKernel: boolean) => Promise<void>;
   /**
-   * Whether this is the last reconciliation before the node leaves, which restores the host's settings even if the engine still
-   * has networks.
+   * Whether this is the last reconciliation before the node leaves. The last reconciliation restores the host's settings even if the engine still has
+   * networks.
    */
   readonly isLast: boolean;
 }
@@ -92,7 +91,7 @@ export class DataPlaneReconciler {
   #invalidations = 0;
   /** The bridges of the engine's networks for this cluster. Undefined until they have been read. */
   #engineBridges: ReadonlySet<string> | undefined;
-  /** Bridges that existed when the kernel was read last. */
+  /** The bridges that existed when the kernel's state was last read. */
   #presentBridges: ReadonlySet<string> = new Set();
   /** Whether the rules must be read from the kernel: the engine may have restarted, or something failed. */
   #mustReadRules = true;
@@ -122,7 +121,7 @@ export class DataPlaneReconciler {
     return this.#engineNames;
   }
 
-  /** Bridges that existed when the kernel was read last. */
+  /** The bridges that existed when the kernel's state was last read. */
   get present(): ReadonlySet<string> {
     return this.#presentBridges;
   }
@@ -254,7 +253,7 @@ export class DataPlaneReconciler {
     }
   }
 
-  /** Returns the state that the kernel has after the plan for `allowed` was successfully executed on `actual`. */
+  /** Returns the kernel's expected state after the plan for `allowed` has been applied successfully to `actual`. */
   #resultOf(allowed: DesiredDataPlane, actual: StateWithoutRules): StateWithoutRules {
     const options = this.#parts.planOptions();
     return {
@@ -272,16 +271,15 @@ export class DataPlaneReconciler {
 }
 
 /**
- * Creates the ingress network's bridge before the engine does. On a node without tasks no container uses that network, so `docker
- * network prune` removes it from the engine. But the engine keeps a bridge that it did not create, with its addresses, and
- * published ports need only the bridge. Resolves with whether it created the bridge. If it did not, the engine uses the existing
- * bridge or creates its own.
+ * Creates the ingress network's bridge before the engine does, so that the bridge survives `docker network prune`. That command removes the ingress
+ * network on a node without tasks, but the engine keeps a bridge (and its addresses) that it did not create. Published ports need only the bridge.
+ * Resolves with whether the bridge was created. If not, the engine uses the existing bridge or creates its own.
  */
 async function createIngressBridge(kernel: Kernel, network: DesiredNetwork): Promise<boolean> {
   const name = bridgeName(network);
   const gateway = network.gateways.find((one) => !isIpv6(one));
   if (gateway === undefined) return false;
-  // Without a fixed MAC address, a bridge changes its address whenever a port with a lower address is added.
+  // Set a fixed MAC address. Otherwise the bridge would change its MAC address whenever a port with a lower address is added.
   const options = ['address', macAddressOf(gateway), 'mtu', String(network.mtu)];
   try {
     await kernel.run('ip', ['link', 'add', name, ...options, 'type', 'bridge']);
@@ -294,7 +292,7 @@ async function createIngressBridge(kernel: Kernel, network: DesiredNetwork): Pro
   return true;
 }
 
-/** Returns a problem for each network that can't reach other hosts after the plan for `links` failed with `message`. */
+/** Returns a problem for each network that can't reach other hosts. To be called when setting up `links` has failed with `message`. */
 async function vxlanFailures(
   kernel: Kernel,
   desired: DesiredDataPlane,

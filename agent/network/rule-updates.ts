@@ -1,4 +1,4 @@
-/** Programs rule changes as they arrive, and confirms a revision once its removed endpoints get no new connections. */
+/** Programs rule changes as they arrive, and confirms each revision once the endpoints that it removes get no new connections. */
 import pLimit from 'p-limit';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
@@ -8,7 +8,7 @@ import { deleteStaleUdpFlows } from './nftables/conntrack.ts';
 import type { RuleSync } from './nftables/rule-sync.ts';
 import { drainedAddresses } from './reconcile-plan.ts';
 
-/** How often to retry a published port that another program uses, because no event reports its release. Each try costs one bind. */
+/** How often to retry a published port that another program uses. No event reports when the port becomes free. Each retry costs one bind call. */
 const portRetryMs = 2_000;
 
 type Options = ClockAndLog & { readonly kernel: Kernel };
@@ -71,9 +71,8 @@ export class RuleUpdates {
   }
 
   /**
-   * To be called when the rules of `desired` are programmed, so that removed endpoints get no new connections. States that are
-   * programmed during an earlier confirmation are confirmed together, because deleting conntrack entries is slow on a busy host
-   * and the delays must not add up.
+   * To be called when the rules of `desired` are programmed, so that removed endpoints get no new connections. If more states are programmed while a
+   * confirmation runs, they are confirmed together. Deleting conntrack entries is slow on a busy host, and the delays must not add up.
    */
   confirm(desired: DesiredDataPlane): Promise<void> {
     this.hasFailed = false;

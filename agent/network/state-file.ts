@@ -1,7 +1,6 @@
 /**
- * Keeps the data plane's last desired state on disk, for a restarted agent to use until a manager answers. The file is written
- * after a delay, because writing a large state would slow down programming that state. It is not flushed, because that would
- * delay the Raft log's flushes on a manager.
+ * Keeps the data plane's last desired state on disk. A restarted agent uses that state until a manager answers. The file is written after a delay, so
+ * that writing a large state doesn't slow down programming it. The file is not flushed, because on a manager that would delay flushes of the Raft log.
  */
 
 import { rm } from 'node:fs/promises';
@@ -14,10 +13,7 @@ import type { DesiredDataPlane, DesiredService, PublishedPort } from './desired-
 
 const gatherMs = 500;
 
-/**
- * Address-bound ports are stored separately, because after a downgrade an agent of 0.2.0 would open everything in `ports` on all
- * addresses.
- */
+/** Address-bound ports are stored separately from `ports`. After a downgrade, a 0.2.0 agent would otherwise open them on all addresses. */
 interface StoredState extends DesiredDataPlane {
   readonly services: readonly (DesiredService & { readonly boundPorts?: readonly PublishedPort[] })[];
 }

@@ -55,8 +55,8 @@ export function parseProcesses(listing: string) {
 }
 
 /**
- * In the result, `disabled` lists the servers that are no longer wanted. The servers of a removed route stay enabled until the
- * reload, because the route's requests may belong to another route afterwards.
+ * Returns the commands that update the servers. `disabled` in the result lists the servers that are no longer wanted. The servers of a removed route
+ * stay enabled until the reload, because another route may take over its requests then.
  */
 export function serverCommands(actual: ActualServers, backends: readonly Backend[]) {
   const commands: Command[] = [];
@@ -107,8 +107,8 @@ export function mapCommands(path: string, listing: string, wanted: ReadonlyMap<s
 }
 
 /**
- * `listing` is the response to `show ssl crt-list`. During a replacement a host briefly has both certificates, so it is never
- * without one.
+ * `listing` is the response to `show ssl crt-list`. A host's new certificate is added before the old certificate is removed, so the host always has a
+ * certificate.
  */
 export function certificateCommands(folder: string, listing: string, wanted: readonly CertificateEntry[]) {
   const list = `${folder}/${files.certificates}`;

@@ -17,7 +17,7 @@ export const files = {
   keys: 'keys',
   chroot: 'empty',
   routes: 'routes.map',
-  /** This map gets an entry when HAProxy shuts down without a successor. */
+  /** This map gets an entry when HAProxy is shutting down, as opposed to reloading. */
   ending: 'ending.map',
 } as const;
 
@@ -68,7 +68,7 @@ export function planProxy(
 
 const challengePath = '/.well-known/acme-challenge/';
 
-/** HAProxy closes idle connections to tasks early, because a request would fail if the task closed its connection just then. */
+/** Idle connections to tasks are closed early. Otherwise a task could close a connection just as HAProxy reuses it, and the request would fail. */
 export function serverSettings(server: string, weight: number): string {
   return `${server} ${server} weight ${weight} pool-max-conn -1 pool-purge-delay 500ms`;
 }
@@ -145,8 +145,8 @@ global
 }
 
 /**
- * After a reload, the old process's servers can't be changed any more. So the old process forwards new requests on its remaining
- * connections to its successor, with the client's address. The port tells the successor whether the client used HTTPS.
+ * After a reload, the old process's servers can't be changed any more. So the old process forwards new requests on its open connections to the new
+ * process, with the client's address. The destination port tells the new process whether the client used HTTPS.
  */
 function frontendSection(host: HostSettings): string {
   const { folder, user, httpPort, httpsPort, addresses } = host;

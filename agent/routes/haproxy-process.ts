@@ -1,6 +1,6 @@
 /**
- * The adapter for HAProxy's processes, sockets and files. A master process runs as root and has no port; it starts an
- * unprivileged worker for each configuration. Both keep running when shoald exits.
+ * Manages HAProxy's processes, sockets and files. The master process runs as root and listens on no port. It starts an unprivileged worker for each
+ * configuration. The master and the workers keep running when shoald exits.
  */
 import { existsSync } from 'node:fs';
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises';
@@ -136,7 +136,7 @@ export class HaproxyProcess {
     return /^\[ALERT\].*? : (.*)/m.exec(result?.stderr ?? '')?.[1];
   }
 
-  /** Reloads HAProxy. Resolves once a new worker has the sockets and the `old` worker forwards its requests to it. */
+  /** Reloads HAProxy. Resolves once the new worker has the sockets and the `old` worker forwards requests to the new worker. */
   async reload(old: Worker): Promise<void> {
     const before = await this.#processes();
     await this.#exchange(files.masterSocket, 'reload', reloadTimeoutMs);

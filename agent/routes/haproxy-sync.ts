@@ -1,6 +1,6 @@
 /**
- * Brings HAProxy to the desired state. In: backends, certificates and challenges. Out: HAProxy started, changed over its socket,
- * or reloaded. It reads HAProxy's state each time, so it can continue where another shoald stopped.
+ * Brings HAProxy to the desired state. In: backends, certificates and challenges. Out: HAProxy is started, updated through its socket, or reloaded.
+ * HAProxy's state is read each time, so a restarted shoald can continue where the previous process stopped.
  */
 import { join } from 'node:path';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
@@ -36,7 +36,7 @@ import { addCounters, type Counters, parseCounters } from './route-counters.ts';
 import { addressOfServer, type Backend, type RouteProblem, taskAddressesOf } from './route-table.ts';
 import { certificateProblem, type ServedState } from './served-state.ts';
 
-/** How long requests in progress may delay stopping their task. A websocket always uses the full time. */
+/** How long a stopping task waits for its requests in progress. An open websocket always delays the stop by this whole time. */
 const inFlightMs = 2_000;
 const inFlightPollMs = 50;
 const cleanUpMs = 10_000;
@@ -115,7 +115,7 @@ export class HaproxySync {
     }
   }
 
-  /** The certificates of `served` that HAProxy has refused. */
+  /** Returns a problem for each certificate in `served` that HAProxy has refused. */
   refusals(served: ServedState): RouteProblem[] {
     return served.certificates
       .flatMap(({ entries }) => entries)
@@ -152,9 +152,9 @@ export class HaproxySync {
   }
 
   /**
-   * Deletes the servers that were already disabled at the last call, so no request is about to use them. HAProxy can't delete a
-   * server that has connections, so connections to tasks that are gone are closed. Otherwise a request to a node that has lost
-   * power would wait for 15 minutes. Resolves with whether any disabled servers may be left.
+   * Deletes the servers that were already disabled at the last call, because no request can be about to use them. HAProxy can't delete a server that has
+   * connections, so this closes the connections to tasks that no longer exist. Otherwise a request to a node that has lost power would hang for 15
+   * minutes. Resolves with whether any disabled servers may be left.
    */
   async deleteUnusedServers(taskAddresses: ReadonlySet<string>): Promise<boolean> {
     const servers = parseServers(await this.#process.ask('show servers state'));

@@ -3,7 +3,7 @@ import { type RouteFigures, responseClasses } from '../../proto/routes/figures.t
 import { latencyBucketsMs } from './haproxy-config.ts';
 import type { Backend } from './route-table.ts';
 
-/** Backend → its response counts by status class, then its counts by response time bucket, then the total response time in ms. */
+/** Backend → a list of counters: responses by status class, responses by latency bucket, and the total response time in ms. */
 export type Counters = Readonly<Record<string, readonly number[]>>;
 
 const bucketCount = latencyBucketsMs.length + 1;

@@ -1,7 +1,7 @@
 /**
- * Serves routes on this node with HAProxy. In: the data plane's desired state, and updates of shoal.v1.Routes/Watch.
- * Out: HAProxy running while there are routes and this node is to serve them, and reports about that. This file decides
- * when to act; haproxy-sync.ts does it. Without routes it has no timer, stream or process.
+ * Serves routes on this node with HAProxy. In: the data plane's desired state, and updates of shoal.v1.Routes/Watch. Out: a running HAProxy whenever
+ * this node has routes to serve, and status reports. This file decides when to act, and haproxy-sync.ts makes the changes. Without routes, no timer,
+ * stream or process runs.
  */
 
 import { existsSync } from 'node:fs';
@@ -58,7 +58,7 @@ export class RouteServer {
   #connection: Connection | undefined;
   /** Whether HAProxy or its files may exist. */
   #isInUse = false;
-  /** Whether an attempt to serve routes has finished. Only then can reports say whether this node can serve them. */
+  /** Whether an attempt to serve routes has finished. Until then, it is unknown whether this node can serve routes. */
   #isKnown = false;
   #failure: RouteProblem | undefined;
   #drained: Promise<unknown> | undefined;
@@ -118,7 +118,7 @@ export class RouteServer {
     void this.#sync();
   }
 
-  /** Saves the state file again, because it has to be encrypted with the node's new key. */
+  /** Saves the state file again, encrypted with the node's new key. */
   onNewIdentity(): void {
     if (this.#file.hasState) void this.#steps.add(() => this.#save());
   }

@@ -48,7 +48,7 @@ export interface DesiredRoutes {
   readonly desired: DesiredDataPlane;
   readonly services: readonly DesiredService[];
   readonly table: RouteTable;
-  /** Whether a manager has sent the state. A saved state may be older than what a running HAProxy has. */
+  /** Whether the state came from a manager. A state that was read from disk may be older than the state of a running HAProxy. */
   readonly isCurrent: boolean;
 }
 

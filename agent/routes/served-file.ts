@@ -1,6 +1,6 @@
 /**
- * Keeps the certificates on disk, so that routes are served after a reboot without managers. They are encrypted under
- * the node's private key, which autolock protects in turn.
+ * Keeps the routes' certificates on disk, so that routes work after a reboot even if no manager is reachable. The certificates are encrypted with the
+ * node's private key, which autolock protects in turn.
  */
 import { createCipheriv, createDecipheriv, createPrivateKey, hkdfSync } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -14,7 +14,7 @@ import type { ServedState } from './served-state.ts';
 
 const cipherName = 'aes-256-gcm';
 
-/** The key is derived from the private scalar, which is the same however the PEM text is encoded. */
+/** The key is derived from the private scalar, because the scalar does not depend on the PEM encoding. */
 function keyOf(nodeKeyPem: string): Buffer {
   const secret = createPrivateKey(nodeKeyPem).export({ format: 'jwk' }).d!;
   return Buffer.from(hkdfSync('sha256', secret, '', 'shoal routes', 32));
@@ -66,7 +66,7 @@ export class ServedFile {
     return state;
   }
 
-  /** Writes the file if the node serves routes, and if the state or the node's key has changed. Never rejects. */
+  /** Writes the file when the state or the node's key has changed, but only if the node serves routes. Never rejects. */
   async save(state: ServedState | undefined): Promise<void> {
     if (!state?.serves) return;
     try {

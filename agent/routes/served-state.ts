@@ -1,6 +1,6 @@
 /**
- * The managers' instructions to a node about serving routes. Pure. In: updates of shoal.v1.Routes/Watch. Out: the accumulated
- * state as plain JSON, and the part of it that is safe to pass to HAProxy.
+ * Holds the route settings that the managers send to a node. Pure. In: updates of shoal.v1.Routes/Watch. Out: the accumulated state as plain JSON, and
+ * the part of that state that is safe to pass to HAProxy.
  */
 import type { RouteCertificate } from '../../proto/generated/shoal/v1/RouteCertificate.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
@@ -62,7 +62,7 @@ export function certificateProblem(host: string, reason: string): RouteProblem {
   };
 }
 
-/** Sanitizes a certificate for HAProxy, which gets only the well-formed blocks of the PEM text and never the id. */
+/** Sanitizes a certificate for HAProxy. Only the well-formed PEM blocks are passed on, and the certificate's id is never passed on. */
 function certificateOf({ id = '', pem: text = '', hosts: names = [] }: RouteCertificate): ServedCertificate {
   const hosts = names.filter((host) => parseHostName(host) === host).sort();
   const blocks = [...text.matchAll(pemBlock)].map(([, label, body = '']) => {

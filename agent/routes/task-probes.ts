@@ -1,6 +1,6 @@
 /**
- * Finds routes with a wrong port. In: the backends. Out: a problem for each port on which a service's tasks refuse connections.
- * Once a task has accepted a connection, no more probes are sent while that task serves.
+ * Finds routes with a wrong port. In: the backends. Out: a problem for each port on which a service's tasks refuse connections. Once a task has accepted
+ * a connection, its backend is not probed again while that task serves requests.
  */
 import { connect } from 'node:net';
 import { type Clock, within } from '../../proto/runtime/runtime.ts';
@@ -82,7 +82,7 @@ export class TaskProbes {
   }
 }
 
-/** Resolves with undefined when the task was not reached, which says nothing about its port. */
+/** Resolves with undefined when the task is unreachable, because its port may then be either open or closed. */
 async function connectTo(server: string, clock: Clock): Promise<'accepted' | 'refused' | undefined> {
   const { host, port } = splitHostPort(server);
   const socket = connect({ host, port: Number(port) }).unref();

@@ -1,9 +1,9 @@
 /**
- * The agent's side of shoal.v1.Exec/Carry. Each command gets its own connection to the manager that the client is connected to.
- * It does not retry and keeps no state.
+ * The agent's side of shoal.v1.Exec/Carry. Each command gets its own connection, which goes to the same manager as the user's client. This file does not
+ * retry and keeps no state.
  *
- * gRPC copies each byte of a command's stream three to four times in an agent and twice in a manager. A much higher throughput
- * would need a dedicated link, like the link between managers (proto/rpc/link.ts).
+ * gRPC copies each byte of a command's stream three to four times in an agent and twice in a manager. A much higher throughput would need a dedicated
+ * link, like the link between managers (proto/rpc/link.ts).
  */
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
@@ -19,7 +19,7 @@ export interface ExecStream extends AsyncIterable<ExecOrder> {
   close(): void;
 }
 
-/** These timeouts are longer than usual, because on a busy machine a terminal that pauses is better than a lost command. */
+/** These timeouts are longer than usual, so that on a busy machine a terminal pauses instead of losing its command. */
 const keepalive = { timeMs: 10_000, timeoutMs: 10_000 };
 
 export type OpenExecStream = (address: string) => ExecStream;
@@ -35,7 +35,7 @@ export function openGrpcExecStream(identity: () => NodeIdentity): OpenExecStream
     };
     call.on('error', onEnded);
     call.on('close', onEnded);
-    // Every call ends with a status, whichever side ends it, and only after the written reports were sent.
+    // The "status" event fires whichever side ends the call, and only after all written reports were sent.
     call.once('status', () => channel.close());
     return {
       async send(report) {

@@ -1,8 +1,7 @@
 /**
- * Runs commands in this node's tasks for managers. In: exec dispatches from the manager of the session. Out:
- * a stream to the manager that each dispatch names, with the command's input and output. Commands run only in
- * containers of tasks that are assigned to this node and have been started. When a manager closes the
- * connection its command keeps running, as with Docker Engine.
+ * Runs commands in this node's tasks at a manager's request. In: exec requests from the session's manager. Out: a stream with the command's input and
+ * output, opened to the manager that the request names. Commands run only in started containers of this node's tasks. As with Docker Engine, a command
+ * keeps running when the manager closes its connection.
  */
 
 import type { Duplex } from 'node:stream';
@@ -25,7 +24,7 @@ export interface ExecRunnerOptions extends TaskSource {
   readonly dial: OpenExecStream;
 }
 
-/** The end of a session does not affect commands. When the agent stops, their connections close but the commands keep running. */
+/** Commands keep running when a session ends. When the agent stops, their connections close but the commands still keep running. */
 export function execRequestStream(options: ExecRunnerOptions): AgentStream {
   const streams = new Set<ExecStream>();
   return new ReconnectingStream('Exec/Listen', options, {

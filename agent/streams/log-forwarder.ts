@@ -1,7 +1,7 @@
 /**
- * Sends containers' logs to managers that request them. In: subscriptions from the log broker. Out: the past lines of every
- * matching task on this node and, when following, future lines, including those of tasks that start later. Lines are not
- * buffered, so a slow reader slows down the engine.
+ * Sends container logs to the managers that request them. In: subscriptions from the log broker. Out: the existing lines of every matching task on this
+ * node. A subscription that follows the logs also gets new lines, including lines from tasks that start later. Lines are not buffered, so a slow reader
+ * slows down the engine.
  */
 
 import { once } from 'node:events';
@@ -39,7 +39,7 @@ export function logStream(sources: LogSources): AgentStream {
         void publication.done.then(() => publications.delete(id));
       }
     },
-    // Publications are cancelled only when the session ends. They have their own streams, which continue while this stream is
+    // Publications are cancelled only when the session ends. Each publication has its own stream, so it continues while the subscription stream is
     // reopened.
     onSessionEnd() {
       for (const publication of publications.values()) publication.cancel();

@@ -1,7 +1,7 @@
 /**
- * Measures the resource usage of this node's tasks, for the services that the managers select, and sends it
- * to the leader. In: the selected services and metrics, the engine's statistics, the tasks' Prometheus
- * metrics. Out: samples at the requested interval. It keeps only the previous values, to compute rates.
+ * Measures the resource usage of this node's tasks and sends it to the leader. The managers select the services to measure. In: the selected services
+ * and metrics, the engine's statistics, the tasks' Prometheus metrics. Out: samples at the requested interval. Only the previous values are kept, to
+ * compute rates.
  */
 
 import pLimit from 'p-limit';

@@ -1,8 +1,7 @@
 /**
- * Manages the node's tasks. In: assignments from the managers, events of the engine, the task store. Out: a
- * task controller for each task, statuses for the reporter, the contents of secrets and configs (in memory
- * only). After a restart it finds the containers with this node's id and reports their state; it restarts
- * none of them.
+ * Manages the node's tasks. In: assignments from the managers, engine events, the task store. Out: a task controller for each task, statuses for the
+ * reporter, and the contents of secrets and configs (in memory only). After a daemon restart, it finds the containers with this node's id and reports
+ * their state, without restarting them.
  */
 import pLimit from 'p-limit';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
@@ -30,8 +29,8 @@ import { TaskController, type TaskControllerOptions } from './task-controller.ts
 import type { StoredTask, TaskStore } from './task-store.ts';
 
 /**
- * How many containers are created and started at once. The limit protects the engine's memory, and higher is faster: on two
- * cores, 30 containers took 3.8 s all at once, 3.9 s with a limit of 10, and 4.1 s with a limit of 4.
+ * How many containers are created and started at once. The limit protects the engine's memory. A higher limit is faster: on two cores, 30 containers
+ * took 3.8 s without a limit, 3.9 s with a limit of 10, and 4.1 s with a limit of 4.
  */
 const simultaneousStarts = 40;
 const firstRetryMs = 250;
@@ -59,7 +58,7 @@ export class Worker {
   readonly #tasks = new Map<string, TaskController>();
   /** Container id → task id, so that handling an event takes constant time regardless of the number of tasks. */
   readonly #taskOf = new Map<string, string>();
-  /** The stored statuses of tasks that no manager has assigned again since the restart. */
+  /** The stored statuses of tasks that the managers have not sent again since the daemon restarted. */
   readonly #storedStatuses = new Map<string, AgentStatus>();
   readonly #secrets = new Map<string, WireSecret>();
   readonly #configs = new Map<string, WireConfig>();
@@ -74,7 +73,7 @@ export class Worker {
   #revision: string | undefined;
   #hasAssignments = false;
   #isListing = false;
-  /** Whether the containers must be listed again, because a possibly outdated listing was used. */
+  /** Whether the containers must be listed again, because the last listing may have been outdated. */
   #mustListAgain = false;
 
   constructor(options: WorkerOptions) {
@@ -243,7 +242,7 @@ export class Worker {
     const stored = this.#storedStatuses.get(task.id ?? '');
     const reported = statusOfWire(task.status);
     const isFurther = stored !== undefined && taskStateRank[stored.state] > taskStateRank[reported.state];
-    // Report the stored status here. If the task doesn't change again, the managers would otherwise wait for it for ever.
+    // Report the stored status now. Otherwise the managers would never receive it unless the task changes again.
     if (isFurther) this.#options.reporter.report(task.id ?? '', stored);
     this.#startController(task, isFurther ? stored : reported);
   }
@@ -283,7 +282,7 @@ export class Worker {
     taskStore.put({ task, status: controller.status });
     controller.start();
     this.#notifyListeners();
-    // Events since the listing could not be matched to this task, so its container may have changed unnoticed.
+    // List the containers again. Events since the last listing could not be matched to this task, so its container may have changed.
     if (typeof view === 'object') this.#listAgain();
   }
 

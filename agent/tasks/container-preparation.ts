@@ -40,7 +40,7 @@ export interface PreparationOptions {
 
 export interface PreparedContainer {
   readonly request: ContainerRequest;
-  /** Why the node's copy of the image is used, if it may be outdated. */
+  /** Why the node's local image is used. Set only when that image may be outdated. */
   readonly pullWarning: string | undefined;
   /** Completes the hosts file before the container starts. This needs the container's id, which is the default host name. */
   onCreated(containerId: string): Promise<void>;
@@ -100,7 +100,10 @@ async function pullImage(
   return engine.pull(image, pull?.registry_auth || undefined, signal, occasion);
 }
 
-/** Resolves with whether it created a container. `onContainer` is also called with a container that an earlier attempt started. */
+/**
+ * Creates the task's container, and resolves with whether it did. If an earlier attempt already started a container, `onContainer` is called with that
+ * container.
+ */
 export async function createContainer(
   currentTask: () => WireTask,
   { request, onCreated }: PreparedContainer,

@@ -1,9 +1,9 @@
 /**
- * Watches a task's health check until it passes. In: the container's state, and the service's health check. Out: periodic calls
- * of `onChange`, because no event reports the output of a check.
+ * Watches a task's health check until it passes. In: the container's state, and the service's health check. Out: periodic calls of `onChange`, because
+ * no event reports the output of a check.
  *
- * On engines without `start_interval` (Docker Engine before 25.0), the agent runs those early checks itself. As on newer engines,
- * such a check makes the container healthy when it passes, is ignored when it fails, and is not run after the start period.
+ * On engines without `start_interval` (Docker Engine before 25.0), the agent runs the checks of the start period itself. As on newer engines, a passing
+ * check makes the container healthy and a failing check is ignored. These checks stop when the start period ends.
  */
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import { millisecondsOf } from '../../proto/rpc/wire-values.ts';

@@ -1,7 +1,7 @@
 /**
- * Builds the /etc/hosts of a task that has both a published port and its own network. Pure. The engine would also map the task's
- * host name to its ingress address, often first. Programs that advertise their host name's address would then advertise an
- * address that other services can't reach. Like Docker Swarm, this file leaves the ingress address out.
+ * Builds /etc/hosts for a task that has both a published port and its own network. Pure. The engine's file would also map the task's host name to its
+ * ingress address, often as the first entry. A program that resolves its own host name would then advertise an address that other services can't reach.
+ * As in Docker Swarm, this file leaves the ingress address out.
  */
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { type Attachment, containerOf, hasOwnFileAt } from '../engine/container-spec.ts';
@@ -24,7 +24,7 @@ export function hostsFile(task: WireTask, attachment: Attachment, hostname: stri
   const networks = task.networks ?? [];
   const others = networks.filter(({ network }) => network?.spec?.ingress !== true);
   const addresses = others.flatMap((one) => one.addresses ?? []).map(hostOf);
-  // Overlay networks are recognized by their name servers, which other networks lack.
+  // Only overlay networks have name servers, so this tests for overlay networks.
   const isOnOverlays =
     attachment.kind === 'networks' && attachment.networks.every((one) => one.nameservers.length > 0);
   if (!isOnOverlays || others.length === networks.length || addresses.length === 0) return undefined;

@@ -1,7 +1,6 @@
 /**
- * Temporarily runs a container for a task that the managers have not assigned. In: the task with its secrets and configs. Out:
- * its container, which has no network and no ports, so that no other service can reach it. The container is labelled as a task,
- * so the agent removes it if a killed daemon leaves it behind.
+ * Temporarily runs a container for a task that the managers have not assigned. In: the task with its secrets and configs. Out: a container without a
+ * network or ports, which no other service can reach. The container is labelled as a task, so the agent removes it if a killed daemon leaves it behind.
  */
 
 import type { Clock } from '../../proto/runtime/runtime.ts';

@@ -11,7 +11,7 @@ import {
 } from '../../proto/options/isolation.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 
-/** When the last answered request was sent, and how soon after it the managers expect the next request. */
+/** When the agent sent the last request that the managers answered, and how soon the managers expect the next request. */
 export interface Contact {
   readonly atMs: number;
   readonly periodMs: number;
@@ -50,7 +50,7 @@ export class IsolationMonitor {
     this.#lastContact = { kind: 'start', atMs: clock.monotonicMs() };
   }
 
-  /** Sets the previous process's last contact. A time in the future comes from an earlier boot of the machine and is ignored. */
+  /** Restores the previous process's last contact with the managers. A time in the future is ignored, because it comes from before a reboot. */
   resume(previous: Contact | undefined): void {
     const atMs = this.#clock.monotonicMs();
     this.#lastContact = {
@@ -87,7 +87,7 @@ export class IsolationMonitor {
     this.#timer?.cancel();
   }
 
-  /** Contacts with the managers don't reset the timer. If it fires too early, it is simply set again. */
+  /** Sets the timer. A contact with the managers doesn't reset the timer; if the timer fires too early, it is set again. */
   #schedule(): void {
     if (this.#timer !== undefined || this.#isStopped || this.#limits.size === 0) return;
     const dueAtMs = Math.min(

@@ -1,7 +1,6 @@
 /**
- * Decides the next action for a task. Pure. In: its status, what the managers want, the container's last
- * state. Calling it again after each action leads step by step to `rest`. It keeps no state, so a daemon that
- * was killed continues where it stopped.
+ * Decides the next action for a task. Pure. In: the task's status, its desired state, and the container's last state. The caller asks again after each
+ * action until the result is `rest`. No state is kept, so a daemon that was killed continues where it stopped.
  */
 import { isTerminal, type TaskState, taskStateRank } from '../../proto/objects/task-state.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
@@ -113,7 +112,7 @@ function whileStarting(status: AgentStatus, container: ContainerView): Action {
 
 function whileRunning(status: AgentStatus, container: ContainerView): Action {
   if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
-  // A server exits with 0 when its engine or host shuts down, but must still be replaced under the on-failure restart policy.
+  // Treat this exit as a failure. A server exits with 0 when its engine or host shuts down, but the on-failure restart policy must still replace it.
   if (container.health === 'ended' && container.exitCode === 0 && !container.endedWithEngine) {
     const err = 'task: exit (0): its container was stopped, or its program exited';
     return { kind: 'advance', state: 'failed', message: 'started', err };
@@ -130,7 +129,7 @@ function containerRemoved(status: AgentStatus): Action {
 /** Returns the action for a container that exited by itself, or was stopped because its health check failed. */
 function ended(container: ContainerState): Action {
   const isUnhealthy = container.health === 'unhealthy';
-  // The engine also reports `oomKilled` when the kernel killed a process other than the main process, which may survive that.
+  // Ignore `oomKilled` here. The engine also sets it when the kernel kills a child process, and the main process may survive that.
   if (container.exitCode === 0 && !isUnhealthy && !container.endedWithEngine) {
     return { kind: 'advance', state: 'complete', message: 'finished' };
   }

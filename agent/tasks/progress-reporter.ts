@@ -28,7 +28,7 @@ export class ProgressReporter {
       return await work;
     } finally {
       timer.cancel();
-      // When no slow step is left, the last description is kept, because the next step is either quick or reported itself.
+      // Keep the last description when no slow step is left. The next step either is quick or reports its own description.
       if (this.#longSteps.delete(description) && this.#longSteps.size > 0) this.#reportAll();
     }
   }

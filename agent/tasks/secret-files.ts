@@ -1,11 +1,10 @@
 /**
- * Writes the files of secrets and configs. In: a task and the contents of its secrets and configs. Out: a
- * directory for each task in memory (a tmpfs), and the path of each file in the container. Secrets are never
- * written to a disk: when the directory is not in memory and no tmpfs can be mounted there, the task is
- * rejected. The files are deleted with the task.
+ * Writes the files of secrets and configs. In: a task and the contents of its secrets and configs. Out: a directory for each task in memory (a tmpfs),
+ * and the path of each file in the container. Secrets are never written to a disk: if the directory is not in memory and no tmpfs can be mounted there,
+ * the task is rejected. The files are deleted with the task.
  *
- * Files that a container may write (hosts and resolv.conf) are on disk, as the engine's own are. In memory, a
- * container could fill the host's /run through them.
+ * Writable files (hosts and resolv.conf) are kept on disk, like the engine's own files. If they were in memory, a container could use them to fill the
+ * host's /run.
  */
 import { isUtf8 } from 'node:buffer';
 import { execFile } from 'node:child_process';
@@ -48,17 +47,14 @@ export interface PlannedFile {
   readonly mode: number;
   /** Whether the container may write to the file. Such a file is kept on disk, so it must not contain a secret. */
   readonly isWritable?: boolean;
-  /** Whether the engine has its own file for this path. The container keeps the engine's file when SELinux would deny access to ours. */
+  /** Whether this file replaces a file that the engine provides. The container keeps the engine's file if SELinux would deny access to our file. */
   readonly replacesEngineFile?: boolean;
 }
 
 export interface TaskFiles {
   /** Writes a task's files, replacing any existing files, and resolves with their mounts. */
   write(taskId: string, files: readonly PlannedFile[]): Promise<readonly FileMount[]>;
-  /**
-   * Replaces the contents of files that `write` created, without replacing the files, so that a running
-   * container sees the change.
-   */
+  /** Overwrites the files that `write` created in place, so that a running container sees the new contents. */
   rewrite(taskId: string, files: readonly PlannedFile[]): Promise<void>;
   remove(taskId: string): Promise<void>;
   /** Ids of the tasks that have files. */
@@ -68,8 +64,8 @@ export interface TaskFiles {
 }
 
 /**
- * Returns the files that a task needs for its networks. They must come after its secrets and configs, because `rewrite` finds
- * those by position.
+ * Returns the files that a task needs for its networks. List them after the secrets and configs, because `rewrite` finds secrets and configs by
+ * position.
  */
 export function networkFiles(task: WireTask, attachment: Attachment): PlannedFile[] {
   if (attachment.kind === 'mode' || attachment.resolvConf === undefined) return [];
@@ -202,8 +198,8 @@ export class TmpfsTaskFiles implements TaskFiles {
   #ready: Promise<void> | undefined;
 
   /**
-   * `folder` (e.g. /run/shoal/files) and `diskFolder` are directories that only the agent uses. `engine` knows how
-   * containers' ids map to the host's.
+   * `folder` (e.g. /run/shoal/files) and `diskFolder` are directories that only the agent uses. `engine` tells how user and group ids in containers map
+   * to ids on the host.
    */
   constructor(folder: string, diskFolder: string, engine?: Pick<Engine, 'describe'>) {
     this.#engine = engine;

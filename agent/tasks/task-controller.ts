@@ -1,7 +1,6 @@
 /**
- * Controls one task: executes the actions that next-action.ts decides on, one at a time. In: what the
- * managers want, events of the container. Out: the container, and a status for every change. While the engine
- * does not answer it waits; a task never fails because the engine is unavailable.
+ * Controls one task by executing the actions from next-action.ts, one at a time. In: the desired state, and the container's events. Out: the container,
+ * and a status for every change. The controller waits while the engine does not answer, so a task never fails because the engine is unavailable.
  */
 import type { LimitFunction } from 'p-limit';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
@@ -27,7 +26,7 @@ import { TaskStatus } from './task-status.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
-/** The maximum number of start retries after restoring iptables chains. A container with published ports needs several. */
+/** How often a container start may be retried after restoring iptables chains. A container with published ports needs several retries. */
 const maxRestoredStarts = 4;
 
 /** Options that all tasks of a node share. */
@@ -61,7 +60,7 @@ export class TaskController {
   #retries = 0;
   readonly #health: HealthMonitor;
   readonly #progress: ProgressReporter;
-  /** Cancels a preparation, or the wait before a start, that is no longer needed. */
+  /** Cancels the task's preparation, or its wait before the start, when the task is no longer needed. */
   #preparing: AbortController | undefined;
   /** Whether the task was prepared a second time because its network was gone. There is no third attempt. */
   #wasPreparedAgain = false;
@@ -70,9 +69,9 @@ export class TaskController {
   /** Whether the task's secrets or configs have changed since their files were written. */
   #isRotated = false;
   #hasContainerEnded = false;
-  /** Which process was down since the container was last seen running. The engine may have stopped the container meanwhile. */
+  /** The process (daemon or engine) that has been down since the container was last seen running. The engine may have stopped the container in that time. */
   #absent: 'daemon' | 'engine' | undefined;
-  /** Whether the engine may have completed a request of the previous daemon after this daemon listed the containers. */
+  /** Whether the task may have a container that the listing missed, because the engine was still handling a request from the previous daemon. */
   readonly #mayHaveUnknownContainer: boolean;
 
   constructor(
@@ -142,7 +141,7 @@ export class TaskController {
     this.#setDesired('gone');
   }
 
-  /** Stops the task permanently, even if the managers later want it to run. To be called after too long an isolation. */
+  /** Stops the task permanently, even if the managers later want it to run. To be called when the node has been isolated for too long. */
   isolate(): void {
     if (this.#desired !== 'gone' && this.#desired !== 'shutdown') this.#setDesired('isolated');
   }
@@ -168,8 +167,8 @@ export class TaskController {
   }
 
   /**
-   * To be called when the engine answers again. `view` is this task's container from a listing. If the task is busy or has
-   * inspected its container since, the listing may be outdated, so the container is inspected again.
+   * To be called when the engine answers again. `view` is this task's container from a listing. If the controller is busy or has inspected the container
+   * since then, the listing may be outdated, so the container is inspected again.
    */
   onEngineBack(view: ContainerState | 'absent'): void {
     this.#retry?.cancel();
@@ -287,7 +286,7 @@ export class TaskController {
   /** Reports that the health check has not passed yet, with its last output, and monitors it. */
   #watchHealth(): void {
     const view = this.#view;
-    // After a pause the engine still considers the container unhealthy, so it sends no event if the check really fails.
+    // Poll after a pause. The engine already considers the container unhealthy, so it sends no event if the check really fails.
     if (typeof view === 'object' && view.health === 'paused') this.#health.inspectLater();
     if (this.status.state !== 'starting' || typeof view !== 'object' || view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
@@ -329,14 +328,14 @@ export class TaskController {
         this.#restoredStarts += 1;
         return;
       }
-      // The engine sets an exit code for a container that could not start, such as 127 for an unknown program.
+      // Inspect the container to get the exit code of the failed start, such as 127 for an unknown program.
       await this.#inspect();
       this.#status.setStartFailure();
       this.#advance('failed', this.status.message, `starting container failed: ${messageOf(error)}`);
     }
   }
 
-  /** Starts the container, or resolves with the reason why the task must not start on its volumes. */
+  /** Starts the container. If the task's volumes don't allow the start, resolves with the reason instead. */
   async #startGuarded(containerId: string, abort: AbortController): Promise<string | undefined> {
     const { engine, semaphore, volumeGuard } = this.#options;
     this.#preparing = abort;
@@ -411,14 +410,14 @@ export class TaskController {
     return view.phase === 'exited' && view.endedWithEngine === undefined;
   }
 
-  /** Finds out whether the container exited because the engine shut down. A program then exits with 0, but its task has not completed. */
+  /** Finds out whether the container exited because the engine shut down. In that case a program exits with 0 although its task has not completed. */
   async #explainEnd(): Promise<void> {
     const view = this.#view as ContainerState;
     const answer = await this.#options.engine.endedWithEngine(view.id);
     this.#view = { ...view, endedWithEngine: answer ?? this.#absent === 'engine' };
   }
 
-  /** Returns the container's image id if its digests are still needed, which is only when the task refers to the image by tag. */
+  /** Returns the container's image id if the image's digests must still be looked up. Digests are needed only when the task refers to the image by tag. */
   #unknownImage(): string | undefined {
     if (typeof this.#view !== 'object' || this.status.imageDigests !== undefined) return undefined;
     return containerOf(this.#task).image?.includes('@') ? undefined : this.#view.imageId;

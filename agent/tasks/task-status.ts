@@ -1,4 +1,4 @@
-/** Tracks the status of one task. The state never moves backwards, and the error also says what the task is waiting for. */
+/** Tracks the status of one task. The state never moves backwards. The error field is also used to say what the task is waiting for. */
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { ContainerState } from '../engine/engine.ts';
@@ -40,7 +40,7 @@ export class TaskStatus {
       container: { id, pid, exitCode },
       ...(ports.length > 0 && { ports }),
     };
-    // A container that has been started means that the task has started too, regardless of the last saved status.
+    // If the container has been started, the task is at least `starting`, regardless of the last saved status.
     if (phase !== 'created' && taskStateRank[this.#current.state] < taskStateRank.starting) {
       this.#current = { ...this.#current, state: 'starting', message: 'starting', err: '' };
     }
@@ -56,7 +56,7 @@ export class TaskStatus {
     if (!isTerminal(this.#current.state)) this.#current = { ...this.#current, isStartFailure: true };
   }
 
-  /** Records the digests without changing the status's timestamp, which users read as the age of the task's state. */
+  /** Records the digests without changing the status's timestamp, because users see that timestamp as the time of the last state change. */
   setImageDigests(imageDigests: readonly string[]): void {
     this.#current = { ...this.#current, imageDigests };
     this.#onChange(this.#current);

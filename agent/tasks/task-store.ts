@@ -1,11 +1,10 @@
 /**
- * Stores what the agent needs after a restart: its tasks as the managers last sent them, with their statuses,
- * the managers' addresses, and the last contact with them. Each task has a small file, which is replaced
- * atomically, so that a process that is killed leaves the old or the new one. Secrets are never stored: the
- * store does not get their contents, and registry credentials are removed.
+ * Stores what the agent needs after a restart: its tasks and their statuses, the managers' addresses, and the last contact with the managers. Each task
+ * has a small file that is replaced atomically, so a killed process leaves either the old or the new version. Secrets are never stored: the store does
+ * not get their contents, and registry credentials are removed.
  *
- * Nothing waits for the disk. Only the managers' addresses are flushed, because without them the node could not
- * come back. After a power failure the containers show their state, and the managers send the tasks again.
+ * Callers don't wait for writes. Only the managers' addresses are flushed to disk, because the node can't reconnect without them. After a power failure,
+ * task states are read from the containers, and the managers send the tasks again.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -38,14 +37,11 @@ export interface StoredState {
 
 export interface TaskStore {
   load(): Promise<StoredState>;
-  /** Saves the task's newest state, without waiting for it. */
+  /** Saves the task's newest state, without waiting for the write. */
   put(entry: StoredTask): void;
   drop(taskId: string): void;
   putManagers(managers: readonly KnownManager[]): void;
-  /**
-   * Saves the last contact with the managers, for a process that starts soon after this one
-   * (isolation-monitor.ts).
-   */
+  /** Saves the last contact with the managers, so that it is still known after a quick daemon restart (isolation-monitor.ts). */
   putLastContact(lastContact: Contact): void;
   /** Resolves when everything is written. */
   flush(): Promise<void>;
@@ -122,13 +118,13 @@ export class FileTaskStore implements TaskStore {
         await rm(join(this.#tasks, name), { force: true });
         continue;
       }
-      const entry = await this.#read<StoredTask>(join(this.#tasks, name), 'the managers send the task again');
+      const entry = await this.#read<StoredTask>(join(this.#tasks, name), 'the managers will send the task again');
       if (entry?.task?.id !== undefined && entry.status?.state !== undefined) tasks.push(entry);
     }
-    const managers = await this.#read<KnownManager[]>(this.#managers, 'it is rebuilt when a manager answers');
+    const managers = await this.#read<KnownManager[]>(this.#managers, 'the file will be rebuilt when a manager answers');
     const lastContact = await this.#read<Contact>(
       this.#lastContactFile,
-      'it is rebuilt when a manager answers',
+      'the file will be rebuilt when a manager answers',
     );
     const isHeard = typeof lastContact?.atMs === 'number' && typeof lastContact.periodMs === 'number';
     return { tasks, managers: managers ?? [], lastContact: isHeard ? lastContact : undefined };

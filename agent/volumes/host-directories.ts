@@ -1,7 +1,7 @@
 /**
- * Manages the host directories that the cluster treats as volumes, with their staging directories and old copies. In: the
- * leader's requests. Out: a file with their names, paths and markers, which LocalVolumes lists beside the engine's volumes.
- * Nothing here deletes a directory that holds a user's data.
+ * Manages the host directories that the cluster treats as volumes, including their staging directories and old copies. In: the leader's requests. Out: a
+ * file with the directories' names, paths and markers. LocalVolumes lists these directories together with the engine's volumes. This file never deletes
+ * a directory that holds a user's data.
  */
 import { readFileSync } from 'node:fs';
 import { mkdir, readdir, readFile, rmdir, stat } from 'node:fs/promises';
@@ -32,7 +32,7 @@ interface Entry {
   readonly marker?: VolumeMarker | undefined;
   /** Whether a file system was mounted on the directory when it last had data. */
   readonly isMountPoint?: boolean;
-  /** Set only for a staging volume. `folder` holds the staged `_data`, which will replace the sibling directory `replaces`. */
+  /** Set only for a staging volume. `folder` contains the staged `_data`, and `replaces` is the sibling directory that this data will replace. */
   readonly staging?: { readonly folder: string; readonly replaces: string };
 }
 
@@ -99,7 +99,7 @@ export class HostDirectories {
     return { ...volumeOf(name, entry), ...(directory && { directory }) };
   }
 
-  /** Notes whether the directory is missing. The empty mount point of a disk that is not mounted counts as missing. */
+  /** Records whether the directory is missing. An empty mount point counts as missing when its disk is not mounted. */
   async #examine(name: string, entry: Entry): Promise<string | undefined> {
     const found = await this.#resolve(entry.path);
     const isMountPoint = found !== undefined && (await mountPoints()).includes(found);
@@ -149,8 +149,8 @@ export class HostDirectories {
   }
 
   /**
-   * Returns a predicate for the mounts through which a container reaches the files of the directory `name`, even if that
-   * directory is only staged so far. Returns undefined for unknown names.
+   * Returns a function that tests whether a mount gives a container access to the directory `name`. This also works for a directory that is only staged
+   * so far. Returns undefined for unknown names.
    */
   async mountTest(name: string): Promise<((mount: ContainerMount) => boolean) | undefined> {
     const entries = this.#entries;
@@ -253,8 +253,8 @@ export class HostDirectories {
   }
 
   /**
-   * Resolves symlinks as a bind mount does. It runs before this process accesses the path, so that a hung file server blocks only
-   * the shell. `stat -f` contacts that server even when the directory is cached.
+   * Resolves symlinks as a bind mount does. This runs in a shell before this process accesses the path, so that a hung file server blocks only the
+   * shell. `stat -f` contacts the file server even when the directory is cached.
    */
   async #resolve(path: string): Promise<string | undefined> {
     const { clock } = this.#options;
@@ -285,7 +285,7 @@ export class HostDirectories {
   }
 }
 
-/** The file is read synchronously, because a report without the directories would make the managers consider them lost. */
+/** Read the file synchronously. If a report were sent without the directories, the managers would consider them lost. */
 function storedEntries(file: string, log: Log): Map<string, Entry> {
   try {
     return new Map(Object.entries(JSON.parse(readFileSync(file, 'utf8'))));
@@ -324,7 +324,10 @@ async function mountPoints(): Promise<string[]> {
   return lines.map((line) => unescaped(line.split(' ')[4] ?? ''));
 }
 
-/** Throws when a copy of a host directory would lack files that its containers see, because copies never cross file system boundaries. */
+/**
+ * Throws when another file system is mounted inside a host directory. Copies never cross file system boundaries, so a copy would lack files that the
+ * containers see.
+ */
 export async function requireOneFileSystem({ hostPath, directory }: EngineVolume): Promise<void> {
   if (!hostPath || !directory) return;
   const inner = (await mountPoints()).find((one) => one !== directory && isWithin(directory, one));

@@ -1,4 +1,4 @@
-/** Reports a Compose project's traces on this host to the managers: paths with data, and objects that `docker compose` created. */
+/** Reports to the managers what a Compose project has left on this host: paths with data, and objects that `docker compose` created. */
 import pLimit from 'p-limit';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
@@ -73,9 +73,9 @@ export async function examinePaths(
   return Problem ? { Paths, Problem } : { Paths };
 }
 
-/** Like `pathState`, but in a child process, because a hung file share would block the threads that also write Raft's log. */
+/** Like `pathState`, but runs in a child process. In this process, a hung file share would block the threads that also write the Raft log. */
 async function stateByFind(path: string, clock: Clock, signal: AbortSignal): Promise<PathState> {
-  // find could interpret anything but an absolute path as an expression.
+  // Require an absolute path, because find could interpret any other argument as an expression.
   if (!path.startsWith('/')) throw new ShoalError('invalid-argument', 'it is not absolute');
   const find = async (...expression: string[]): Promise<string> => {
     const { status, stdout, stderr } = await runProgram(

@@ -1,6 +1,6 @@
 /**
- * The named volumes of this node. In: the engine, and the host's directories that have a volume's name. Out: the volumes with their markers, and a call to the listener after
- * each change of a marker. All parts of the agent change volumes through this class.
+ * Manages this node's named volumes. In: the engine's volumes, and the host directories that are registered as volumes. Out: the volumes with their
+ * markers, and a call to the listener when a marker changes. All parts of the agent change volumes through this class.
  */
 
 import pLimit from 'p-limit';
@@ -19,7 +19,10 @@ import type { HostDirectories } from './host-directories.ts';
 type ShownMarkers = Map<string, VolumeMarker>;
 
 export class LocalVolumes {
-  /** Absent on a simulated engine. A host directory hides the engine's volume of the same name, which only points to that directory. */
+  /**
+   * Absent on a simulated engine. If an engine volume has the same name as a host directory, the volume is hidden, because it only points to that
+   * directory.
+   */
   readonly directories: HostDirectories | undefined;
   readonly #engine: Pick<Engine, 'volumes' | 'remove'>;
   readonly #markerWrites = pLimit(1);
@@ -33,7 +36,7 @@ export class LocalVolumes {
     this.directories = directories;
   }
 
-  /** Sets the listener for changes of markers, for which the engine sends no events. */
+  /** Sets the listener for marker changes. The engine sends no events for these changes. */
   onChange(listener: () => void): void {
     this.#onChange = listener;
   }
@@ -108,7 +111,7 @@ export class LocalVolumes {
   }
 
   /**
-   * Writes the marker, or removes it when it is undefined. `isAllowed` gets the stored marker, which can't change before the
+   * Writes the marker, or removes it when `marker` is undefined. `isAllowed` is called with the stored marker, and that marker can't change until the
    * write. Resolves with false when `isAllowed` refuses, or when the volume is missing or can't have a marker here.
    */
   writeMarker(

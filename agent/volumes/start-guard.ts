@@ -1,7 +1,6 @@
 /**
- * Protects a task's named volumes when its container is created, starts and ends. In: the task, with the records of its
- * volumes. Out: new volumes and their markers, a refusal, or a wait for the previous writer. A task without named
- * volumes causes no request to the engine.
+ * Protects a task's named volumes when its container is created, starts and ends. In: the task, with the records of its volumes. Out: new volumes and
+ * their markers. The task may also be rejected, or made to wait for the previous writer. A task without named volumes causes no request to the engine.
  */
 import pLimit from 'p-limit';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
@@ -59,16 +58,16 @@ export class StartGuard {
   readonly #firstUses = pLimit(1);
   /** The containers that are being started. */
   readonly #starting = new Set<string>();
-  /** For each running search for a volume's writers, the containers that were starting at any time during that search. */
+  /** One set for each running search for a volume's writers. The set holds the containers that were starting at any time during the search. */
   readonly #searches = new Set<Set<string>>();
-  /** Volume name → the marker with which this process started a task on the volume. The managers learn of the start later. */
+  /** Volume name → the volume's marker when this process started a task on it. The managers learn of the start only later. */
   readonly #used = new Map<string, VolumeMarker>();
 
   constructor(options: StartGuardOptions) {
     this.#options = options;
   }
 
-  /** Throws 'failed-precondition' when the task must be rejected. Creates the volumes that may be new. */
+  /** Creates the task's missing volumes. Throws 'failed-precondition' when the task must be rejected. */
   async beforeCreate(task: WireTask): Promise<void> {
     const { records, found, refusal } = await this.#check(task);
     if (refusal) throw new ShoalError('failed-precondition', refusal);
@@ -93,8 +92,8 @@ export class StartGuard {
   }
 
   /**
-   * To be called when a task has ended, to keep its container from starting again. A failure is harmless, because the next writer
-   * repeats this step.
+   * To be called when a task has ended, to keep its container from starting again. A failure is harmless, because the next task that writes to the
+   * volume repeats this step.
    */
   async onEnded(task: WireTask, containerId: string): Promise<void> {
     try {
@@ -159,7 +158,7 @@ export class StartGuard {
     return [...new Set(written.map(({ name }) => name))];
   }
 
-  /** Resolves when no previous writer is running or able to start. From then on, the task's container counts as starting. */
+  /** Resolves when no previous writer is running or able to start. The task's container is then marked as starting. */
   async #awaitWriters({ task, containerId, signal, onWait, withEngine }: GuardedStart): Promise<void> {
     const { clock, node } = this.#options;
     for (let polls = 0; ; polls++) {
@@ -236,7 +235,7 @@ export class StartGuard {
     return undefined;
   }
 
-  /** Runs `start` with the record's marker on the volume. If `start` fails, a volume that was never used is marked as unused again. */
+  /** Writes the record's marker to the volume and runs `start`. If `start` fails, a volume that was never used is marked as unused again. */
   async #marking(
     record: TaskVolume,
     before: VolumeMarker | undefined,
@@ -249,7 +248,7 @@ export class StartGuard {
     const warn = (error: unknown) =>
       log.warn({ volume: name, reason: messageOf(error) }, 'can’t write a volume’s marker');
     if (before?.Generation !== 0) {
-      // A full disk must not keep a database from starting. Without the marker, the volume still counts as having data.
+      // Only warn if the marker can't be written, so that a full disk doesn't keep a database from starting. The volume still counts as having data.
       if (before?.ID !== ID || before.Generation !== Generation) await mark().catch(warn);
       return start();
     }

@@ -1,4 +1,4 @@
-/** Decides whether a task may start on the volumes that its node has, and for which containers it waits. Pure. */
+/** Decides whether a task may start on this node's volumes, and which containers the task must wait for. Pure. */
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import { nodeIdLabel, serviceIdLabel, taskIdLabel, taskNameLabel } from '../engine/container-spec.ts';
@@ -12,7 +12,7 @@ export function recordedVolumes(task: WireTask): readonly TaskVolume[] {
   return JSON.parse(task.annotations?.labels?.[taskVolumesLabel] ?? '[]');
 }
 
-/** `used` is the marker with which an earlier task started on this node. The volume must still have that marker. */
+/** `used` is the volume's marker from when an earlier task started on this node. The volume must still have that marker. */
 export function withEarlierUse(record: TaskVolume, used: VolumeMarker | undefined): TaskVolume {
   const isSame = used?.ID === record.id && used.Generation === record.generation;
   return isSame ? { ...record, expected: 'marker' } : record;
@@ -54,8 +54,8 @@ export function isRetired(
 }
 
 /**
- * Whether a container fills the same slot for an earlier service of the same name, or for another node id on this engine (from a
- * Docker Swarm or an earlier membership). `own` are the labels of the task's container.
+ * Whether a container is an earlier task for the same slot. It may belong to an earlier service of the same name, or to another node id on this engine
+ * (from a Docker Swarm or an earlier membership). `own` are the labels of the new task's container.
  */
 export function isPredecessor({ labels }: VolumeContainer, own: Labels): boolean {
   const [other, mine] = [slotOf(labels), slotOf(own)];

@@ -1,7 +1,6 @@
 /**
- * Opens connections to the engine. After sending a response, an engine may close the connection while the client is still
- * sending, for example a build context. As with plain sockets, a failed write must not discard received data: the reader still
- * gets all of it, followed by EOF.
+ * Opens connections to the engine. An engine may send its response and close the connection while the client is still writing, for example a build
+ * context. As with plain sockets, the failed write must not discard the response: the reader still gets all received data, followed by EOF.
  */
 import net from 'node:net';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -21,7 +20,7 @@ class EngineConnection extends net.Socket {
   override destroy(error?: Error): this {
     const { code, syscall } = (error ?? {}) as NodeJS.ErrnoException;
     if (code !== 'ECONNRESET' || syscall !== 'read') return super.destroy(error);
-    // Ends the stream only after the data that was read has been delivered.
+    // End the stream only after all received data has been delivered.
     this.push(null);
     this.read(0);
     return this;

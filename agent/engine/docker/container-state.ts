@@ -83,7 +83,7 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
 function healthOf({ State, Config }: InspectAnswer): ContainerState['health'] {
   const { Status, FailingStreak = 0 } = State.Health ?? {};
   if (Status !== 'unhealthy') return Status === 'starting' || Status === 'healthy' ? Status : 'none';
-  // Check the failure count, because the engine also says "unhealthy" after an exit, and after a pause until a check passes.
+  // The status alone is not enough: the engine also reports "unhealthy" after an exit, and after a pause until a check passes.
   if (FailingStreak >= (Config.Healthcheck?.Retries || defaultRetries)) return 'unhealthy';
   return phaseOfStatus[State.Status] === 'running' ? 'paused' : 'ended';
 }

@@ -1,4 +1,4 @@
-/** Reads the addresses of the engine's containers, including the addresses that stopped containers get back when they start. */
+/** Reads the IP addresses of the engine's containers. For a stopped container, it reads the addresses that the container will get when it starts. */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import type { AddressedContainer } from '../engine.ts';

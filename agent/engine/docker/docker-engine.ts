@@ -40,7 +40,7 @@ import { DockerVolumes } from './docker-volumes.ts';
 const networkRetryMs = [25, 50, 100, 200, 400, 800];
 /** A busy engine may take up to a second after a container exits to record that the container ran out of memory. */
 const outOfMemoryRetryMs = [50, 250, 700];
-/** The time after a container's exit by which the engine has recorded the container's complete state. */
+/** Within this time after a container exits, the engine has recorded the container's final state. */
 const recentEndMs = 2_000;
 /** The exit code after SIGKILL. */
 const killedExitCode = 137;
@@ -221,7 +221,7 @@ export class DockerEngine implements Engine {
     return parseContainerState(answer);
   }
 
-  /** The engine does not report its start time, so this uses the age of the default network, which it recreates at each start. */
+  /** The engine does not report its start time. It recreates the default network at each start, so that network's age is used instead. */
   async endedWithEngine(containerId: string): Promise<boolean | undefined> {
     const { LiveRestoreEnabled } = await this.#api.get<{ LiveRestoreEnabled?: boolean }>('/info');
     if (LiveRestoreEnabled) return false;
@@ -272,8 +272,8 @@ export class DockerEngine implements Engine {
   }
 
   /**
-   * Two daemons may create the same network at once. If the engine rejects the second request, both daemons use the first
-   * network. If it creates both networks, both daemons keep the network with the smallest id.
+   * Two daemons may create the same network at once. If the engine rejects the second request, both daemons use the first network. If the engine creates
+   * both networks, both daemons keep the network with the smaller id.
    */
   async ensureNetwork(request: EngineNetworkRequest): Promise<string> {
     const existing = await this.#networkLike(request);
@@ -291,7 +291,7 @@ export class DockerEngine implements Engine {
   }
 
   async removeNetwork(name: string, endedLabel?: string): Promise<boolean> {
-    // Check for containers first: the engine would remove a network that only stopped containers use, and they could not restart.
+    // Check for containers first. The engine would remove a network that only stopped containers use, and those containers could then not restart.
     const users = await this.#api.get<{ State?: string; Labels?: Record<string, string> | null }[]>(
       '/containers/json',
       { all: true, filters: JSON.stringify({ network: [name] }) },
@@ -384,7 +384,7 @@ export class DockerEngine implements Engine {
   }
 }
 
-/** Parses the remapped root's ids. With `userns-remap`, the engine reveals them only in its path: /var/lib/docker/UID.GID. */
+/** Returns the host uid and gid of root under `userns-remap`. The engine shows them only in its data directory: /var/lib/docker/UID.GID. */
 function remappedRootOf(securityOptions: readonly string[], directory: string): FileOwner | undefined {
   const ids = securityOptions.includes('name=userns') && /\/(\d+)\.(\d+)$/.exec(directory);
   return ids ? { uid: Number(ids[1]), gid: Number(ids[2]) } : undefined;

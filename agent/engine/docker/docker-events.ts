@@ -13,7 +13,7 @@ import { isAnonymousVolume } from './docker-volumes.ts';
 const firstReconnectMs = 100;
 const lastReconnectMs = 2_000;
 const pingEveryMs = 5_000;
-/** The timeout is long enough for a busy engine on a machine with few CPUs. */
+/** The ping timeout allows for a busy engine on a machine with few CPUs. */
 const pingTimeoutMs = 10_000;
 const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'unpause', 'connect'] as const;
 
@@ -97,7 +97,7 @@ function startPings({ api, address }: EventSource, connection: AbortController):
       ping.abort(new ShoalError('unavailable', silence));
       connection.abort(new ShoalError('unavailable', silence));
     });
-    // An error response counts as an answer too. The event stream already detects an unreachable engine.
+    // An error response also shows that the engine is not hung. An unreachable engine is detected by the event stream instead.
     const answered = (): void => {
       timer?.cancel();
       if (!isStopped && !signal.aborted) timer = api.clock.after(pingEveryMs, sendPing);

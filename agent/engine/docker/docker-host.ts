@@ -1,4 +1,4 @@
-/** Reads information about a Docker Engine's host: its containers with their mounts, and whether this process sees the same files. */
+/** Lists the containers and mounts on a Docker Engine's host, and checks whether this process sees the same files as the engine. */
 import { readFile, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
@@ -39,7 +39,7 @@ export class DockerHost implements EngineHost {
     const { DockerRootDir } = await this.#api.get<{ DockerRootDir?: string }>('/info');
     if (!DockerRootDir) return false;
     const exists = (...parts: string[]) => stat(join(DockerRootDir, ...parts)).then(Boolean, () => false);
-    // This process may run in a container that mounts the engine's directory. The mount source of /etc/hostname reveals that.
+    // Detect whether this process runs in one of the engine's containers. If it does, the mount source of /etc/hostname has the container's id.
     const mounts = await readFile('/proc/self/mountinfo', 'utf8').catch(() => '');
     const container = /\/containers\/([0-9a-f]{64})\/hostname \/etc\/hostname /.exec(mounts)?.[1];
     return (await exists('containers')) && !(container && (await exists('containers', container)));
@@ -55,7 +55,7 @@ export interface StorageInfo {
 
 const readText = (path: string) => readFile(path, 'utf8').catch(() => undefined);
 
-/** Finds the directories that a Docker Engine fills. With the containerd image store, its images are under containerd's root. */
+/** Finds the directories in which a Docker Engine stores data. With the containerd image store, images are in containerd's root directory. */
 export async function findEngineDirectories(
   info: StorageInfo,
   read = readText,

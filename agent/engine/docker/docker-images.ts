@@ -35,9 +35,8 @@ export class DockerImages implements ImageStore, EngineCopies {
   }
 
   /**
-   * The containerd store forgets an image's digests, or the whole image, when its tag moves to another image. In that store the
-   * image's id is its digest, so the id is reported too. In the classic store an id never equals a digest, so reporting it is
-   * harmless.
+   * The containerd store forgets an image's digests, or the whole image, when its tag moves to another image. In that store the image's id is its
+   * digest, so the result includes the id. This is harmless with the classic store, where an id never equals a digest.
    */
   async digestsOf(imageId: string): Promise<readonly string[]> {
     const names = (await this.find(imageId))?.digests ?? [];
@@ -89,7 +88,7 @@ export class DockerImages implements ImageStore, EngineCopies {
       repo: name.slice(0, colon),
       tag: name.slice(colon + 1),
     });
-    // The image already has its final name, so this removes only the name under which it was pulled. A failure is harmless.
+    // Remove the temporary name under which the image was pulled. The image already has its final name, so a failure is harmless.
     await this.#api.delete(path, { noprune: true }).catch(() => {});
   }
 

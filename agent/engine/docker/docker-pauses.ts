@@ -14,7 +14,7 @@ import type { EnginePauses, Pause } from '../engine.ts';
 const resumeRetryMs = 1_000;
 const resumeAttempts = 600;
 
-/** The JSON lines that shoal-pause prints. `isInTime` means that the containers stayed paused until its input was closed. */
+/** The JSON lines that shoal-pause prints. `isInTime` means that the containers stayed paused until the input of shoal-pause was closed. */
 type Report =
   | { readonly event: 'paused' }
   | { readonly event: 'failed'; readonly reason: string }
@@ -98,7 +98,7 @@ export async function holdPause(
   report({ event: 'resumed', isInTime, pausedMs: Math.round(clock.monotonicMs() - startedMs) });
 }
 
-/** Containers stay paused while an engine with live-restore restarts, so this waits for the engine. */
+/** Resumes the containers. If the engine is restarting, this waits for it, because containers stay paused with live-restore. */
 async function resumeAll(api: EngineClient, containerIds: readonly string[]): Promise<void> {
   const resume = async (id: string): Promise<void> => {
     for (let attempt = 1; attempt <= resumeAttempts; attempt += 1) {

@@ -11,8 +11,8 @@ import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } fro
 import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './volume-directory.ts';
 
 /**
- * Engines allow connecting a stopped container to a nonexistent network, and then refuse to start the container. Their error
- * shows only the network's name, so the name explains the reason.
+ * Connecting a stopped container to this nonexistent network makes the engine refuse to start the container. The engine's error shows only the network's
+ * name, so the name states the reason.
  */
 const missingNetwork = 'shoal-task-has-ended-and-must-not-write-to-its-volumes-again';
 
@@ -98,8 +98,7 @@ export class DockerVolumes implements EngineVolumes {
       return showsData ? all.filter((container) => mountsOf(container).length > 0) : all;
     };
     let listed = await list();
-    // Wait for container removals in progress. They often overlap with a volume's move or removal, since both follow a task's
-    // exit.
+    // Wait until containers that are being removed are gone. After a task exits, its container is often removed just as its volume is moved or removed.
     for (const waitMs of removalWaitsMs) {
       if (!listed.some(({ State }) => State === 'removing')) break;
       await delay(this.#api.clock, waitMs);

@@ -1,6 +1,6 @@
 /**
- * Reads and writes in the engine's directory of a local volume. The marker is beside `_data`, where no container can
- * reach it, and the engine removes it with the volume.
+ * Accesses the directory in which the engine stores a local volume. The volume's marker file is next to `_data`, so containers can't reach the marker
+ * and the engine removes it with the volume.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -58,8 +58,8 @@ export async function writeMarker(dataDirectory: string, marker: VolumeMarker | 
 }
 
 /**
- * Uses `find`, which keeps the work out of this process and never follows symlinks, even if a task replaces a directory with a
- * symlink during the scan.
+ * Measures with `find`, so the work runs outside this process. `find` never follows symlinks, even if a task replaces a directory with a symlink during
+ * the scan.
  */
 export async function measureDirectory(directory: string, signal?: AbortSignal): Promise<VolumeSize> {
   const format = '%y %n %i %s %b %T@\\n';

@@ -1,7 +1,6 @@
 /**
- * An engine without real containers, driven by the given Clock and Random: for tests, for runs with many
- * nodes and for `shoald --simulate`. It fulfils the engine's contract (test/agent/engine/compliance.ts).
- * simulated-requests.ts lists the images and labels that define a container's behaviour.
+ * A simulated engine without real containers, for tests, runs with many nodes and `shoald --simulate`. It uses the given Clock and Random, and passes
+ * test/agent/engine/compliance.ts. simulated-requests.ts lists the images and labels that define a container's behaviour.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Random, type Runtime } from '../../../proto/runtime/runtime.ts';
@@ -46,7 +45,7 @@ export interface SimulatedEngineOptions extends Omit<Runtime, 'log'> {
   readonly pullMs?: readonly [number, number];
   readonly startMs?: readonly [number, number];
   readonly stopMs?: readonly [number, number];
-  /** The saved state of a previous simulated engine, whose containers keep running in this engine. */
+  /** The saved state of a previous simulated engine. The containers in that state keep running in this engine. */
   readonly from?: string | undefined;
   /** Called with the state to save whenever it changes. */
   readonly remember?: (memory: string) => void;
@@ -409,7 +408,7 @@ export class SimulatedEngine implements Engine {
     return range === undefined ? 0 : range[0] + this.#random.float() * (range[1] - range[0]);
   }
 
-  /** Throws if the engine crashed during the wait, because a restarted engine does not continue earlier requests. */
+  /** Waits for a time within `range`. Throws if the engine crashed meanwhile, because a restarted engine does not continue earlier requests. */
   protected async take(range: readonly [number, number] | undefined): Promise<void> {
     const crashes = this.crashes;
     await delay(this.clock, this.#draw(range));

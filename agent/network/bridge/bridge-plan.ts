@@ -1,8 +1,7 @@
 /**
- * Works out which networks of the engine a task needs and how they are configured. Pure. Each cluster network
- * that a task on this node is attached to is one bridge network of the engine, labelled with the cluster
- * network's id; daemons that share an engine share it. These networks don't leave the host, so a network's
- * `encrypted` option has no effect on them.
+ * Decides which engine networks a task needs and how they are configured. Pure. For each cluster network that its tasks use, a node has one bridge
+ * network in the engine, labelled with the cluster network's id. Daemons that share an engine share that bridge network. Bridge networks are local to
+ * the host, so the `encrypted` option has no effect on them.
  */
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -79,8 +78,8 @@ export function isClusterNetwork(network: WireNetwork): boolean {
 }
 
 /**
- * Returns the engine's name for a cluster network. An existing network keeps its name. A new network gets the cluster network's
- * name. The id is appended if another network has that name, or would get it when the engine joins a Docker Swarm.
+ * Returns the engine's name for a cluster network. An existing network keeps its name, and a new network gets the cluster network's name. The id is
+ * appended if that name is taken, or if Docker would use the name when the engine joins a Docker Swarm.
  */
 function engineName(id: string, name: string, existing: readonly ExistingNetwork[]): string {
   const own = existing.find(({ labels }) => labels[networkIdLabel] === id);
@@ -167,9 +166,9 @@ const gatewayModeLabel = 'shoal.network.gateway-mode';
 const unprotected = 'nat-unprotected';
 
 /**
- * Returns the request that creates the engine's network for an overlay. `usesNftables` means that the engine writes its rules
- * with nftables. Those rules drop external packets to ports that the engine did not publish itself, and no other table can
- * override that. External packets reach only the ingress network.
+ * Returns the request that creates the engine's network for an overlay. `usesNftables` means that the engine writes its rules with nftables. The engine
+ * then drops external packets to all ports that it did not publish itself, and no other table can override that. This matters only for the ingress
+ * network, which alone receives external packets.
  */
 export function overlayEngineNetwork(
   network: DesiredNetwork,
@@ -208,7 +207,7 @@ export function overlayEngineNetwork(
   };
 }
 
-/** Returns the names of the engine networks for `network` that differ from `request`, because this node's addresses have changed. */
+/** Returns the names of the engine networks for `network` that are outdated: they differ from `request` because this node's addresses have changed. */
 export function outdatedNetworks(
   network: DesiredNetwork,
   request: EngineNetworkRequest,
@@ -247,12 +246,12 @@ export function bridgesOf(existing: readonly ExistingNetwork[]): Set<string> {
   return new Set(existing.flatMap(({ labels }) => labels[bridgeLabel] ?? []));
 }
 
-/** The key under which an error's details hold the bridge that `staleNetworkIn` found. */
+/** The key in an error's details for the name of a stale bridge (see `staleNetworkIn`). */
 export const staleNetworkDetail = 'remnant';
 
 /**
- * Returns the stale bridge that the engine's error `message` names. A bridge is stale when it belongs to none of the `existing`
- * networks that the engine lists.
+ * Returns the bridge that the engine's error `message` names, if that bridge is stale. A stale bridge belongs to none of the engine's `existing`
+ * networks.
  */
 export function staleNetworkIn(message: string, existing: readonly ExistingNetwork[]): string | undefined {
   const bridge = conflictingBridgeIn(message);

@@ -10,7 +10,7 @@ import type { LocalContainer } from '../dns/dns-zone.ts';
 
 const answerTimeoutMs = 10_000;
 const checkEveryMs = 10_000;
-/** The longest time from the managers' response until the container exists. */
+/** The time allowed for creating the container after the managers have responded. */
 const creationTimeoutMs = 120_000;
 const idBytes = 12;
 const shortIdLength = 12;
@@ -31,7 +31,7 @@ export interface AttachmentsOptions extends Runtime {
 export interface ContainerNetwork extends Omit<ReadyNetwork, 'gateways'> {
   /** The container's addresses, in CIDR form. */
   readonly addresses: readonly string[];
-  /** To be called once the container exists, so that it keeps its addresses until its removal. Resolves when its DNS works. */
+  /** To be called once the container exists. The container then keeps its addresses until it is removed. Resolves when its DNS works. */
   made(): Promise<void>;
   /** To be called when the container was not created. */
   release(): void;
@@ -75,7 +75,7 @@ export class AttachmentRequests {
     this.#timer = undefined;
   }
 
-  /** Returns the requests to send to the managers. After a start, it returns undefined until the managers have responded once. */
+  /** Returns the requests to send to the managers. After the agent starts, the result is undefined until the managers have responded once. */
   requests(): AttachmentRequest[] | undefined {
     return this.#isRestored ? [...this.#pending.values()].map(({ request }) => request) : undefined;
   }
@@ -156,7 +156,7 @@ export class AttachmentRequests {
     void this.#readNames();
   }
 
-  /** Drops requests whose addresses no container uses. If the engine doesn't answer, all requests are kept. */
+  /** Drops a request when no container uses its addresses. If the engine doesn't answer, all requests are kept. */
   async look(): Promise<void> {
     const { clock, log, addressesInUse } = this.#options;
     if (this.#pending.size === 0) return;
@@ -186,7 +186,7 @@ export class AttachmentRequests {
     return this.#readNames();
   }
 
-  /** After a failure the next periodic check tries again. */
+  /** Reads the containers' names. If that fails, the next periodic check tries again. */
   #readNames(): Promise<void> {
     return this.#inTurn(async () => {
       if (!this.#areNamesStale) return;
@@ -201,7 +201,7 @@ export class AttachmentRequests {
     });
   }
 
-  /** Only the engine knows a container's id and host name, and which attachments belong to one container. */
+  /** The names are read from the engine, because only the engine knows each container's id, host name and attachments. */
   async #updateNames(): Promise<void> {
     const { containersAt, onContainers, onChange } = this.#options;
     const pendingAt = new Map(

@@ -1,8 +1,7 @@
 /**
- * Restores the engine's iptables chains. The engine creates them when it starts; when someone flushes the
- * firewall (`iptables -X`, `nft flush ruleset`) it can create no network and publish no port until it is
- * restarted. In: an error message of the engine. Out: the missing chains that it names, created empty as the
- * engine does; the engine adds its rules itself.
+ * Restores the engine's iptables chains. The engine creates these chains only when it starts. After a firewall flush (`iptables -X`, `nft flush
+ * ruleset`), it can't create networks or publish ports until it restarts. In: an error message from the engine. Out: the missing chains that the message
+ * names. The chains are created empty, and the engine adds its own rules.
  */
 import type { Log } from '../../../proto/runtime/runtime.ts';
 import type { Kernel } from '../kernel/kernel.ts';
@@ -38,7 +37,7 @@ export async function restoreEngineChains(kernel: Kernel, message: string, log: 
       isRestored = true;
       log.warn(
         { tool, table, chain: name },
-        'an iptables chain that the engine needs was missing: it has been created again, empty',
+        'an iptables chain that the engine needs was missing and has been recreated as an empty chain',
       );
     } catch {
       // The chain exists, so the error has a different cause, which the engine's message describes.

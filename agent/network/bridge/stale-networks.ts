@@ -24,9 +24,12 @@ import { restoreEngineChains } from './iptables-chains.ts';
 const settleMs = 2_000;
 const engineVeth = /^\d+: (veth[0-9a-f]{7})@(?:if\d+|(veth[0-9a-f]{7})): (?!.* master )/;
 
-/** How often to test whether the engine has restarted. No event reports a restart, and each test creates and removes an interface. */
+/** How often to test whether the engine has restarted. Polling is needed because restarts have no event. Each test creates and removes an interface. */
 const retryMs = 30_000;
-/** The placeholder is a vxlan interface, which every node with a data plane supports. It is never up, and nothing listens on its port. */
+/**
+ * The port of the placeholder interface. The placeholder is a vxlan interface, because every node with a data plane supports vxlan. It is never up, so
+ * the port is never opened.
+ */
 const unusedPort = '9';
 
 export class StaleNetworks {
@@ -65,7 +68,7 @@ export class StaleNetworks {
     );
     const left = this.#staleBridges.map(
       (bridge) =>
-        `the engine was once killed while it created a network, and creates its bridge ${bridge} again at each start; "ip link delete ${bridge}" removes the bridge until the next start`,
+        `the engine was once killed while creating a network, and now creates its bridge ${bridge} again at each start; "ip link delete ${bridge}" removes the bridge until the next start`,
     );
     this.#staleBridges = [];
     await rm(this.#file, { force: true });

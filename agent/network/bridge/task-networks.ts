@@ -1,8 +1,7 @@
 /**
- * Attaches tasks to networks. In: tasks that are prepared, that are running already, that are gone. Out: the
- * engine's networks, created before the first task and removed some time after the last, and each task's
- * attachment. It never chooses an address (the managers do) and never touches a network that has no label
- * with a cluster network's id.
+ * Attaches tasks to networks. In: new, already running and removed tasks. Out: each task's attachment, and the engine's networks. A network is created
+ * for its first task, and removed some time after its last task is gone. Only the managers choose addresses. Networks that are not labelled with a
+ * cluster network's id are never changed.
  */
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -44,7 +43,7 @@ const maxNameAttempts = 3;
 /** The part of the data plane that attaching tasks needs. */
 export interface OverlayNetworks {
   network(id: string, serviceId?: string): Promise<ReadyNetwork>;
-  /** Called when the engine lacks a network that was ready before. */
+  /** Called when a network that was ready is missing from the engine. */
   onMissingNetwork(): void;
   /**
    * Restores the iptables chains that the engine's error `message` reports as missing. Returns true if it restored any, in which
@@ -134,12 +133,12 @@ export class TaskNetworks {
     return { kind: 'networks', networks, ...(resolvConf && { resolvConf }) };
   }
 
-  /** Records that `task`, whose container exists, uses its networks. */
+  /** Records the networks of a task whose container already exists. */
   adopt(task: WireTask): void {
     this.#uses.set(task.id ?? '', networkIdsOf(task));
   }
 
-  /** To be called with each state of the task's container. */
+  /** To be called whenever the state of the task's container has been read. */
   onContainer(task: WireTask, container: ContainerState): void {
     this.#resolvers?.onContainer(task, container);
     if (container.phase !== 'running') return;
@@ -163,10 +162,7 @@ export class TaskNetworks {
     this.#dataPlane?.onMissingNetwork();
   }
 
-  /**
-   * Restores whatever the engine's error `message` about a failed container start reports as missing. Returns whether the start
-   * can be retried.
-   */
+  /** Handles a failed container start by restoring whatever the engine's error `message` reports as missing. Returns whether the start can be retried. */
   async restoreMissing(message: string): Promise<boolean> {
     return (await this.#dataPlane?.restoreEngineChains(message)) ?? false;
   }
@@ -209,12 +205,13 @@ export class TaskNetworks {
   }
 
   /**
-   * Creates the engine's network for an overlay unless it exists, and resolves with its name. Throws 'conflict' while containers
-   * use a network that was created when this node had other addresses. Also throws 'conflict' when the engine still has the
-   * bridge of a network that it no longer lists; the error's details then name that bridge.
+   * Creates the engine's network for an overlay unless it exists, and resolves with its name. Throws 'conflict' in two cases:
    *
-   * `onProblem` is called when published ports can't work because of how the network was created. `beforeCreation` is called just
-   * before the engine creates the network.
+   * - Containers still use a network that was created when this node had other addresses.
+   * - The engine still has the bridge of a network that it no longer lists. The error's details name that bridge.
+   *
+   * `onProblem` is called when the way the network was created breaks published ports. `beforeCreation` is called just before the engine creates the
+   * network.
    */
   async ensureOverlay(
     network: DesiredNetwork,

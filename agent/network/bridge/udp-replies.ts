@@ -1,7 +1,7 @@
 /**
- * The commands that route a task's replies from its published UDP ports over the ingress network. Pure. A UDP server
- * replies from the address of its default route, which may be on another network, and clients discard a reply that does
- * not come from the address that they asked. Engines before 28 can't be told which network has the default route.
+ * Builds the commands that route a task's replies from published UDP ports over the ingress network. Pure. A UDP server replies from the address of its
+ * default route, which may be on another network. Clients discard such a reply, because they sent the request to a different address. Engines before 28
+ * have no option to choose the network of the default route.
  */
 import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { WireTask } from '../../message-conversion.ts';

@@ -20,7 +20,7 @@ export function disableDirectQueries(source: string): string[] {
   return [`ip route delete ${routeOf(source)}`];
 }
 
-/** Gives queries the container's own address as their source, because packets from 127.0.0.1 can't leave the container. */
+/** Returns a route that sends queries from the container's own address, because packets from 127.0.0.1 can't leave the container. */
 function routeOf(source: string): string {
   return `local ${engineResolver} dev lo src ${source} table local`;
 }

@@ -9,8 +9,8 @@ import type { DesiredDataPlane } from '../desired-state.ts';
 import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
 /**
- * The last release that changed the code or the messages of the DNS process. Update it with each such change. An agent replaces
- * the process only when its version differs, because queries fail briefly during the replacement.
+ * The last release that changed the code or the messages of the DNS process. Update it with each such change. An agent replaces the DNS process only
+ * when this version differs, because queries fail briefly during the replacement.
  */
 export const dnsProcessVersion = '0.3.0';
 

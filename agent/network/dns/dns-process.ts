@@ -1,9 +1,8 @@
 /**
- * The DNS process: answers DNS queries for a node's networks in a process of its own, so that they are
- * answered while the agent is restarted or replaced. In: an agent's messages on a local socket; a new
- * connection replaces the previous one. Out: responses (dns-server.ts). Without an agent it continues with
- * the last state. It exits when an agent requests it, or when no query can reach it any more: its socket's
- * file is gone, or the host has none of the addresses that it listens on.
+ * The DNS process answers queries for a node's networks. It is a separate process, so that DNS works while the agent is restarted or upgraded. In: the
+ * agent's messages on a local socket; a new connection replaces the previous connection. Out: responses (dns-server.ts). Without an agent, the process
+ * keeps using the last state. It exits when an agent tells it to, when its socket file is gone, or when the host has lost all addresses that it listens
+ * on.
  */
 import { existsSync } from 'node:fs';
 import { createServer, type Server, type Socket } from 'node:net';
@@ -16,7 +15,7 @@ import { DnsServer } from './dns-server.ts';
 
 /** How often the process checks whether queries can still reach it while no agent is connected. */
 const checkEveryMs = 10_000;
-/** How many consecutive checks must fail before the process exits. One is not enough, because a restarting engine recreates its bridges. */
+/** How many consecutive checks must fail before the process exits. A single check may fail while a restarting engine recreates its bridges. */
 const maxFailedChecks = 3;
 
 export interface DnsProcessOptions {

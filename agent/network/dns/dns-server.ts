@@ -1,8 +1,7 @@
 /**
- * The DNS server of a node's networks. It listens on the node's own address of each network, and gets the queries that
- * the engine's resolver in each container forwards. In: the desired state and this node's containers. Out: responses
- * (dns-zone.ts decides on them). Queries for other names are forwarded to the client's own upstream servers, else to
- * those of the engine or the host.
+ * The DNS server for a node's networks. It listens on the node's address in each network, and receives the queries that the engine's resolver forwards
+ * from each container. In: the desired state and this node's containers. Out: responses (see dns-zone.ts). Queries for external names go to the client's
+ * upstream servers, or by default to the upstream servers of the engine or the host.
  */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { createConnection, createServer, type Server, type Socket as TcpSocket } from 'node:net';

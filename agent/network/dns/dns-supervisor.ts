@@ -1,10 +1,9 @@
 /**
- * The agent's side of the DNS process (dns-process.ts). In: states of the data plane. Out: a DNS process that has the newest
- * state.
+ * Supervises the DNS process (dns-process.ts) for the agent. In: states of the data plane. Out: a DNS process that has the newest state.
  *
- * A process that a previous agent started is reused, and a process that has exited is restarted. A process of another version is
- * replaced. Its successor is ready to listen before it exits, so that queries fail only briefly. The process of 0.2.0 listens on
- * another port, and exits once the rules point to its successor.
+ * A process that a previous agent started is reused, and a process that has exited is restarted. A process of another version is replaced. The new
+ * process is ready to listen before the old process exits, so queries fail only briefly. A DNS process of version 0.2.0 listens on another port, and
+ * exits once the rules point to the new process.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
@@ -44,7 +43,7 @@ export class DnsSupervisor implements DnsResponder {
   #predecessors: readonly Link[] = [];
   #opening: Promise<Link> | undefined;
   #desired: DesiredDataPlane = emptyDataPlane;
-  /** This node's containers by kind. Until the agent has listed a kind, it has no entry and the DNS process keeps its old list. */
+  /** This node's containers by kind. A kind has no entry until the agent has listed it, and the DNS process keeps its old list until then. */
   readonly #containers = new Map<ContainerKind, readonly LocalContainer[]>();
   #isStopped = false;
 
@@ -69,7 +68,7 @@ export class DnsSupervisor implements DnsResponder {
         await this.end();
         return [];
       }
-      // The rules have been programmed since the first call, so queries already reach the new process and the old ones can exit.
+      // Stop any old processes that an earlier call left running. The rules have been programmed since that call, so queries reach the new process.
       await this.#endPredecessors();
       this.#opening ??= this.#open().finally(() => {
         this.#opening = undefined;
@@ -123,13 +122,13 @@ export class DnsSupervisor implements DnsResponder {
     link.sentState = desired;
     const message =
       update === undefined ? ({ kind: 'state', desired } as const) : ({ kind: 'update', update } as const);
-    // If the DNS process has exited, `listen` sends the whole state to its successor.
+    // Ignore errors: if the DNS process has exited, `listen` sends the whole state to a new process.
     await within(this.#options.clock, stateTimeoutMs, link.ask(message)).catch(() => {});
   }
 
   async #sendContainers(of: ContainerKind, containers: readonly LocalContainer[]): Promise<void> {
     const sent = this.#link?.ask({ kind: 'containers', of, containers });
-    // If the DNS process has exited, `listen` sends the containers to its successor.
+    // Ignore errors: if the DNS process has exited, `listen` sends the containers to a new process.
     if (sent !== undefined) await within(this.#options.clock, listenTimeoutMs, sent).catch(() => {});
   }
 

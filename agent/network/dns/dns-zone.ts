@@ -1,20 +1,19 @@
 /**
- * The DNS names of services, their tasks and nodes, as a client may see them. Pure: dns-server.ts has the
- * sockets.
+ * Resolves the DNS names of services, tasks and nodes for a client. Pure: dns-server.ts has the sockets.
  *
- * In: the desired state, this node's containers, a question, and the client (network and source address, which
- * identify it exactly, because the engine's resolver forwards queries from within the container's namespace). Out:
- * records, or that the name is foreign: not one of the cluster. Only names on the client's own networks are answered,
- * except the ingress network: it only carries connections to published ports, and services that share no other network
- * can't see each other's names. As in Docker, the first network that has a name answers for it, and each name can be
- * followed by that of a network. Unlike in Docker, a name that the client's own stack has hides those of other stacks.
+ * In: the desired state, this node's containers, a question, and the client's network and source address. The address identifies the client, because the
+ * engine's resolver forwards queries from inside the container's namespace. Out: records, or `foreign` for a name outside the cluster.
  *
- *     web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode
- *     tasks.web                       the addresses of all its tasks
- *     web.3, web.3.<task id>          one task's addresses; web.<host name>: the tasks on that node
- *     _80._tcp.web, _<port name>…     SRV: the port and name of each task
- *     a container's id or host name   its address; also a standalone container's name and aliases
- *     10.2.0.192.in-addr.arpa         PTR: the task or service of an address
+ * A client sees only the names on its own networks. The ingress network is excluded, because it only carries connections to published ports. As in
+ * Docker, the first network that has a name answers, and any name may end with a network's name. Unlike in Docker, a name in the client's stack hides
+ * the same name in other stacks.
+ *
+ * web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode
+ * tasks.web                       the addresses of all its tasks
+ * web.3, web.3.<task id>          one task's addresses; web.<host name>: the tasks on that node
+ * _80._tcp.web, _<port name>…     SRV: the port and name of each task
+ * a container's id or host name   its address; also a standalone container's name and aliases
+ * 10.2.0.192.in-addr.arpa         PTR: the task or service of an address
  */
 import { formatAddress, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
@@ -37,7 +36,7 @@ export type NameRecord =
   | { readonly type: 'SRV'; readonly target: string; readonly port: number }
   | { readonly type: 'PTR'; readonly target: string };
 
-/** `none` means that the name exists in the cluster but has no record of this type. `foreign` means that it does not exist there. */
+/** `none` means that the name exists in the cluster but has no record of this type. `foreign` means that the cluster has no such name. */
 export type Answer =
   | { readonly kind: 'records'; readonly records: readonly NameRecord[] }
   | { readonly kind: 'none' }
@@ -49,7 +48,7 @@ export interface DnsClient {
   readonly address: string;
 }
 
-/** A container on this node, known even before it starts. The managers report only tasks that are running and healthy. */
+/** A container on this node. The DNS server knows it even before it starts, whereas the managers report only running, healthy tasks. */
 export interface LocalContainer {
   /** Network id → the container's addresses on that network, without prefix length. */
   readonly addresses: Readonly<Record<string, readonly string[]>>;
@@ -164,7 +163,7 @@ export class DnsZone {
     return this.#networks.filter(({ id }) => id === client.networkId || id in (known?.addresses ?? {}));
   }
 
-  /** Returns the client's stack, or '' if it has none. A task's container is known before the managers report the task. */
+  /** Returns the client's stack, or '' if it has none. Local containers count too, because they are known before the managers report their tasks. */
   #stackOf(client: DnsClient): string {
     const container = this.#containerOf(client);
     const [task] = this.#taskAt.get(client.networkId, client.address);
@@ -221,7 +220,7 @@ export class DnsZone {
             this.#servicesNamed(wanted, networkId, among, stack).filter((service) => includes(service.stack));
           return lookup(one, { networkId, services, includes });
         });
-      // A service in the client's own stack hides other stacks' services of that name, even when it has no task.
+      // A service in the client's stack hides services of the same name in other stacks, even if it has no tasks.
       const own = stack === '' ? undefined : search((other) => other === stack);
       found = own ?? search(() => true) ?? found;
       if (found?.length) break;
@@ -324,7 +323,7 @@ class Multimap<T> {
   }
 }
 
-/** Returns the first result that has records. Failing that, returns an empty result if there is one. */
+/** Returns the first result that has records. If no result has records, returns an empty result if any exists. */
 function firstFound<T>(
   networks: readonly DesiredNetwork[],
   lookup: (network: DesiredNetwork) => readonly T[] | undefined,
@@ -361,7 +360,7 @@ function addressesOfService(
   client: LocalContainer | undefined,
 ): readonly string[] {
   const tasks = serving(service, networkId);
-  // Resolve to the asking task itself. Otherwise the first task could never pass a health check that uses the service's name.
+  // Answer with the client's own addresses. Otherwise a service's first task could never pass a health check that uses the service's name.
   if (tasks.length === 0 && client?.checkedServiceId === service.id) return client.addresses[networkId] ?? [];
   const virtual = service.networks.find((one) => one.networkId === networkId)?.virtualAddresses ?? [];
   return virtual.length > 0 ? virtual : addressesOn(tasks, networkId);

@@ -1,6 +1,6 @@
 /**
- * The resolver settings of a container, as the engine derives them. Pure. In: the host's resolv.conf, the engine's
- * configuration, a service's own settings. Out: name servers, search domains and options.
+ * Derives a container's resolver settings in the same way as the engine. Pure. In: the host's resolv.conf, the engine's configuration, a service's own
+ * settings. Out: name servers, search domains and options.
  */
 import type { OwnResolvConf } from '../../engine/container-spec.ts';
 
@@ -32,7 +32,7 @@ export function overridden(base: ResolverSettings, own: Partial<ResolverSettings
   return { nameservers: chosen('nameservers'), search: chosen('search'), options: chosen('options') };
 }
 
-/** The path of the configuration file of an engine with this command line. */
+/** Returns the path of the engine's configuration file, given the engine's command line. */
 export function engineConfigPath(commandLine: readonly string[]): string {
   return flagValues(commandLine, '--config-file').at(-1) ?? defaultEngineConfig;
 }
@@ -70,9 +70,9 @@ function parsedObject(text: string): Readonly<Record<string, unknown>> {
 }
 
 /**
- * Builds a resolv.conf for a container with the option `ndots`. If the engine saw that option, its resolver would not forward
- * names without a dot, so services would not be found. The agent therefore writes the file that the engine would have written.
- * Returns undefined when the engine's own file works.
+ * Builds a resolv.conf for a container that has the option `ndots`. With that option, the engine's resolver would not forward names without a dot, so
+ * service names would not resolve. The agent therefore hides the option from the engine and writes the file itself. Returns undefined when the engine's
+ * file works.
  */
 export function ownResolvConf({ search, options }: ResolverSettings): OwnResolvConf | undefined {
   if (!options.some((option) => option.startsWith('ndots:'))) return undefined;

@@ -54,7 +54,7 @@ export class TaskResolvers {
 
   onContainer(task: WireTask, container: ContainerState): void {
     const { phase, pid, network } = container;
-    // The addresses of an exited container may be reused.
+    // Forget an exited container, because its addresses may be reused.
     if (phase === 'exited' || phase === 'dead') this.remove(task.id ?? '');
     else void this.#set(task, container);
     if (phase !== 'running' || network === undefined) return;
@@ -99,7 +99,7 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
     network?.id ?? '',
     addresses.map(hostOf),
   ]);
-  // The health check may come from the image, which is only known once the container runs.
+  // Also look at the container's state, because a health check that the image defines is known only once the container runs.
   const isChecked = (state?.health ?? 'none') !== 'none' || (healthcheck?.test?.[0] ?? 'NONE') !== 'NONE';
   const stack = task.service_annotations?.labels?.[stackLabel];
   return {
@@ -112,8 +112,8 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
 }
 
 /**
- * Returns undefined when the task needs the engine's resolver, either for names on an engine network or to query the service's
- * own DNS servers from inside the container.
+ * Returns the commands for direct DNS queries, or undefined when the task needs the engine's resolver. That resolver is needed for names on an engine
+ * network, and to query the service's own DNS servers from inside the container.
  */
 function directPathOf(task: WireTask, networks: readonly AttachedNetwork[]): string[] | undefined {
   const needsEngine =

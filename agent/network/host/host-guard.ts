@@ -47,7 +47,7 @@ export class HostGuard {
     }
   }
 
-  /** To be called when the kernel reports a route change. Reads the host again soon, and calls `onChange` if its networks differ. */
+  /** To be called when the kernel reports a route change. Soon reads the host's addresses and routes again, and calls `onChange` if they have changed. */
   onRoute(onChange: () => void): void {
     this.#timer ??= this.#options.clock.after(gatherMs, async () => {
       const before = JSON.stringify(this.#host?.networks);

@@ -1,6 +1,6 @@
 /**
- * Reads the host's own addresses, routes and resolvers. In: the output of `ip` and the resolver's configuration. Out:
- * the entries that a node reports, without the data plane's own interfaces, and the state of its bridges.
+ * Reads the host's own addresses, routes and resolvers. In: the output of `ip` and the resolver's configuration. Out: the entries that the node reports,
+ * and the state of the data plane's bridges. The entries exclude the data plane's own interfaces.
  */
 import { rangeOf } from '../../../proto/networks/host-overlap.ts';
 import {
@@ -32,7 +32,7 @@ const script = [
 
 const ownInterface = /^(?:shoal|vx|shwg)\d+$/;
 const localScope = /^(?:127\.|169\.254\.|0\.0\.0\.0|::1?$|fe80:)/i;
-/** Wider routes count as default routes, because VPN clients replace the default route with two /1 routes. */
+/** Routes with a shorter prefix count as default routes, because VPN clients replace the default route with two /1 routes. */
 const widestRouteBits = 8;
 
 /** Throws 'unavailable' with the error message of `ip`. */

@@ -6,11 +6,10 @@ import { bridgeName, type DesiredNetwork } from '../desired-state.ts';
 import { type HostListing, refusedAlias } from './host-listing.ts';
 
 /**
- * Returns why the node refuses `network`, or undefined if it accepts it. `managers` are addresses without ports.
+ * Returns why the node refuses `network`, or undefined if it accepts the network. `managers` are addresses without ports.
  *
- * A network that is already in use is refused only if it cuts the host off, because losing it would do more harm than a smaller
- * overlap. A network counts as in use when its bridge exists here, or when it was created by an earlier release, whose nodes
- * accepted every subnet.
+ * A network that is in use is refused only if it cuts the host off. For a smaller overlap, losing the network would do more harm than the overlap. A
+ * network is in use if its bridge exists on this node, or if it was created by an earlier release that accepted every subnet.
  */
 export function subnetRefusal(
   network: DesiredNetwork,

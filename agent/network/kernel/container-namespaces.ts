@@ -19,8 +19,8 @@ export class ContainerNamespaces {
   }
 
   /**
-   * Runs `commands` until one fails. Because `pid` may have been reused, the first command must fail in any other namespace. A
-   * route does that, since the kernel rejects it when its source is not a local address.
+   * Runs `commands` until one fails. `pid` may have been reused, so the first command must fail in any other namespace. Adding a route is suitable,
+   * because the kernel rejects a route whose source is not a local address.
    */
   run(pid: number, commands: readonly string[]): void {
     const enter = [`--net=/proc/${Math.trunc(pid)}/ns/net`, 'sh', '-c', commands.join(' && ')];

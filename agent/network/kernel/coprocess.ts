@@ -1,9 +1,8 @@
 /**
- * A long-running child process that handles one request at a time. In: requests for its standard input. Out: what it prints.
+ * A long-running child process that handles one request at a time. In: requests on its standard input. Out: its output.
  *
- * Starting a process blocks the daemon for 5 ms, or 20 ms with 400 MB of memory, because its page table is copied. The new
- * process needs as long again (measured on 2026-12-19). The child exits with the daemon, and doesn't keep the daemon alive while
- * idle.
+ * Starting a process blocks the daemon for 5 ms (20 ms with 400 MB of memory), because the daemon's page table is copied. The new process takes the same
+ * time again to start (measured on 2026-12-19). The child exits with the daemon, and an idle child doesn't keep the daemon alive.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
@@ -35,7 +34,7 @@ export class Coprocess {
     this.#process.stdin.on('error', () => {}); // It has ended; the close event handles that.
   }
 
-  /** Writes `text` and resolves with what `read` returns for the output. Rejects if the program exits first. Calls must not overlap. */
+  /** Writes `text` to the program, passes the output to `read`, and resolves with its result. Rejects if the program exits first. Calls must not overlap. */
   async ask<T>(text: string, read: (printed: Printed) => Promise<T>): Promise<T> {
     const { stdin, stdout, stderr } = this.#process;
     const parts = [this.#process, stdin, stdout, stderr];

@@ -1,10 +1,10 @@
 /**
- * Detects when other programs change the kernel's configuration of our networks, for example by flushing or reloading the
- * firewall or by removing interfaces or routes. In: the output of `nft monitor` and `ip monitor`. Out: calls of `onChange`.
+ * Detects when other programs change the kernel's configuration of our networks, for example by flushing or reloading the firewall or by removing
+ * interfaces or routes. In: the output of `nft monitor` and `ip monitor`. Out: calls of `onChange`.
  *
- * While changes keep coming, the delay before each call doubles, up to the data plane's own period. A host whose firewall changes
- * constantly therefore costs no more than it would without the monitor. Changes without events (settings, neighbours, iptables on
- * old kernels) are found by the periodic reconciliation.
+ * While changes keep coming, the delay before each call doubles, up to the interval of the periodic reconciliation. So the monitor adds no load on a
+ * host whose firewall changes constantly. The periodic reconciliation also finds changes that have no events (settings, neighbours, iptables on old
+ * kernels).
  */
 
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
@@ -122,8 +122,8 @@ export class KernelMonitor {
   }
 
   /**
-   * Whether there were more rule changes than we made. One of our commands may cause several events, but that only triggers an
-   * unnecessary reconciliation.
+   * Whether the monitor saw more rule changes than we made. One of our commands may cause several events, which at worst triggers an unnecessary
+   * reconciliation.
    */
   #isForeign(): boolean {
     const own = new Map(

@@ -46,7 +46,7 @@ export class Kernel {
     this.#nft = new NftSession(this.#shells, this.#prefix);
   }
 
-  /** How often each tool has been run with standard input. Every rule change is such a run. */
+  /** How often each tool has been run with data on its standard input. All rule changes are made this way. */
   get changes(): ReadonlyMap<Tool, number> {
     return this.#changes;
   }

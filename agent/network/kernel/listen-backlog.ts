@@ -1,23 +1,17 @@
 /**
- * Waits until a task's programs have accepted their pending connections: those that the kernel has
- * established, or is establishing, and that wait in a listener's backlog. When a program stops, it closes its
- * listeners and the kernel resets these connections; so a task that gets no new connections is stopped only
- * after it has accepted them. In: a process. Out: a promise that resolves when no connection is pending, or
- * on a timeout.
+ * Waits until a task's programs have accepted their pending connections. A connection is pending during its handshake and while it is in a listener's
+ * backlog. The kernel resets pending connections when a program stops, so a drained task is stopped only after it has accepted them. In: a process. Out:
+ * a promise that resolves when no connection is pending, or on a timeout.
  *
- * New connections that still arrive (delayed packets, nodes with outdated rules) are dropped without a reset.
- * A reset would end the client's attempt; without an answer the client sends its packet again, and that one
- * goes to another task.
+ * New connections may still arrive (delayed packets, nodes with outdated rules). They are dropped silently, because a reset would end the client's
+ * attempt. The client then retransmits its packet, which goes to another task.
  */
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { Kernel } from './kernel.ts';
 
-/** How long new connections are dropped silently. After that they are refused, so that clients with no other task don't wait in vain. */
+/** How long new connections are dropped silently. Later connections are refused, so that clients don't keep waiting when the service has no other task. */
 const silentSeconds = 5;
-/**
- * Rules for the network namespace of the task's container, which disappear with the container. Connections from within the
- * container are not affected.
- */
+/** These rules are added in the container's network namespace, and disappear with the container. They don't affect connections from inside the container. */
 const dropRules = `
 table inet shoal {
   set shoal_silent { type inet_proto; timeout ${silentSeconds}s; elements = { tcp } }
@@ -48,9 +42,8 @@ export function pendingConnections(texts: Iterable<string>): number {
 }
 
 /**
- * Drops new connections to the network namespace of process `pid` (an id that the kernel's tools on this host
- * can see). Resolves once no connection is pending there, when there is no such process, or on a timeout.
- * Never rejects: a task whose namespace can't be read is stopped without waiting.
+ * Drops new connections to the network namespace of process `pid`, which must be visible to the tools on this host. Resolves when no connection is
+ * pending, when the process does not exist, or on a timeout. Never rejects: if the namespace can't be read, the task is stopped without waiting.
  */
 export async function waitForEmptyBacklog(kernel: Kernel, clock: Clock, pid: number): Promise<void> {
   const loadRules = `nsenter --net=/proc/${Math.trunc(pid)}/ns/net nft -f -`;

@@ -1,7 +1,7 @@
 /**
- * Keeps one interactive `nft` process running. Starting nft takes 20 times as long as changing a rule (20 ms against 1 ms,
- * measured on 2026-12-19), and a change is complete only when every node has applied it. In: commands. Out: a promise that they
- * were applied as one transaction, or nft's error message.
+ * Keeps one interactive `nft` process running. Starting nft takes 20 ms, but changing a rule takes only 1 ms (measured on 2026-12-19). The delay
+ * matters, because a change is complete only when every node has applied it. In: commands, which are applied as one transaction. Out: success, or nft's
+ * error message.
  */
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -14,8 +14,8 @@ const maxLines = 1_000;
 /** Longer commands get their own `nft` process, because the start-up time doesn't matter for them. */
 const longestLine = 64_000;
 /**
- * nft buffers its standard output but not its error messages. So each request is followed by this invalid word, and the error
- * message that quotes it marks the end of the response.
+ * An invalid word that is sent after each request. The error message that quotes this word marks the end of the response. An error is used because nft
+ * buffers its standard output but not its error messages.
  */
 const mark = `end${randomBytes(12).toString('hex')}`;
 const ownError = new RegExp(`(?:^|\\n)Error: [^\\n]*\\n(?:expected [^\\n]*\\n)?${mark}\\n`);

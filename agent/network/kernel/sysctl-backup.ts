@@ -1,8 +1,7 @@
 /**
- * Saves the host's settings (under /proc/sys) before the data plane changes them, and keeps them on disk
- * until they are restored, because a node that leaves must be as it was before. In: settings that are about
- * to be changed. Out: the former values, for the plan. Settings of our own bridges are not included: they are
- * removed with the bridge.
+ * Saves the host's settings (under /proc/sys) before the data plane changes them, so that they can be restored when the node leaves. The values stay on
+ * disk until then. In: settings that are about to change. Out: the former values, for the plan. Settings of our own bridges are not saved, because they
+ * disappear with the bridge.
  */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -32,8 +31,8 @@ export class SysctlBackup {
   }
 
   /**
-   * Saves the values of `paths` that are not saved yet. Call it before anything changes them, including the engine, which changes
-   * some settings when it creates one of our networks. Throws the errors of `read`.
+   * Saves the values of `paths` that are not saved yet. Call this before the settings change; the engine also changes some of them when it creates one
+   * of our networks. Throws the errors of `read`.
    */
   async save(
     paths: Iterable<string>,

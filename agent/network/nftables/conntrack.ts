@@ -9,9 +9,9 @@ import type { Kernel } from '../kernel/kernel.ts';
 import { formatHexadecimal } from './ruleset.ts';
 
 /**
- * To be called when no rule leads to `addresses` any more. Each run of the conntrack tool reads all entries, of which a busy host
- * has tens of thousands. So one run searches for all addresses, and only addresses with entries cost another run. Rejects with
- * 'unavailable' when the tool can't be run. Flows then end after their idle timeout.
+ * To be called when no rule forwards to `addresses` any more. Each run of the conntrack tool reads all entries, and a busy host has tens of thousands.
+ * So one run searches for all addresses, and a delete runs only for addresses that have entries. Rejects with 'unavailable' when the tool can't be run;
+ * the flows then end after their idle timeout.
  */
 export async function deleteStaleUdpFlows(kernel: Kernel, addresses: readonly string[]): Promise<void> {
   for (const isOfIpv6 of [false, true]) {
@@ -22,15 +22,14 @@ export async function deleteStaleUdpFlows(kernel: Kernel, addresses: readonly st
     const found = own.filter((address) => keys.has(keyOf(address)));
     if (found.length === 0) continue;
     const removals = found.map((address) => `conntrack -D ${flows.join(' ')} -r ${address}\n`);
-    // Exit code 1 means that there is no such entry any more.
+    // Ignore the exit code, because conntrack exits with 1 when the entry is already gone.
     await kernel.run('sh', ['-s'], `${removals.join('')}true\n`);
   }
 }
 
 /**
- * To be called when rules for these published UDP ports were added. A client that was already sending has a conntrack entry that
- * leads to the host itself, and keeps that entry alive as long as it uses the same source port. Rejects with 'unavailable' when
- * the conntrack tool can't be run.
+ * To be called after adding rules for these published UDP ports. A client that was already sending has a conntrack entry that points to the host instead
+ * of a task. That entry never expires while the client uses the same source port. Rejects with 'unavailable' when the conntrack tool can't be run.
  */
 export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]): Promise<void> {
   if (ports.length === 0) return;
@@ -54,9 +53,8 @@ export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]
 }
 
 /**
- * To be called when the rules that redirect DNS queries were added. Earlier queries, for example to the DNS process of 0.2.0,
- * have left entries that lead to port 53 itself, and a query that reuses their source port would be refused. Rejects with
- * 'unavailable' when the conntrack tool can't be run.
+ * To be called after adding the rules that redirect DNS queries. Earlier queries, for example to the DNS process of 0.2.0, left conntrack entries that
+ * point to port 53. A new query from the same source port would be refused. Rejects with 'unavailable' when the conntrack tool can't be run.
  */
 export async function deleteUnredirectedQueries(
   kernel: Kernel,

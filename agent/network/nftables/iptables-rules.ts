@@ -1,8 +1,8 @@
 /**
- * The iptables rules that let our packets pass the rules of the engine and of the host's firewall. Pure. In: the output of
- * `iptables -S`. Out: the lines for `iptables-restore` that correct our two chains. The engine and firewalls insert their
- * rules when they restart, and flushing the table leaves a policy that drops everything, so every reconciliation checks
- * both. Where a built-in chain drops nothing we add nothing, because iptables would leave a table behind.
+ * Builds the iptables rules that let our packets pass the rules of the engine and the host's firewall. Pure. In: the output of `iptables -S`. Out: the
+ * `iptables-restore` lines that correct our two chains. Every reconciliation checks both chains: the engine and firewalls insert rules when they
+ * restart, and a flush can leave only a DROP policy. We add no rules to a built-in chain that drops nothing, because iptables would leave a table
+ * behind.
  */
 
 import { dnsServerPort } from '../../../proto/options/ports.ts';
@@ -40,15 +40,15 @@ export function firewallCommands(
 }
 
 /**
- * Builds the chain that accepts packets within one network, and connections that our tables sent to a task. It comes directly
- * before the engine's rules, so that the administrator's rules apply to tasks as they do to other containers.
+ * Builds the chain that accepts packets within one network, and connections that our tables sent to a task. The chain comes directly before the engine's
+ * rules, so the administrator's rules apply to tasks as well as to other containers.
  */
 function forwardChainOf(lines: readonly string[], { networks }: DesiredDataPlane): OwnChain {
   const others = foreignRules(lines, 'FORWARD', forwardChain);
   const userIndex = others.indexOf(userJump);
   const engineIndex = others.findIndex((rule) => engineRule.test(rule));
   const position = engineIndex < 0 ? userIndex + 1 : engineIndex;
-  // Engine 20.10 sometimes leaves its isolation rules before the jump to the administrator's chain.
+  // Engine 20.10 sometimes puts its isolation rules before the jump to the administrator's chain. Our chain must then make that jump itself.
   const userRules = userIndex >= position ? [`-i shoal+ -j ${userChain}`, `-o shoal+ -j ${userChain}`] : [];
   const rules = [
     ...userRules,

@@ -14,7 +14,7 @@ export interface KernelCounters {
   readonly connections: { readonly virtual_address: number; readonly published_port: number };
   /** Packets that rules dropped or rejected, by reason. */
   readonly drops: Readonly<Record<'stranger' | 'unencrypted' | 'isolated' | 'refused', number>>;
-  /** The number of conntrack entries on the whole host, followed by the limit. */
+  /** The number of conntrack entries on the whole host. The next field is the limit for that number. */
   readonly tracked: number;
   readonly trackedMax: number;
 }

@@ -1,7 +1,6 @@
 /**
- * A named object of a table. A map or set has a type and elements (key → verdict, or '' in a set). A counter has neither, because
- * the kernel keeps its values. A timeout has only a type. Timeouts are compared by name, because nft lists only some of their
- * values.
+ * A named object in an nftables table. A map or set has a type and elements (key → verdict, or '' in a set). A counter has no type or elements, because
+ * the kernel keeps its values. A timeout has only a type. Timeouts are compared by name, because nft lists only some of their values.
  */
 export interface NftObject {
   readonly kind: 'map' | 'set' | 'counter' | 'ct timeout';

@@ -30,9 +30,8 @@ export function parseRuleset(listing: string): Ruleset {
 const engineTable = 'docker-bridges';
 
 /**
- * Finds the bridges on which the engine's own tables drop external packets, except to ports that the engine published. `listing`
- * is the output of `nft list ruleset`, and results look like `ip shoal5` or `ip6 shoal5`. The last rule of a bridge's chain
- * decides.
+ * Finds the bridges that the engine's tables close to external packets (except for ports that the engine published). `listing` is the output of `nft
+ * list ruleset`, and results look like `ip shoal5` or `ip6 shoal5`. The last rule of a bridge's chain shows whether the bridge is closed.
  */
 export function bridgesClosedByEngine(listing: string): ReadonlySet<string> {
   const closed = new Set<string>();
@@ -90,12 +89,12 @@ function parseChain(lines: readonly string[]): Chain {
   return { hook: isHook ? lines[0]! : '', rules: (isHook ? lines.slice(1) : lines).map(asWritten) };
 }
 
-/** Restores the old name of a neighbour solicitation's target field. Newer nft lists a name that older releases don't accept. */
+/** Converts the name of a neighbour solicitation's target field back to the name that we write. Newer nft lists a name that older releases don't accept. */
 function asWritten(line: string): string {
   return line.replace('icmpv6 taddr', '@th,64,128');
 }
 
-/** The type that nft before 1.0.3 lists for a set that was created with `typeof` and a raw packet field. */
+/** nft before 1.0.3 lists this type for a set that was created with `typeof` and a raw packet field. */
 const untyped = 'type 0';
 
 function parseCollection(kind: 'map' | 'set', lines: readonly string[]): NftObject {
@@ -111,8 +110,8 @@ function parseCollection(kind: 'map' | 'set', lines: readonly string[]): NftObje
 }
 
 /**
- * Returns the commands for `nft -f` that make `actual` equal to `desired`. Normally only the differences are changed. A table is
- * recreated when a chain's hook or a set's type differs, or when it has names without a prefix, which nft may be unable to delete
+ * Returns the commands for `nft -f` that make `actual` equal to `desired`. Normally only the differences are changed. A table is recreated when a
+ * chain's hook or a set's type differs. It is also recreated when it has names without a prefix, because nft may be unable to delete those objects
  * individually.
  */
 export function rulesetCommands(actual: Ruleset, desired: Ruleset): string[] {

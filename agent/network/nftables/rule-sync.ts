@@ -1,10 +1,10 @@
 /**
- * Keeps a node's rules in sync. This runs separately from the rest of the data plane, because endpoint changes must be programmed
- * quickly even while the engine and the interfaces are busy. In: the desired state. Out: reserved ports, rules replaced in one
- * transaction, and a proxy for the ports that rules can't serve.
+ * Keeps a node's nftables rules in sync with the desired state. This runs separately from the rest of the data plane, because endpoint changes must be
+ * programmed quickly even while the engine and the interfaces are busy. In: the desired state. Out: reserved ports, rules replaced in one transaction,
+ * and a proxy for the ports that rules can't serve.
  *
- * Ports that another program uses are left out. One change runs at a time. The rules are read from the kernel only when the
- * programmed rules are not known.
+ * Ports that another program uses are left out. One change runs at a time. The rules are read from the kernel only when the programmed rules are not
+ * known.
  */
 
 import pLimit from 'p-limit';
@@ -24,7 +24,7 @@ import { buildRuleset, type RulesetOptions } from './ruleset.ts';
 /** The `nft` parameters that list the ruleset in the same form in which we generate rules. */
 export const listRuleset: readonly string[] = ['-nn', '-s', 'list', 'ruleset'];
 
-/** After this many reads of the ruleset were invalidated by concurrent changes, the next read blocks all changes. */
+/** When concurrent changes have invalidated this many reads of the ruleset, the next read blocks all changes. */
 const maxReads = 5;
 
 /** The kernel's ruleset, and the value of #turns when it was read. */
@@ -78,14 +78,14 @@ export class RuleSync {
     return this.#refused;
   }
 
-  /** Whether a port is refused, or waits for an address that the host may get later. */
+  /** Whether any port is refused, or is bound to an address that the host does not have yet. */
   get hasClosedPorts(): boolean {
     return this.#closed.size > 0;
   }
 
   /**
-   * Waits for earlier changes, then programs the rules for the state that `desired` returns, and resolves with that state. With
-   * `readsKernel`, it compares with the kernel's rules even if the programmed rules are known. Rejects with 'unavailable'.
+   * Waits for earlier changes, programs the rules for the state that `desired` returns, and resolves with that state. `readsKernel` forces a comparison
+   * with the kernel's rules, even if the programmed rules are known. Rejects with 'unavailable'.
    */
   async sync(desired: () => DesiredDataPlane, readsKernel: boolean): Promise<DesiredDataPlane> {
     for (let reads = 1; ; reads += 1) {

@@ -54,7 +54,7 @@ export const counters = {
   unencrypted: 'shoal_unencrypted',
   /** Packets that cross from one network into another, or leave an internal network. */
   isolated: 'shoal_isolated',
-  /** Packets to a virtual address or published port that has no task, or that is on a network to which the client is not attached. */
+  /** Packets to a virtual address or published port without a task, or to a network that the client is not attached to. */
   refused: 'shoal_refused',
 } as const;
 
@@ -73,16 +73,13 @@ const isSentOn = `oifname "shoal*" ${isRewritten}`;
 const isOfConnection = 'ct state 0x2,0x4';
 /** The network id in a vxlan packet. */
 const vxlanIdField = '@th,96,24';
-/** The payload size of a `shoal doctor` probe. The payload is too short to carry an Ethernet frame into a network. */
+/** The payload size of a `shoal doctor` probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
 export const portProbeBytes = 12;
 export const isPortProbe = `udp length ${8 + portProbeBytes}`;
 const isLocalAddress = 'fib daddr type 2';
-/** Matches only new connections, because replies to requests that the host itself sent from such a port must pass. */
+/** Matches only new connections. The host may send its own requests from a published port, and the replies must pass. */
 const toPublished = `ct state 0x8 ${isLocalAddress} meta l4proto . th dport @shoal_published`;
-/**
- * Masquerades packets within a bridge. Otherwise the reply would bypass the rules, and reach the client from an address that it
- * did not contact.
- */
+/** Masquerades packets within a bridge. Otherwise the reply would bypass the rules, and the client would see an unexpected source address. */
 const translatesAll = `iifname . oifname @shoal_same ${isRewritten} masquerade`;
 /**
  * Packets from ::1 can't leave the host, even with a rewritten source address. Connections to ::1 are therefore not forwarded, so
@@ -90,27 +87,26 @@ const translatesAll = `iifname . oifname @shoal_same ${isRewritten} masquerade`;
  */
 const notFromItself = 'ip6 daddr ::1 return';
 /**
- * The priority of a second chain, which catches new connections that the first chain did not forward. A packet in flight while
- * the rules are replaced is still checked against the old rules, whose address map is empty by then. Without this chain, about 10
- * of 300,000 connections were refused while a rule was replaced 50 times a second. When the packet reaches the second chain, the
- * new rules are in force.
+ * The priority of a second chain, which catches new connections that the first chain did not forward. While the rules are replaced, a packet in flight
+ * is still checked against the old rules, but their address map is already empty. When the packet reaches the second chain, the new rules are in force.
+ * Without this chain, about 10 of 300,000 connections were refused while a rule was replaced 50 times a second.
  */
 const secondPriority = -105;
 /**
- * Drops ICMP "host unreachable" errors, so that a client on this host can reach another task when a node is lost. The kernel does
- * not retransmit a SYN that still waits for ARP, and after 3 s it would end the connection with that error. When the error is
- * dropped, the kernel retransmits the SYN.
+ * Drops ICMP "host unreachable" errors, so that a client on this host can reach another task when a node is lost. The kernel does not retransmit a SYN
+ * while it waits for ARP, and after 3 s it would fail the connection with this ICMP error. When the error is dropped, the kernel retransmits the SYN
+ * instead.
  */
 const keepsRetrying = ['icmp type 3 icmp code 1', 'icmpv6 type 1 icmpv6 code 3'].map(
   (unreachable) =>
     `iifname "lo" ${unreachable} ${isRewritten} ct protocol ${tcpNumber} ct protocol . ct original proto-dst @shoal_published drop`,
 );
 /**
- * Drops packets that a neighbour addresses to this host's loopback range. The kernel's own check comes too late, after our rules
- * (or those of an engine before 28) have sent the packet to a task, and it is disabled on the ingress network's bridge.
+ * Drops packets that a neighbour sends to this host's loopback range. The kernel's own check is not enough, because it is disabled on the ingress
+ * bridge. It also runs after our rules (or the rules of an engine before 28) have sent the packet to a task.
  */
 const loopbackGuard = 'iifname != "lo" ip daddr 127.0.0.0/8 drop';
-/** The expression for a packet's destination in each address family, in the key format of the sets of bound ports. */
+/** The nft expression for a packet's destination, for IPv4 and IPv6. It matches the keys in the sets of address-bound ports. */
 const destinationOf = ['ip daddr . meta l4proto . th dport', 'ip6 daddr . meta l4proto . th dport'] as const;
 const boundSets = ['@shoal_bound4', '@shoal_bound6'] as const;
 const verdictOfPort = 'meta l4proto . th dport vmap @shoal_ports';
@@ -130,7 +126,7 @@ interface Draft {
   /** The published ports that are bound to specific addresses. `boundTo` lists the same ports with each address. */
   readonly bound: Map<string, string>;
   readonly boundTo: readonly [Map<string, string>, Map<string, string>];
-  /** Addresses of this node's tasks behind a virtual address, each paired with itself. */
+  /** The addresses of this node's tasks that are behind a virtual address, as pairs of identical source and destination. */
   readonly self: readonly [Map<string, string>, Map<string, string>];
   /** Addresses of this node's tasks on the ingress network. Connections to these tasks keep the client's source address. */
   readonly locals: readonly [Map<string, string>, Map<string, string>];
@@ -330,7 +326,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...sourceRules(ingress && bridgeName(ingress)),
   ];
   const published = `${isLocalAddress} ${verdictOfPort}`;
-  // Without the short timeouts, a retransmitted SYN would go to the same task, so an early error is better than retrying.
+  // Retry only if the kernel supports the short timeouts. Without them, a retransmitted SYN would go to the same task, so failing early is better.
   const retried = timeouts.tcp.length > 0 ? keepsRetrying : [];
   const destinations = [
     ...toDnsServer,
@@ -411,8 +407,8 @@ function sourceRules(ingressBridge: string | undefined): string[] {
 }
 
 /**
- * Isolates the networks. All packets within a network pass, only connections that our tables forwarded may enter a network, and
- * nothing may leave an internal network. The engine also isolates its bridges, but by its own rules, and in 20.10 not for IPv6.
+ * Isolates the networks. All packets within a network pass. Only connections that our tables forwarded may enter a network, and nothing may leave an
+ * internal network. The engine also isolates its bridges, but its rules differ, and Engine 20.10 does not isolate IPv6.
  */
 function isolationRules(networks: readonly DesiredNetwork[]): string[] {
   const internal = networks.filter(({ isInternal }) => isInternal).map(bridgeName);

@@ -1,11 +1,9 @@
 /**
- * The interfaces, forwarding entries, routes and addresses that the desired state needs besides the engine's
- * bridges. Pure.
+ * Plans the interfaces, forwarding entries, routes and addresses that are needed in addition to the engine's bridges. Pure.
  *
- * Each network has a vxlan interface that is a port of the engine's bridge. Frames for unknown addresses go
- * to all other nodes (the all-zero entries of its forwarding table); the interface learns where known
- * addresses are. Every host answers for virtual addresses: for IPv4 through a local route on the bridge, for
- * IPv6 through an address on it, which neighbour discovery requires.
+ * Each network has a vxlan interface that is a port of the engine's bridge. The interface learns which node has each address, and sends frames for
+ * unknown addresses to all other nodes (the all-zero entries of its forwarding table). Every host answers for virtual addresses. IPv4 uses a local route
+ * on the bridge. IPv6 uses an address on the bridge, because neighbour discovery requires it.
  */
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import { bridgeName, type DesiredDataPlane, type DesiredNetwork, vxlanName } from '../desired-state.ts';
@@ -104,7 +102,7 @@ function unencryptedRoute({ peers }: DesiredNetwork, { local }: LinkOptions) {
   return { device: '', local, peers: underlays };
 }
 
-/** Returns the tunnel route from this node's first key to each peer's first key. Peers without a known key are left out. */
+/** Returns the tunnel interface and addresses for an encrypted network, using each node's first key. Peers without a known key are left out. */
 function encryptedRoute(network: DesiredNetwork, { keys = [] }: LinkOptions) {
   const [own] = keys;
   if (own === undefined) return undefined;
@@ -177,8 +175,7 @@ function addressCommands(
 ): string[] {
   const remove = kind === 'route' ? 'route del local' : 'address del';
   const add = kind === 'route' ? 'route replace local' : 'address replace';
-  // `nodad` is needed because all hosts have the same address on purpose. `preferred_lft 0` keeps the address from being used as
-  // a source.
+  // `nodad` is needed because all hosts share this address. `preferred_lft 0` keeps the address from being used as a source.
   const detail = kind === 'route' ? '' : ' nodad preferred_lft 0';
   const form = (entry: string) => (kind === 'route' ? entry : entry.replace(' dev ', '/128 dev '));
   return [

@@ -35,7 +35,7 @@ const testInterface = 'shwgtrial';
 const maxLingerMs = 10 * 60_000;
 /** The longest interval between checks for peers' handshakes with the new key. Each rotation period has at least 16 checks. */
 const maxCheckMs = 5_000;
-/** The longest wait for handshakes. A node that has none by then is considered lost, and gets the new key when it returns. */
+/** The longest wait for handshakes. A node without a handshake by then is considered lost, and gets the new key when it returns. */
 const maxWaitMs = 10 * 60_000;
 
 export interface KeyringOptions extends ClockAndLog {
@@ -94,9 +94,9 @@ export async function probeEncryption(
 }
 
 /**
- * Starts wireguard-go for an interface. After an interface is deleted, its old process takes a moment to exit and then removes
- * its socket by name, which could hit the new process's socket. So this waits for the old process, with a time limit because a
- * killed process leaves its socket behind. wireguard-go sets the interface's MTU one last time before it answers.
+ * Starts wireguard-go for an interface. When an interface is deleted, its old process exits a moment later and removes its socket by name. That could
+ * remove the new process's socket, so this function first waits for the old process. The wait is limited, because a killed process leaves its socket
+ * behind. wireguard-go sets the interface's MTU one last time before it answers.
  */
 async function startProgram(kernel: Kernel, name: string): Promise<void> {
   const script = `
@@ -131,7 +131,7 @@ export class WireguardKeyring {
     if (this.#pairs.size === 0) this.#pairs.set(0, newPair());
     this.#first = this.#pairs.has(0) ? 0 : 1;
     if (this.#pairs.size === 1) return this.#after(this.#options.rotateEveryMs, () => this.#makeNext());
-    // The previous process's rotation stage is unknown. Sending from the key with the most, or the latest, handshakes is safe.
+    // The previous process's rotation stage is unknown, so send from the key with more handshakes. On a tie, use the key with the latest handshake.
     const [one, other] = [parseHandshakes(dump, 0), parseHandshakes(dump, 1)];
     const isOther = other.count === one.count ? other.lastMs > one.lastMs : other.count > one.count;
     this.#first = isOther ? 1 : 0;
@@ -184,7 +184,7 @@ export class WireguardKeyring {
       else await startProgram(kernel, tunnel.name);
     }
     await kernel.ip(interfaceCommands(tunnel));
-    // Set the key last, because the interface then answers immediately. `cat` provides a real pipe, which wg can open by path.
+    // Set the key last, because the interface starts answering as soon as it has a key. `cat` provides a real pipe, which wg can open by path.
     const script = 'cat | wg syncconf "$0" /dev/stdin';
     await kernel.run('sh', ['-c', script, tunnel.name], formatTunnelConfig(tunnel, pair.privateKey));
   }
@@ -216,7 +216,7 @@ export class WireguardKeyring {
   /** Checks periodically whether the key rotation can advance to its next stage. */
   #check(): void {
     this.#after(Math.min(maxCheckMs, this.#options.rotateEveryMs / 16), async () => {
-      // A failed read must not be treated as an empty dump, which would look as if no peer needed the key.
+      // Don't treat a failed read as an empty dump, because an empty dump would suggest that no peer needs the key.
       const dump = await this.#dump().catch(() => undefined);
       if (this.#isStopped) return;
       if (dump === undefined) return this.#check();

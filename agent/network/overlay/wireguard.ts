@@ -1,11 +1,9 @@
 /**
- * WireGuard tunnels between hosts, for the vxlan packets of encrypted networks. Pure.
+ * Plans the WireGuard tunnels that carry the vxlan packets of encrypted networks between hosts. Pure.
  *
- * A node has up to two keys at a time, each with its own interface and address: one in use, and during a
- * rotation a second one. Peers have both, so packets under either are accepted and a rotation loses none. A
- * key's address is derived from the key: WireGuard ensures that packets from it were sent by the owner of the
- * key, and no addresses have to be assigned. A vxlan interface is bound to the key's interface and can't
- * exist without it.
+ * A node has one key, or two keys during a rotation. Each key has its own interface and address. Peers accept both keys, so a rotation loses no packets.
+ * The address is derived from the key, so no addresses have to be assigned, and WireGuard ensures that packets from that address come from the key's
+ * owner. A vxlan interface is bound to the key's interface and can't exist without it.
  */
 
 import { wireguardPorts } from '../../../proto/options/ports.ts';
@@ -35,9 +33,8 @@ export interface Tunnel {
   readonly address: string;
   readonly mtu: number;
   /**
-   * Whether packets to peers leave through this tunnel. Both tunnels have routes to all peers, and a vxlan interface takes the
-   * route with the lower metric even when it is bound to the other tunnel. The receiver drops a packet that leaves through one
-   * tunnel with the other tunnel's address.
+   * Whether packets to peers leave through this tunnel. Both tunnels have routes to all peers. A vxlan interface uses the route with the lower metric,
+   * even when it is bound to the other tunnel. The packet then has the wrong tunnel's source address, and the receiver drops it.
    */
   readonly isSentFrom: boolean;
   /** The peers by public key. */
@@ -49,8 +46,8 @@ export interface TunnelPeer {
   /** The source address of the peer's packets. */
   readonly address: string;
   /**
-   * Whether this node starts handshakes with the peer. That is needed for a new key, because the peer waits for handshakes before
-   * it sends from that key.
+   * Whether this node starts handshakes with the peer. This is needed for a peer's new key, because the peer sends from that key only after the
+   * handshakes.
    */
   readonly startsHandshake: boolean;
 }
@@ -79,7 +76,7 @@ const otherMetric = 256;
 const keyPattern = /^([01]):([A-Za-z0-9+/]{43}=)$/;
 /** The prefix of addresses inside tunnels. It lies in fd00::/8, the range for locally assigned addresses. */
 const prefix = 'fd73:686f:616c';
-/** The keepalive interval that starts handshakes, and repeats them when one is lost. */
+/** The keepalive interval. Keepalives start a handshake, and repeat it if it is lost. */
 const handshakeRetrySeconds = 5;
 const groupCount = 5;
 const slots: readonly KeySlot[] = [0, 1];
@@ -111,7 +108,7 @@ export function decodePublicKeys(announcement: string): PublicKeys {
 /** Derives a key's address inside the tunnels, which consists of our prefix and 75 bits of the key. */
 export function tunnelAddress(key: string): string {
   const bytes = Buffer.from(key, 'base64');
-  // The highest bit is set so that no group has leading zeros, which tools omit when they print the address.
+  // Set the highest bit of each group to avoid leading zeros, because tools omit them when they print the address.
   const groups = Array.from(
     { length: groupCount },
     (_, index) => (bytes.readUInt16BE(index * 2) | 0x8000) >>> 0,
@@ -173,7 +170,7 @@ export function tunnelOperations(actual: Tunnels, desired: Tunnels): TunnelOpera
   return made;
 }
 
-/** The operations that remove tunnels; they run once nothing is bound to them. */
+/** The operations that remove tunnels; they run once no vxlan interface is bound to the tunnels. */
 export function tunnelRemovals(actual: Tunnels, desired: Tunnels): TunnelOperation[] {
   const gone = [...actual.keys()].filter((name) => !desired.has(name));
   return gone.map((name) => ({ kind: 'tunnel-removal', name }));

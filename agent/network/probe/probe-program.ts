@@ -9,7 +9,7 @@ import { networkInterfaces } from 'node:os';
 import type { NetworkProbeResult } from '../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 
 export interface ProbeOrder {
-  /** An address that proves that this is the task's namespace. The task may have exited, and its pid may have been reused. */
+  /** The task's address, used to verify that the probe runs in the task's namespace. The task may have exited, and its pid may have been reused. */
   readonly ownAddress: string | undefined;
   readonly query: { readonly server: string; readonly name: string; readonly isIpv6: boolean } | undefined;
   readonly targets: readonly { readonly address: string; readonly port: number }[];
@@ -55,7 +55,7 @@ function tryToConnect(host: string, port: number, timeout: number): Promise<stri
     socket.on('connect', () => end('accepted'));
     socket.on('timeout', () => end('timeout'));
     socket.on('error', ({ code }: NodeJS.ErrnoException) => {
-      // A program that accepts a connection may reset it before this process has seen it established.
+      // A reset counts as accepted, because a program may accept and reset a connection before this process sees that it is established.
       if (code === 'ECONNRESET') end('accepted');
       else end(code === 'ECONNREFUSED' ? 'refused' : 'unreachable');
     });
@@ -69,8 +69,8 @@ function icmpErrors(): number {
 }
 
 /**
- * A socket reports the same error for a reset from the destination, which proves that the path works, and for the ICMP message of
- * a firewall's REJECT rule. So if ICMP messages have arrived, each refused connection is retried on its own.
+ * A socket reports the same error for a TCP reset and for the ICMP message of a firewall's REJECT rule, but only a reset proves that the path works. To
+ * tell them apart, each refused connection is retried separately if any ICMP messages have arrived.
  */
 async function connectToAll({ targets, timeoutMs, detectsRejection }: ProbeOrder): Promise<string[]> {
   const atStart = icmpErrors();

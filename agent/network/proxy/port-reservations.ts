@@ -1,7 +1,7 @@
 /**
- * Reserves published ports, over IPv4 and IPv6, while rules send their connections elsewhere. nftables reserves no ports, so a
- * rule could otherwise steal a port from a program that listens on it. In: the desired ports. Out: the ports that can't be
- * reserved, and why. If a connection reaches a reserving socket before its rule is programmed, it is closed.
+ * Reserves published ports by listening on them over IPv4 and IPv6. The rules forward the connections, but nftables can't reserve a port, so a rule
+ * could otherwise steal a port from another program. In: the desired ports. Out: the ports that can't be reserved, and why. A connection that arrives
+ * before its rule is programmed is closed.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { createServer, type Server } from 'node:net';
@@ -19,7 +19,7 @@ export class PortReservations {
   #failed: ClosedPorts = new Map();
   #wanted: readonly HostPort[] = [];
 
-  /** Reserves exactly `ports`. Resolves with the ports that can't be reserved, which each later call retries. */
+  /** Reserves exactly `ports`. Resolves with the ports that can't be reserved. Each later call retries those ports. */
   async reserve(ports: readonly HostPort[]): Promise<ClosedPorts> {
     this.#wanted = ports;
     this.keepOnly(ports);
@@ -59,7 +59,7 @@ export async function openEach<Port extends HostPort>(
   open: (port: Port) => Promise<void>,
 ): Promise<ClosedPorts> {
   const closed = new Map<string, string | undefined>();
-  // Most nodes lack a port's bind address but keep retrying, so each missing address is tried only once for all its ports.
+  // Try each missing address only once for all its ports. Most nodes don't have a port's bind address, and they all keep retrying.
   const absent = new Set<string | undefined>();
   for (const port of ports) {
     try {
@@ -75,8 +75,8 @@ export async function openEach<Port extends HostPort>(
 }
 
 /**
- * A port on all addresses gets one socket per family, because what a dual-stack socket reserves depends on the host's settings. A
- * host without IPv6 gets only the IPv4 socket.
+ * Opens one socket per address family for a port on all addresses, because the behaviour of a dual-stack socket depends on the host's settings. A host
+ * without IPv6 gets only the IPv4 socket.
  */
 async function reserve({ protocol, publishedPort, address }: HostPort): Promise<ReservingSocket[]> {
   const open = protocol === 'tcp' ? reserveTcp : reserveUdp;

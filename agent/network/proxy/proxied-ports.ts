@@ -15,8 +15,8 @@ import {
 } from '../desired-state.ts';
 
 /**
- * The service option for published ports: `local` sends connections only to tasks of the same node,
- * `proxy-protocol` sends tasks the client's address in a header.
+ * The service option for published ports. With `local`, a node sends connections only to its own tasks. With `proxy-protocol`, tasks get the client's
+ * address in a header.
  */
 export const ingressOption = 'shoal.ingress';
 
@@ -73,7 +73,7 @@ export function proxiedPorts(
     nodeId,
     (_, { protocol }) => protocol === 'tcp',
     (service, endpoint, targetPort) => {
-      // A node with a routing mesh would add its own header before ours, so the task would mistake this node for the client.
+      // Skip tasks on nodes with a routing mesh. Such a node would add its own header before ours, and the task would mistake this node for the client.
       if (sendsProxyHeader(service) && hasMesh(endpoint)) return undefined;
       const onHost = hostPortOf(endpoint, targetPort);
       return onHost && endpoint.nodeId === nodeId ? { ...onHost, address: '127.0.0.1' } : onHost;
@@ -113,8 +113,7 @@ function portsOf(
       service.ports
         .filter((port) => isAnswered(service, port))
         .map(({ name: _, targetPort, ...port }) => {
-          // On a node with a proxy, the tasks of an address-bound port listen only on that node's loopback address, so other
-          // nodes can't reach them.
+          // On a node with a proxy, tasks with an address-bound port listen only on the loopback address, so other nodes can't reach them.
           const isReached = (endpoint: Endpoint) =>
             endpoint.nodeId === nodeId ||
             (!isForOwnTasks(service) && (port.address === undefined || hasMesh(endpoint)));

@@ -1,6 +1,6 @@
 /**
- * The header by which a proxy sends a server the client's address: PROXY protocol, version 2, as defined in
- * HAProxy's proxy-protocol.txt (2.2, "Binary header format"). Pure.
+ * Builds the PROXY protocol header (version 2), which tells a server the client's address. See HAProxy's proxy-protocol.txt (2.2, "Binary header
+ * format"). Pure.
  */
 import { type Address, bytesOf, parseUnmapped } from '../../../proto/syntax/ip-address.ts';
 

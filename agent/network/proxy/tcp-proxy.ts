@@ -1,10 +1,9 @@
 /**
- * A TCP proxy for published ports that no kernel rules serve. In: ports and their targets. Out: connections forwarded round
- * robin, with support for half-close and an optional header with the client's address.
+ * A TCP proxy for published ports that no kernel rules serve. In: ports and their targets. Out: connections forwarded round robin, with support for
+ * half-close and an optional header with the client's address.
  *
- * When a target does not accept, the next target is tried, which is safe because nothing was sent yet. After the last target, the
- * targets that refused are retried for a while, because they may just be busy. A connection stays with its target until it
- * closes.
+ * If a target does not accept the connection, the next target is tried. This is safe because nothing has been sent yet. Targets that refused are then
+ * retried for a while, because they may just be busy. A connection stays with its target until it closes.
  */
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -53,7 +52,7 @@ export class TcpProxy {
     this.#host = host;
   }
 
-  /** The total numbers of connections that were forwarded to a target, and that every target refused. */
+  /** The total number of forwarded connections, and the total number of connections that all targets refused. */
   get figures(): { readonly passedOn: number; readonly refused: number } {
     return { passedOn: this.#passedOn, refused: this.#refused };
   }
@@ -199,8 +198,8 @@ export class TcpProxy {
 }
 
 /**
- * The next target that was not tried yet, chosen by smooth weighted round-robin: each target gains its weight
- * as credit; the one with the most credit is chosen and loses the sum of all weights.
+ * Picks the next untried target by smooth weighted round robin. Each target's credit grows by its weight. The target with the most credit is chosen, and
+ * its credit drops by the sum of all weights.
  */
 function nextOf(
   { port: { targets }, credits }: Listener,

@@ -1,6 +1,6 @@
 /**
- * Traces where a connection from outside to a port published on this node would go. Pure. In: the port, the
- * node's desired and actual state. Out: a trace as in task-trace.ts.
+ * Traces the path of an external connection to a port that is published on this node. Pure. In: the port, the node's desired and actual state. Out: a
+ * trace as in task-trace.ts.
  */
 import { isLoopback } from '../../../proto/networks/port-addresses.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';

@@ -1,8 +1,7 @@
 /**
- * Traces where a connection from a task on this node would go, based on the DNS answers and the kernel's rules and interfaces.
- * Pure. In: the connection, and the node's desired and actual state. Out: a description of each step, and for each address the
- * tasks that the connection may reach. A path ends at the first step that fails. On another node the trace continues with that
- * node's answer (arrival-trace.ts).
+ * Traces the path of a connection from a task on this node, using the DNS answers and the kernel's rules and interfaces. Pure. In: the connection, and
+ * the node's desired and actual state. Out: a description of each step, and for each address the tasks that the connection may reach. A path ends at the
+ * first step that fails. If the path leads to another node, that node continues the trace (arrival-trace.ts).
  */
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
@@ -20,7 +19,7 @@ import { decodePublicKeys, tunnelAddress } from '../overlay/wireguard.ts';
 import { type ListeningPort, proxiedPortsOfMesh, proxyDifference } from '../proxy/proxied-ports.ts';
 import { type ActualDataPlane, type PlanOptions, planDataPlane } from '../reconcile-plan.ts';
 
-/** A node's desired state, without the ports that it can't use, and its actual state. */
+/** A node's desired and actual state. The desired state excludes the ports that the node can't use. */
 export interface TraceContext {
   readonly desired: DesiredDataPlane;
   readonly actual: ActualDataPlane;
@@ -271,7 +270,7 @@ function targetOf(
 /** Returns the target for an address that belongs to no known task, which happens when a rule is outdated. */
 export function unknownTarget(address: string, network: DesiredNetwork): Target {
   const steps = [
-    brokenStep(`the managers have not sent this node a task with ${address}: the rule is outdated`),
+    brokenStep(`the managers have sent this node no task with the address ${address}: the rule is outdated`),
   ];
   return { address, networkId: network.id, taskId: '', name: '', nodeId: '', steps };
 }

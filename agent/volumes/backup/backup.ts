@@ -1,6 +1,6 @@
 /**
- * Backs up and restores this node's volumes. In: the leader's requests, with the credentials. Out: one restic snapshot for
- * each volume, which has the volume's data as the directory `_data`; staging volumes that are filled from snapshots.
+ * Backs up and restores this node's volumes. In: the leader's requests, with the credentials. Out: for a backup, one restic snapshot per volume, with
+ * the data in the directory `_data`; for a restore, staging volumes filled from snapshots.
  */
 
 import { basename, dirname, join } from 'node:path';
@@ -115,7 +115,7 @@ class Backups {
     return saved;
   }
 
-  /** This is also called before the backup is queued, so that a hung directory delays no other backup. */
+  /** Finds a volume's data. This also runs before the backup is queued, so that a hung directory does not delay other backups. */
   #dataOf(volume: BackupRequest['volumes'][number], signal: AbortSignal): Promise<RecordedData> {
     const { clock, volumes } = this.#context;
     const silence = `the directory of volume ${volume.name} did not answer within ${directoryTimeoutMs / 1000} s: check its file system`;

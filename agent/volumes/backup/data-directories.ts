@@ -20,7 +20,7 @@ export interface RecordedData {
   readonly isOfHost?: boolean;
 }
 
-/** Throws unless this node has the copy of the volume that the cluster recorded. Empty backups would displace good backups. */
+/** Throws unless this node has the volume that the cluster recorded. Otherwise empty backups could replace good backups. */
 export async function recordedData(
   volumes: LocalVolumes,
   { name, marker }: SourceVolume,

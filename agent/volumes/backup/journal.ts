@@ -33,9 +33,8 @@ export class Journal {
   }
 
   /**
-   * Runs `work` with a new directory beside each data directory. In that place it is on the same disk, no container can reach it,
-   * and the engine removes it with the volume. For a host directory, the new directory is created in the daemon's directory
-   * instead.
+   * Runs `work` with a new directory beside each data directory. There the new directory is on the same disk, is hidden from containers, and is removed
+   * with the volume. For a host directory, the new directory is created in the daemon's directory instead.
    */
   withDirectories<T>(
     beside: readonly Pick<RecordedData, 'directory' | 'isOfHost'>[],

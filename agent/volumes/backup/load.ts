@@ -1,6 +1,6 @@
 /**
- * Turns a dump into the files of a database. In: the leader's request, and the dump in a staging volume. Out: staging
- * volumes that the service's own server has written, in a container that nothing else can reach.
+ * Loads a database dump into staging volumes. In: the leader's request, and the dump in a staging volume. Out: staging volumes with the database's
+ * files. The service's own server writes these files, in a container that nothing else can reach.
  */
 import { createReadStream } from 'node:fs';
 import { chmod, chown, lstat } from 'node:fs/promises';
@@ -25,14 +25,14 @@ import { shellCommand, waitForExitCode, withStderr } from './dump.ts';
 
 const probeIntervalMs = 1_000;
 const longestStartMs = 300_000;
-/** How long to wait for a container that declares neither a port nor a health check, and so may not be a server at all. */
+/** How long to wait for a container that declares no port and no health check. Such a container may not be a server at all. */
 const undeclaredStartMs = 5_000;
 const progressIntervalMs = 500;
 const shownLogLines = 4;
 
 /**
- * Passes when a program listens on all addresses. While the images of PostgreSQL, MySQL and MongoDB initialize a volume,
- * they run a temporary server that may pass the health check, but listens only on a socket or on the loopback address.
+ * A check that passes when a program listens on all addresses. The PostgreSQL, MySQL and MongoDB images run a temporary server while they initialize a
+ * volume. That server may pass the health check, but it listens only on a socket or on the loopback address.
  */
 const listensCheck: ContainerHealthCheck = {
   command: [
@@ -90,7 +90,10 @@ async function stagingDirectory({ volumes }: Context, name: string): Promise<str
   throw new ShoalError('not-found', `the staging volume ${name} was removed`);
 }
 
-/** Empties a staging volume. The engine then gives it the owner of the image's directory, but a host directory keeps its owner. */
+/**
+ * Empties a staging volume. The engine gives an empty volume the owner of the image's directory. For a host directory, the current owner is kept
+ * instead.
+ */
 async function makeEmpty(context: Context, { name, staging }: Request['volumes'][number]): Promise<void> {
   const directory = await stagingDirectory(context, staging);
   const command = ['find', directory, '-xdev', '-mindepth', '1', '-delete'];
@@ -146,8 +149,8 @@ async function runningServer({ engine, signal }: Context, id: string): Promise<C
 }
 
 /**
- * Resolves after two probes in a row have passed, because a server may listen a moment before it accepts clients. After
- * the time limit the load command is tried anyway: a health check may need the data, and a server may use only a socket.
+ * Resolves after two probes in a row have passed, because a server may listen a moment before it accepts clients. It also resolves on a timeout, so that
+ * the load command is still tried: the health check may need the data, or the server may use only a socket.
  */
 async function untilReady(context: Context, id: string): Promise<void> {
   const { engine, clock, signal, progress } = context;
@@ -212,8 +215,8 @@ async function feed(context: Context, containerId: string, command: string, path
 }
 
 /**
- * Throws when loading the dump left a staging volume empty although the original volume has data. A dump is saved for every
- * volume of its service, even for volumes whose files it does not contain, such as uploads.
+ * Throws if a staging volume is still empty after the load although the original volume has data. This can happen because a dump is saved for every
+ * volume of its service, even for volumes that the dump does not cover, such as uploads.
  */
 async function requireWritten(context: Context, staged: Request['volumes']): Promise<void> {
   for (const { name, staging } of staged) {

@@ -58,7 +58,7 @@ export async function stageWithPause(
   const writers = await startedWriters(context, paused);
   const running: string[] = [];
   for (const { id, phase } of writers) {
-    // A container that the user has paused stays paused.
+    // Skip containers that the user has paused, so that they stay paused after the copy.
     if (phase === 'running' && !(await pauses.isPaused(id))) running.push(id);
   }
   const copyRest = async (passSignal: AbortSignal): Promise<void> => {
@@ -130,8 +130,8 @@ async function writersOf({ volumes }: Context, names: readonly string[]): Promis
 }
 
 /**
- * Waits until the writers have finished starting. After a pause the engine ignores a health check's start period, so a slow start
- * would fail.
+ * Waits until the writers have finished starting. After a pause, the engine ignores the health check's start period, so a container that starts slowly
+ * would fail its check.
  */
 async function startedWriters(context: Context, names: readonly string[]): Promise<VolumeContainer[]> {
   const { engine, clock, signal } = context;
