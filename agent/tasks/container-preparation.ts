@@ -101,8 +101,8 @@ async function pullImage(
 }
 
 /**
- * Creates the task's container, and resolves with whether it did. If an earlier attempt already started a container, `onContainer` is called with that
- * container.
+ * Creates the task's container, and resolves with whether it did. `onContainer` gets either the new container or a container
+ * that an earlier attempt started.
  */
 export async function createContainer(
   currentTask: () => WireTask,
