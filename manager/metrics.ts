@@ -1,6 +1,6 @@
 /**
- * A manager's metrics in prom-client's registry. Where Docker Swarm has the same metric its name is used, so that
- * existing dashboards work. Gauges are read from the store on demand.
+ * Registers a manager's metrics with prom-client. Metrics that Docker Swarm also has use Docker's names, so that existing dashboards work. Gauges are
+ * read from the store on demand.
  */
 
 import { Counter, Gauge, Histogram, type Metric, Registry } from 'prom-client';
@@ -114,7 +114,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
 function addProblemGauge(registry: Registry, source: MetricsSource): void {
   const gauge = new Gauge({
     name: 'shoal_problems',
-    help: 'Problems that `shoal doctor` lists, without those of planned updates and restarts',
+    help: 'Problems that `shoal doctor` lists, excluding problems caused by planned updates and restarts',
     labelNames: ['kind', 'type', 'name'],
     registers: [registry],
     collect() {

@@ -1,8 +1,7 @@
 /**
- * Previews the effect of service changes without proposing them. It applies them to a temporary view of the store
- * (speculative-view.ts) and runs the orchestrators and the scheduler there. In: the store, the changes as they would
- * be proposed. Out: for each service, which tasks would be replaced, started, stopped or left alone, and on which
- * nodes new ones would be placed, or why on none. The store stays unchanged.
+ * Previews the effect of service changes without proposing them. It applies them to a temporary view of the store (speculative-view.ts) and runs the
+ * orchestrators and the scheduler there. In: the store and the changes. Out: for each service, which tasks would be replaced, started, stopped or kept,
+ * and each new task's node or the reason why it has none. The store stays unchanged.
  */
 
 import type { ServicePreview, TaskPreview } from '../proto/api/services.ts';
@@ -84,7 +83,7 @@ class Preview {
     const store = this.#store;
     const service = view.get('service', ID)!;
     const before = activeTasks(store, service);
-    // Scaling is previewed first, because removed tasks are not replaced, and new tasks are placed while the existing tasks run.
+    // Scaling is previewed before the update: removed tasks need no replacement, and added tasks are placed while the old tasks still run.
     const wanted = serviceReconcilers.flatMap((one) =>
       allChanges(one.reconcile(view, ID, this.#now, this.#newId), this.#now),
     );

@@ -1,6 +1,6 @@
 /**
- * The changes of objects that make up the Raft log. An entry is a list of changes, which are applied in order, all or none, with
- * the same result on every manager.
+ * Defines the object changes that are stored in the Raft log. Each entry is a list of changes, applied in order and atomically, with the same result on
+ * every manager.
  */
 import { Packr } from 'msgpackr';
 import type { AuditRecord } from '../../proto/objects/access.ts';

@@ -32,7 +32,7 @@ export function canStore(view: Pick<View, 'cluster'>, kind: Kind): boolean {
   return tables[kind].since <= featureVersionOf(view);
 }
 
-/** Returns the managers that are not known to support `version`. A down manager counts, as it may return with an older release. */
+/** Returns the managers that are not known to support `version`. This includes down managers, which may return with an older release. */
 function lacking(others: readonly OtherManager[], version: number): OtherManager[] {
   return others.filter(({ linkVersion = 0 }) => linkVersion < version);
 }
@@ -46,7 +46,7 @@ export function raiseFeatureVersion(view: View, others: readonly OtherManager[])
   return [{ op: 'update', kind: 'cluster', object: { ...cluster, FeatureVersion } }];
 }
 
-/** Throws 'failed-precondition', with the managers to upgrade, when the cluster can't store `changes` yet. */
+/** Throws 'failed-precondition' when the cluster can't store `changes` yet. The error lists the managers to upgrade. */
 export function requireFeatures(
   view: View,
   changes: readonly Change[],
@@ -69,8 +69,8 @@ export function requireFeatures(
 }
 
 /**
- * Throws 'failed-precondition', with the managers to upgrade, while the cluster's feature version is below `version`.
- * `what` is the subject of the message, such as "loading a dump".
+ * Throws 'failed-precondition' while the cluster's feature version is below `version`. The error lists the managers to upgrade. `what` is the subject of
+ * the message, such as "loading a dump".
  */
 export function requireFeatureVersion(view: View, version: number, what: string): void {
   if (featureVersionOf(view) >= version) return;

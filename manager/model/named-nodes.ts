@@ -1,4 +1,4 @@
-/** How problems and their remedies refer to nodes. Pure. */
+/** Chooses the node names that appear in problems and their remedies. Pure. */
 import type { Remedy } from '../../proto/api/problems.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';

@@ -13,7 +13,7 @@ export function serviceObject({ ID, Spec }: Pick<Service, 'ID' | 'Spec'>): Probl
 export interface Details extends Pick<Problem, 'Cause' | 'Advice'> {
   /** Distinguishes the problems of one object. Defaults to the problem's kind. */
   readonly topic?: string;
-  /** When the problem began. If that is unknown, use a time when it certainly existed, such as the object's last change. */
+  /** When the problem began. If that is unknown, use a time at which the problem certainly existed, such as the object's last change. */
   readonly sinceMs: number;
   readonly isPlanned?: boolean;
   readonly TaskID?: Problem['TaskID'] | undefined;

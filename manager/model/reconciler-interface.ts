@@ -16,8 +16,8 @@ export interface Reconciliation {
   readonly changes: readonly Change[];
   readonly wakeAt?: number;
   /**
-   * Returns the next batch when the changes don't fit into one proposal. Called with the current time (ms since the epoch) once
-   * these changes are stored. If they are refused, this function is dropped and the key is reconciled again.
+   * Returns the next batch when the changes don't fit into one proposal. It is called with the current time (ms since the epoch) once this batch is
+   * stored. If this batch is refused, `rest` is not called and the key is reconciled again.
    */
   readonly rest?: (now: number) => Reconciliation;
 }
@@ -32,11 +32,11 @@ export interface Reconciler {
   keysFor(event: StoreEvent, view: View): readonly string[];
   /** Returns all keys. Called when the loop starts, and after a snapshot was restored. */
   allKeys(view: View): readonly string[];
-  /** Removes keys whose objects are already covered by another due key. By default, no keys are removed. */
+  /** Filters out keys whose objects another key in `keys` already covers. By default, all keys are kept. */
   distinct?(keys: ReadonlySet<string>): Iterable<string>;
   /**
-   * Must be pure: the same view, key and time give the same changes, and no changes once those are applied. `steadySince` is the
-   * time (ms since the epoch) since which the leader's clock has not jumped. When it is absent, the clock has never jumped.
+   * Must be pure: the same view, key and time give the same changes. Once the changes are applied, it must return no more changes. `steadySince` (ms
+   * since the epoch) is the time since which the leader's clock has not jumped; if it is absent, the clock has never jumped.
    */
   reconcile(view: View, key: string, now: number, newId: NewId, steadySince?: number): Reconciliation;
 }

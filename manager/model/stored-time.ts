@@ -1,6 +1,6 @@
 /**
- * Computes waits that start at a stored time. An earlier leader whose clock was ahead may have stored that time, which would
- * prolong the wait. These functions limit a wait to its intended duration. Pure.
+ * Computes waits that start at a stored time. If an earlier leader's clock was ahead, the stored time would make the wait too long. These functions
+ * limit a wait to its intended duration. Pure.
  */
 
 /** The leader's current time. Both fields are in ms since the epoch. */

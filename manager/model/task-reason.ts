@@ -1,7 +1,4 @@
-/**
- * Explains a task's state to users: what it waits for, or what went wrong, derived from the stored objects. There
- * is no reason for a task that runs as it should.
- */
+/** Derives from the stored objects what a task waits for, or what went wrong, as text for users. A task that runs normally has no such text. */
 
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
 import { nodeName } from '../../proto/objects/node.ts';
@@ -135,7 +132,7 @@ export function reasonForList(view: View, task: Task, now: number): string {
 
 const quickStepMs = 1_000;
 
-/** Returns the problem that the task's node has with the service. Such a task runs, but can't be reached from everywhere. */
+/** Returns the problem that the task's node reports for the service. The task still runs, but some clients can't reach it. */
 function nodeProblem(view: View, task: Task): string {
   const problem = view
     .get('node', task.NodeID)
@@ -157,7 +154,7 @@ export function explainLimit(view: View, { Spec: { Mode } }: Service): string | 
   return `it asks for ${wanted} tasks, and the cluster allows ${limit} per service: no more are created (scale it down, or raise the limit with "shoal swarm update --max-replicas <count>")`;
 }
 
-/** Returns explainLimit's text for the task in the last allowed slot, because a task list has no other row to show it in. */
+/** Attaches explainLimit's text to the task in the last allowed slot, because a task list has no row for tasks that were never created. */
 function limitReason(view: View, { ServiceID, Slot }: Task): string | undefined {
   const service = Slot === maxReplicasOf(view.cluster()?.Spec) && view.get('service', ServiceID);
   return service ? explainLimit(view, service) : undefined;

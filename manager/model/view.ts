@@ -26,7 +26,7 @@ export function nodeNameById(view: Pick<View, 'get'>, id = '(none)'): string {
   return node ? nodeName(node) : id;
 }
 
-/** How long a released address is not reused, as long as other addresses are free. */
+/** How long a released address stays unused, provided that other addresses are free. */
 export const addressCooldownMs = 10 * 60_000;
 
 export interface Holder {

@@ -79,7 +79,7 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
   const failing = (State: VolumeState, Message: string) => ({ State, Problem: problemWith(Message) });
   if (!node) {
-    // Reports no problem: the record was created when its node was removed, and no service may ever have used the volume.
+    // This is not a problem: the record was created only because the node was removed, and the volume may never have been used by a service.
     if (!volume.Seen && !isSlotPin(name) && listedUsers(view, name).length === 0)
       return { State: 'node-removed' };
     return failing('node-removed', `it is on node ${owner}, which is not in the cluster`);
@@ -110,7 +110,7 @@ function problemWith(Message: string) {
   return { Message, ...advised([]) };
 }
 
-/** Returns the unrecorded volume names for which tasks wait, because several nodes have data under the name. */
+/** Returns the names of unrecorded volumes that block tasks because several nodes have data under the same name. */
 function ambiguousNames(view: View): string[] {
   const claimed = view
     .list('service')

@@ -1,6 +1,6 @@
 /**
- * The open streams from one leader component to nodes, at most one per node. In: the streams that agents open and close. Out:
- * each node's current stream. A stream is closed when it is replaced or when the leader's term ends.
+ * Tracks the open streams from one leader component to nodes, at most one per node. In: the streams that agents open and close. Out: each node's current
+ * stream. A stream is closed when it is replaced or when the leader's term ends.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
@@ -25,7 +25,7 @@ export class NodeStreams<Message, Stream extends NodeStream<Message> = NodeStrea
     return this.#streams;
   }
 
-  /** Replaces the node's earlier stream, whose connection may be dead without the transport knowing it. */
+  /** Replaces the node's earlier stream, whose connection may have failed without being detected. */
   open(stream: Stream): StreamHandle {
     if (this.#streams.has(stream.nodeId))
       this.close(stream.nodeId, new ShoalError('conflict', 'the node opened a newer stream'));

@@ -1,6 +1,6 @@
 /**
- * Describes a lost quorum as a manager without a leader sees it. The manager knows which managers are unreachable, but not their
- * state. Pure.
+ * Describes a lost quorum from the view of a manager that has no leader. That manager knows which managers are unreachable, but not whether they are
+ * running. Pure.
  */
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';

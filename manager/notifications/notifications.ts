@@ -1,7 +1,7 @@
 /**
- * Tells webhooks when problems begin and end. In: the stored webhooks, the list of problems and Raft's status. Out:
- * requests, and the record of what was sent. It runs on every manager: the leader reports the list, and each manager
- * its own loss of the quorum. Without webhooks it has no timer.
+ * Tells webhooks when problems begin and end. In: the stored webhooks, the list of problems and Raft's status. Out: requests, and the record of what was
+ * sent. It runs on every manager. The leader reports the list of problems, and any manager reports when it loses the quorum. No timer runs while there
+ * are no webhooks.
  */
 
 import type { Delivery, Notification } from '../../proto/api/notifications.ts';
@@ -65,8 +65,8 @@ export class Notifier {
     const before = this.#webhookCount;
     this.#webhookCount = store.count('webhook');
     if (this.#webhookCount === before) return;
-    // Proposes an empty entry, because an entry's commit reaches the disk only with the next entry. Without it, a manager that
-    // restarts without a quorum would not apply this webhook change.
+    // Propose an empty entry, because a commit index is written to disk only with the next entry. Otherwise a manager that restarts without a quorum
+    // would not apply this webhook change.
     if (leading()) clock.after(0, () => void propose([]).catch(() => {}));
     if (before === 0) this.#start();
     else if (this.#webhookCount === 0) {
@@ -132,7 +132,7 @@ export class Notifier {
       compose: (content) => this.#compose('problems', content),
       send: async (webhook, message) => {
         const delivery = await this.#send(webhook, message);
-        // A request that was aborted because the manager stops is not the webhook's failure.
+        // Don't record a delivery failure if the request was aborted because the manager is stopping.
         this.#stopping.signal.throwIfAborted();
         return delivery;
       },

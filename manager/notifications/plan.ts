@@ -8,15 +8,15 @@ import { beganAt } from '../model/stored-time.ts';
 
 const announceAfterMs = 60_000;
 /**
- * Even an old problem must be observed this long before it is announced. The problem may be classified as unplanned only briefly,
- * or a new leader may be about to correct it.
+ * Even an old problem must be observed for this long before it is announced. A planned problem may briefly look unplanned, or a new leader may be about
+ * to fix the problem.
  */
 const confirmMs = 4_000;
 /** A problem counts as ended only when it has been absent for this long. */
 const endAfterMs = 15_000;
 /** A new leader finds some problems only after the nodes have reconnected. */
 const warmUpMs = 30_000;
-/** How long a message waits for more problems that are about to be due. */
+/** How long a message is delayed so that it can include other problems that will be due soon. */
 const groupMs = 10_000;
 const maxAnnounced = 500;
 const retryDelaysMs = [5, 10, 20, 40, 80, 160, 300].map((seconds) => seconds * 1000);

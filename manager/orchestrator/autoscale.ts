@@ -115,8 +115,8 @@ function measure(
 }
 
 /**
- * Returns the time of the last scaling, since which tasks have had their current share of the work. A time in the future was
- * written by a clock that was ahead, and is ignored.
+ * Returns when the service was last scaled, which is when each task's share of the work last changed. A future time comes from a clock that was ahead,
+ * and is ignored.
  */
 function shareSince({ Private }: Service, { source }: AutoscaleOptions, now: number): number {
   const changedAt = Private.Autoscale?.ChangedAt;
@@ -184,10 +184,10 @@ export interface Decision {
 /** The recommended number of replicas, with the reason for users. */
 interface Advice {
   readonly replicas: number;
-  /** Identifies the reason, so that new samples with the same result are not stored. */
+  /** Identifies the reason. New samples that give the same reason don't cause a write to the store. */
   readonly kind: string;
   readonly text: string;
-  /** Set when there are no samples, so that nothing changes. */
+  /** Set when there are no samples. The number of replicas then stays the same. */
   readonly isUnmeasured?: true;
 }
 
@@ -266,7 +266,7 @@ function advise(options: AutoscaleOptions, current: number, measured: Measured):
 function forOwnUsage(current: number, { running, known, load }: Measured): number {
   const average = load / known;
   if (isNear(average)) return current;
-  // Tasks without a sample are counted in the way that gives the smallest change.
+  // For tasks without a sample, assume the usage that causes the smallest change in replicas.
   const all = average > 1 ? load : load + (running - known);
   const ratio = all / running;
   if (isNear(ratio) || ratio > 1 !== average > 1) return current;
@@ -328,7 +328,7 @@ function stabilized(
   return down < current ? within(options, down) : current;
 }
 
-/** Returns when the last recommendation that blocks the change leaves the window. */
+/** Returns when the window no longer contains any recommendation that blocks the change. */
 function windowEnd(
   recommendations: Recommendations,
   replicas: number,

@@ -1,7 +1,6 @@
 /**
- * Splits the changes of a service with very many tasks into batches: other keys are reconciled in between, and no log
- * entry grows with the number of replicas. The remaining batches are dropped when the service changes or another
- * leader is elected, because it is then reconciled again.
+ * Splits the changes of a very large service into batches. Other keys are reconciled between batches, and the size of a log entry doesn't depend on the
+ * number of replicas. If the service or the leader changes, the remaining batches are dropped and the service is reconciled again.
  */
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
@@ -12,7 +11,7 @@ export type Step = (context: ServiceContext) => readonly Change[];
 
 /** The number of changes in a batch. Deciding and applying them takes some tens of milliseconds. */
 export const changesAtATime = 1_000;
-/** The most slots that one reconciliation updates or moves when parallelism is unlimited. The next one handles the rest. */
+/** The maximum number of slots that one reconciliation updates or moves when parallelism is unlimited. Later reconciliations handle the rest. */
 export const slotsAtATime = 1_000;
 
 /** Adds as many steps to `first` as fit into a batch. The remaining steps follow in later batches. */
@@ -40,7 +39,7 @@ function nextBatch(
 ): Reconciliation {
   const { service, view, now } = context;
   if (view.get('service', service.ID)?.Version.Index !== service.Version.Index) return nothing;
-  // A wake-up time in the past is dropped, because it triggers its own reconciliation.
+  // Drop a wake-up time that has passed, because it already triggers a separate reconciliation.
   const isAhead = wakeAt !== undefined && wakeAt > now;
   return inBatches(context, reconciliation([], isAhead ? wakeAt : undefined), steps);
 }

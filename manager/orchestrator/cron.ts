@@ -21,7 +21,7 @@ import type { View } from '../model/view.ts';
 import { outcomeOfIteration } from './jobs.ts';
 import { makeContext, type ServiceContext } from './slot/service-context.ts';
 
-/** Two leaders' clocks may differ by this much without a scheduled run happening twice. */
+/** The largest clock difference between two leaders that can't cause a scheduled run to happen twice. */
 const maximumClockDifferenceMs = 60_000;
 /** This limit is needed because all unfinished runs are stored in the service, which is rewritten for each run. */
 const maximumStoredRuns = 1_000;
@@ -123,7 +123,7 @@ function withOutcome(context: ServiceContext, run: CronRun): CronRun {
   return Outcome === 'running' ? run : { ...run, Outcome, EndedAt: now };
 }
 
-/** Returns the outcome of a run that a later run overlaps. Only its existing tasks count, because it starts no more tasks. */
+/** Returns the outcome of a run that is overlapped by a later run. The earlier run starts no more tasks, so only its existing tasks count. */
 function outcomeOfEarlier(view: View, service: Service, run: CronRun): CronRun['Outcome'] {
   const tasks = view
     .find('task', 'service', service.ID)

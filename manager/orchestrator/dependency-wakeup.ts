@@ -44,7 +44,7 @@ function affectedServices(event: StoreEvent, view: View): readonly Service[] {
   }
 }
 
-/** Whether a task will not run any more, so that moved tasks stop waiting for it. */
+/** Whether a task will never run again. Tasks that are being moved then stop waiting for it. */
 function willNotRun({ op, object, previous }: Extract<StoreEvent, { kind: 'task' }>): boolean {
   if (op === 'remove') return true;
   const isStopped = !isActive(object);

@@ -45,7 +45,7 @@ export const evictor: Reconciler = {
   },
 };
 
-/** Whether a service's setting for lost nodes has changed. */
+/** Whether the service's policy for lost nodes has changed. */
 function hasOtherPolicy({ op, object, previous }: Extract<StoreEvent, { kind: 'service' }>): boolean {
   return op === 'update' && previous !== undefined && toleranceMs(object) !== toleranceMs(previous);
 }
@@ -84,7 +84,7 @@ function evictUnreachable(view: View, node: ClusterNode, sinceMs: number, now: n
       changes.push(evict(task, { Reason, isUnreachable: true }));
     } else if (Number.isFinite(dueAt)) wakeAt = earlier(wakeAt, dueAt);
   }
-  // Wakes up again at the deadline, to check tasks that are assigned to the node until then.
+  // Wake up again at the deadline, to check any tasks that were assigned to the node in the meantime.
   return reconciliation(changes, now < sinceMs + engineLostAfterMs ? sinceMs + engineLostAfterMs : wakeAt);
 }
 
@@ -102,7 +102,7 @@ function evict(task: Task, Eviction: NonNullable<Task['Private']['Eviction']>): 
   return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
 }
 
-/** The node's resources that are left after the tasks that were counted so far. */
+/** The node's resources that remain after subtracting the tasks counted so far. */
 interface Remaining {
   nanoCpus: number;
   memoryBytes: number;

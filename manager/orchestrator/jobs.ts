@@ -185,8 +185,8 @@ function startSlot(context: ServiceContext, slot: Slot): Change {
 // ---------------------------------------------------------------- replicated jobs
 
 /**
- * Returns how many completions a replicated job needs and how many tasks may run at once; the default is 1. `slots` is capped at
- * the cluster's maximum, so a job that needs more never completes.
+ * Returns how many completions a replicated job needs and how many tasks may run at once; the default is 1. `slots` is capped at the cluster's replica
+ * limit, so a job that needs more completions than the limit never finishes.
  */
 function goalOf({ view, service }: Pick<ServiceContext, 'view' | 'service'>) {
   const { MaxConcurrent = 1, TotalCompletions = MaxConcurrent } = service.Spec.Mode.ReplicatedJob ?? {};

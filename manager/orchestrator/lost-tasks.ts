@@ -1,7 +1,7 @@
 /**
- * Replaces tasks of replicated services that were lost with their nodes, usually at once. When many nodes fail together, they are
- * marked as down at different times, and a replacement could land on another failed node. In that case replacement waits until no
- * more nodes are marked as down, and only a limited number of replacements start at a time.
+ * Replaces tasks of replicated services that were lost with their nodes, usually at once. When many nodes fail together, they are marked as down at
+ * different times, so a new task could be placed on another failed node. Replacement then waits until no more nodes go down, and limits how many new
+ * tasks start at a time.
  */
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
@@ -25,7 +25,7 @@ const maximumStartingOfService = 500;
 /** A replacement that has not started after this time no longer counts towards the limits. */
 const startingTimeoutMs = 30_000;
 const retryMs = 250;
-/** A mass failure means that at least this many nodes, and this share of all nodes, go down within `quietMs`. */
+/** In a mass failure, at least this many nodes and at least this share of all nodes go down within `quietMs`. */
 const manyNodes = 3;
 const manyNodesShare = 0.05;
 const quietMs = 1_000;
@@ -107,7 +107,7 @@ function lostSlots(view: View, isAwaited: (node: ClusterNode) => boolean): Map<S
   return found;
 }
 
-/** Returns the time (ms since the epoch) after which no more nodes are expected to be marked as down, or 0 when only a few were lost. */
+/** Returns when (ms since the epoch) the wait for further node failures ends, or 0 if only a few nodes were lost. */
 function quietSince(view: View, now: number): number {
   const nodes = view.list('node');
   const times = nodes.flatMap(({ Status, Private }) =>

@@ -102,7 +102,7 @@ function cleanStack(view: View, name: string): Change[] {
   return stack && isEmpty ? [{ op: 'remove', kind: 'stack', id: stack.ID }] : [];
 }
 
-/** Tasks that an update needs for its decisions can be removed once the update has ended or a new update has started. */
+/** When an update ends or a new update starts, the tasks that were kept for the update's decisions can be removed. */
 function keysForUpdate(event: Extract<StoreEvent, { kind: 'service' }>, view: View): string[] {
   const { previous, object } = event;
   const isSame =
@@ -159,8 +159,8 @@ function cleanSlot(view: View, key: string): Change[] {
 }
 
 /**
- * Returns a slot's oldest replaced tasks on down nodes that exceed the limit. Nothing reports their end while the nodes are down,
- * so they would accumulate with each loss. Removal is safe, because a reconnecting agent stops tasks that are not assigned to it.
+ * Returns the oldest replaced tasks on down nodes, beyond the limit per slot. A down node never reports that they ended, so they would pile up. Removing
+ * them is safe, because a reconnecting agent stops tasks that are not assigned to it.
  */
 function lostSurplus(view: View, tasks: readonly Task[], service: Service): readonly Task[] {
   if (isFenced(service)) return [];
@@ -219,7 +219,7 @@ function neededForDecisions(tasks: readonly Task[], service: Service): (task: Ta
   const isOutdated = (task: Task | undefined) => task?.RevisionID !== service.Private.RevisionID;
   const isUnfinished = isRollingOut(service) || isPaused(service);
   const isUpdating = isUnfinished || isOutdated(last) || tasks.filter(isActive).some(isOutdated);
-  // The last started task shows which version the slot keeps while the update is paused.
+  // While the update is paused, the last started task determines which version the slot runs.
   const lastStarted = isUnfinished ? lastStartedTask(tasks) : undefined;
   return (task) =>
     isOfIteration(service, task) &&
@@ -253,7 +253,7 @@ function isOfStack(view: View, revision: ServiceRevision): boolean {
   return view.find('stack', 'revision', revision.ID).length > 0;
 }
 
-/** Returns the revisions that can be removed. A revision is kept if it is among the newest, the service refers to it, or it has tasks. */
+/** Returns the revisions that can be removed. The newest revisions are kept, as are revisions that the service or a task refers to. */
 function oldRevisions(
   view: View,
   service: Service,

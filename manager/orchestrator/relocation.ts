@@ -69,10 +69,7 @@ function waitOf(context: ServiceContext, plan: SlotRepair): Wait | undefined {
   return { plan, serving, next, isForMove, endsAt: createdAtMs(next) + drainPatienceMs };
 }
 
-/**
- * Ends the wait for an unschedulable replacement. The old task stops if its node is drained, and stays if it was only being moved
- * to a better node.
- */
+/** Stops waiting for an unschedulable replacement. The old task is stopped if its node is drained, and kept if the move was only for rebalancing. */
 function endWait(context: ServiceContext, { serving, next, plan }: Wait): Change[] {
   const node = serving && context.view.get('node', serving.NodeID);
   if (!serving || !node || plan.changes.length > 0) return [];

@@ -44,7 +44,7 @@ function keysForLimit({ object, previous }: EventOf<'cluster'>, view: View): str
 }
 
 function keysForNode(event: EventOf<'node'>, view: View): string[] {
-  // When a drain ends, tasks stop moving off that node, so other tasks of the same services may start moving.
+  // When a drain ends, the moves off that node stop. This may allow other tasks of the same services to start moving.
   const isDrainChange = [event.object, event.previous].some((node) => node?.Spec.Availability === 'drain');
   const keys = view.find('task', 'node', event.object.ID).map((task) => {
     const service = view.get('service', task.ServiceID);
@@ -100,7 +100,7 @@ function desiredSlots({ view, service }: ServiceContext, occupied: number): numb
   return Math.min(Replicas, Math.max(occupied, maxReplicasOf(view.cluster()?.Spec)));
 }
 
-/** Yields steps that remove surplus slots, then fill free slots up to the number `lastAdded`. */
+/** Yields steps that remove surplus slots, and then fill the free slots up to slot number `lastAdded`. */
 function* scaleSteps(
   service: Service,
   surplus: readonly Slot[],

@@ -115,7 +115,7 @@ function slotProgress(context: ServiceContext, plan: SlotRepair, settings: Setti
   const { tasks } = plan.slot;
   const active = tasks.filter(isActive);
   const outdated = active.filter((task) => context.isDirty(task));
-  // Timestamps are not enough, because managers' clocks differ. Any task that precedes a dirty task belongs to an earlier update.
+  // Tasks created before a dirty task belong to an earlier update. Timestamps alone can't show this, because managers' clocks differ.
   const recent = tasks.slice(tasks.findLastIndex((task) => context.isDirty(task)) + 1);
   const created = recent.filter((task) => isAttempt(context.service, task));
   const attempts = created.filter((task) => !task.Private.IsWithdrawn);
@@ -166,9 +166,8 @@ function needsReplacement(progress: SlotProgress): boolean {
 // ---------------------------------------------------------------- failures
 
 /**
- * Handles new tasks that would wait forever, because their slot's old task holds resources that they need. With start-first, the
- * update fails; otherwise it can now stop the old task first. New tasks get the monitoring period to start, counted from when the
- * service's last earlier task stopped.
+ * Handles new tasks that would wait forever, because the slot's old task holds resources that they need. A start-first update fails. Any other update
+ * now stops the old task first. Before that, new tasks get the monitoring period to start, counted from when the service's last old task stopped.
  */
 function endBlocked(
   context: ServiceContext,
@@ -176,7 +175,7 @@ function endBlocked(
   { monitorMs, isStartFirst }: Settings,
 ): Reconciliation {
   const tasks = slots.flatMap(({ plan }) => plan.slot.tasks);
-  // A task that replaces a rejected task keeps waiting, so that the slot does not create tasks endlessly.
+  // Let the replacement of a rejected task keep waiting. Rejecting it too would make the slot create tasks endlessly.
   const blocked = tasks.filter(
     (task) =>
       isActive(task) && isBlockedByReplaced(task) && !(isStartFirst && task.Private.Cause === 'failure'),
@@ -206,7 +205,7 @@ function isStopping({ view }: ServiceContext, task: Task): boolean {
 function failureToActOn(slots: readonly SlotProgress[], settings: Settings): Task | undefined {
   if (settings.failureAction === 'continue') return undefined;
   const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(task, settings)));
-  // The failure ratio ignores slots that are only waiting, because they could hide that every slot that ran has failed.
+  // The failure ratio ignores slots that are only waiting. Counting them could keep the ratio low even if every attempted slot has failed.
   const tried = slots.filter(({ isDirty, attempts }) => isDirty || !attempts.every(stillWaits));
   if (failed.length === 0 || failed.length / tried.length <= settings.maxFailureRatio) return undefined;
   return failed.reduce((last, task) =>
@@ -289,8 +288,8 @@ function begin({ service, now }: ServiceContext): Reconciliation {
 }
 
 /**
- * Withdraws new tasks that have had no suitable node for the monitoring period while their old task serves, so that other slots
- * get their turn. If the new tasks stayed, too many old tasks would stop at once when nodes become suitable.
+ * Withdraws a new task that has found no suitable node within the monitoring period, if its old task still serves. This lets other slots be updated. If
+ * such tasks were kept, too many old tasks would stop at once when nodes become suitable.
  */
 function postpone(
   context: ServiceContext,
@@ -298,7 +297,7 @@ function postpone(
   settings: Settings,
 ): Reconciliation {
   const { Spec } = context.service;
-  // Only in these services can slots have different requirements. In other services, a node suits all slots or none.
+  // Only these services can have slots with different placement requirements. In other services, a node suits all slots or none.
   const slotsDiffer = Spec.Mode.Global || mayClaim(Spec) || Spec.TaskTemplate.Resources?.Reservations;
   const hasOthers = slotsDiffer && slots.some((progress) => isUntried(progress) && !progress.isPostponed);
   const waiting = slots
@@ -324,8 +323,8 @@ function advance(
 ): Reconciliation {
   const busy = slots.filter((progress) => progress.busyUntil > context.now);
   const open = slots.filter(isUntried);
-  // A slot that is being repaired is updated only after the repair. If the slot is not serving, it counts towards the
-  // parallelism, because stopping another task would leave fewer serving tasks than the settings allow.
+  // A slot that is being repaired is updated after the repair. If it is not serving, it counts towards the parallelism. Otherwise the update could stop
+  // another task and leave too few tasks serving.
   const repairing = open.filter((progress) => progress.plan.changes.length > 0 && !isServingNow(progress));
   const available = Math.max(0, settings.parallelism - busy.length - repairing.length);
   const next = open
@@ -386,8 +385,8 @@ function complete(
   if (completeAt > now) return { changes: [], wakeAt: completeAt };
   const { State, Message = '' } = service.UpdateStatus ?? {};
   const isRollback = State === 'rollback_started';
-  // Keeps the reason of an automatic rollback (which leaves no previous spec), because it may complete before anyone has read the
-  // reason.
+  // Keep the reason for an automatic rollback in the message, because the rollback may complete before anyone has read it. An automatic rollback leaves
+  // no previous spec.
   const why = service.PreviousSpec === undefined ? ` (${Message})` : '';
   const CompletedAt = new Date(now).toISOString();
   return {

@@ -12,7 +12,7 @@ export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Pro
     .filter(({ node }) => node.Spec.Role === 'manager')
     .map(versionOf)
     .sort(compareVersions);
-  // The managers may refuse to promote a node whose release is older than every manager's release.
+  // Skip workers that run an older release than all managers, because promoting them may be refused.
   const spare = nodes
     .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node))
     .filter((one) => compareVersions(versionOf(one), oldest) >= 0);
@@ -90,7 +90,7 @@ function managerCountProblems(
     const fewer = demote(`to keep ${managers.length - 1} managers`, follower);
     return found(cause, ...(spare.length > 0 ? [moreManagers('a manager', 1, spare)] : []), fewer);
   }
-  // Demotion is suggested only with fewer than three nodes. In a larger cluster, a single manager is a problem too.
+  // Suggest demotion only with fewer than three nodes. A larger cluster with a single manager would be reported as a problem too.
   const single = nodes.length < 3 ? [demote('if you have no third host, keep one manager', follower)] : [];
   return found(cause, moreManagers('a third manager', 1, spare), ...single);
 }

@@ -18,7 +18,7 @@ import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
 
 /** The oldest Docker Engine version that Shoal is tested with. */
 const oldestEngine = [20, 10] as const;
-/** How long a duplicate node is reported. A refused daemon retries only on restart, so managers can't tell if its host is gone. */
+/** How long a duplicate node is reported. A refused daemon retries only when it restarts, so managers can't tell whether the duplicate still exists. */
 const duplicateShownMs = 3_600_000;
 
 type Found = readonly [Kind: ProblemKind, Cause: string, Advice: Remedy[], rest?: Partial<Details>];

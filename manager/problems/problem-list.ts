@@ -53,7 +53,7 @@ export class ProblemList {
       for (const event of commit.events) for (const id of this.#servicesOf(event)) this.#unsettled.add(id);
   }
 
-  /** Refreshes the list periodically even without readers, because the store doesn't record when every problem began. */
+  /** Refreshes the list periodically even if nobody reads it. The store has no start time for some problems, so they must be observed. */
   keepCurrent(log: Log, waitMs = refreshMs): void {
     this.#timer = this.#clock.after(waitMs, async () => {
       const startMs = this.#clock.monotonicMs();

@@ -25,13 +25,10 @@ import { subnetProblems } from './subnet-problems.ts';
 
 const userWarningMs = 14 * 24 * 3_600_000;
 
-/** The remedies for volumes depend on the scheduler, so they are passed in. The adviser is created once per list. */
+/** Computes the remedies for volumes. It is passed in because it depends on the scheduler, and is created once per list. */
 export type VolumeAdviser = (view: View) => (name: string, state: VolumeState) => Remedy[];
 
-/**
- * Problems that most likely cause other problems come first. `unsettled` lists the services whose tasks must be examined, and
- * `before` is the previous list.
- */
+/** Returns the problems, with likely root causes first. `unsettled` lists the services whose tasks must be examined, and `before` is the previous list. */
 export function problemsOf(
   view: View,
   now: number,

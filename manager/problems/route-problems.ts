@@ -87,7 +87,7 @@ function unservedProblems(
   ];
 }
 
-/** These remedies replace the agent's, which also suggest using other nodes. The managers suggest that only if such nodes exist. */
+/** These remedies replace the agent's remedies, which always suggest using other nodes. The managers suggest other nodes only if there are any. */
 const hostRemedies = new Map<string | undefined, string>([
   ['start-failed', 'remove the cause'],
   ['port-denied', 'allow shoald to open it'],
@@ -202,7 +202,7 @@ function certificateFaults(view: View, now: number): HostFault[] {
     .list('certificate')
     .filter((record) => record.Failure || record.OwnFailure || warnsFromMs(record) <= now)
     .flatMap((record) => {
-      // Services that name certificate secrets come first, because faults of the secrets belong to those services.
+      // Put services that specify certificate secrets first, so that faults in the secrets are reported for those services.
       const services = view.find('service', 'routeHost', record.ID);
       const owners = services.filter((service) => ownFailureOf(service, record));
       return oneOfEachStack([...owners, ...services]).flatMap((service) =>

@@ -26,7 +26,7 @@ import {
 
 /** The grace period for a missing task. Tasks take a moment to start, and the default restart delay is 5 s. */
 const graceMs = 10_000;
-/** If replicas keep going missing one after another, each only briefly, the problem is listed after this time. */
+/** If different replicas keep going missing briefly, one after another, the problem is listed after this time. */
 const lackingMs = 20_000;
 /** How long an automatic rollback is listed. The service is running again, so nothing else would clear the problem. */
 const rollbackShownMs = 60 * 60_000;
@@ -49,7 +49,7 @@ interface Scene {
 
 type Found = Details & { readonly kind: ProblemKind };
 
-/** `isListed` means that the service lacked replicas in the previous list, so any missing replica continues that problem. */
+/** `isListed` means that the previous list reported missing replicas for this service. Any missing replica then continues that problem. */
 export function serviceProblems(view: View, service: Service, now: number, isListed: boolean): Problem[] {
   const scene = sceneOf(view, service, now);
   const replicas =
@@ -103,7 +103,7 @@ function emptySinceOf({ emptySinceMs }: SlotState): number {
   return emptySinceMs;
 }
 
-/** A crash loop is over once a task has run more than twice as long as its predecessor. */
+/** A crash loop is over once a task has run more than twice as long as the previous task. */
 function isLooping({ view, now }: Scene, { task, failures, isFinished }: SlotState): boolean {
   if (isFinished || !failures || failures.Count < failuresOfLoop || failures.Last.State === 'rejected')
     return false;
@@ -152,7 +152,7 @@ function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined)
   };
   if (claimsOfSlot(view, task, PreviousSpec).some(isUnusable)) return false;
   if (UpdateStatus.State !== 'completed') return true;
-  // The new version has run, so it is suspect only if its tasks began to fail soon after the update.
+  // The new version has run, so the update is a likely cause only if the tasks began to fail soon after it.
   const isFailing = failures !== undefined && (endedByItself(task) || !task.Status.Err);
   return isFailing && failures.Since - Date.parse(UpdateStatus.CompletedAt ?? '') < stableRunMs;
 }
@@ -283,7 +283,7 @@ function isExpected(scene: Scene, slot: SlotState): boolean {
     : isStartingAsAsked(scene.view, slot.task, scene.now);
 }
 
-/** When a task keeps failing, its failure is more informative than the restart delay that its successor waits for. */
+/** For a task that keeps failing, reports the failure, which is more useful than the next task's restart delay. */
 function reasonOfSlot(view: View, { task, failures, isFinished }: SlotState, now: number): string {
   const isOnLostNode = lostSince(view, task.NodeID) !== undefined;
   const hasOwnReason = isOnLostNode || (task.Status.Err !== undefined && !endedByItself(task));
@@ -336,8 +336,7 @@ function waitingUpdate(scene: Scene): Problem | undefined {
   const slot = earliest(waiting, waitsSince);
   if (slot) return stuck(reasonOfSlot(view, slot, now), waitsSince(slot), slot);
   const [dependency] = unmetDependencies(view, service, true);
-  // The update gets a grace period, because the dependency may be starting in the same deploy, and it is unknown how long it has
-  // been down.
+  // Allow a grace period. The same deploy may still be starting the dependency, and its downtime is unknown.
   const isLate = !isRecent(Date.parse(StartedAt), longestStartMs, now);
   return dependency && isLate ? stuck(dependency, now) : undefined;
 }

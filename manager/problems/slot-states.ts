@@ -55,7 +55,7 @@ function stateOf(view: View, tasks: readonly Task[], isJob: boolean): SlotState 
   return { isFilled, task, isFinished: !isActive(task), failures, emptySinceMs };
 }
 
-/** Returns the time since which at least one slot has always been empty; undefined while all slots are filled. */
+/** Returns since when the service has continuously had at least one empty slot; undefined while all slots are filled. */
 export function lackingSince(slots: readonly SlotState[]): number | undefined {
   if (slots.every(({ isFilled }) => isFilled)) return undefined;
   const gaps = slots.map(({ isFilled, task, emptySinceMs }) => ({

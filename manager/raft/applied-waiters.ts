@@ -19,8 +19,8 @@ export class AppliedWaiters {
   readonly #refuse: () => void;
 
   /**
-   * The index of the snapshot in `storage` counts as applied. `refuse` must throw once the member has stopped, because a new
-   * waiter would then never be resolved or expired.
+   * The index of the snapshot in `storage` counts as applied. `refuse` must throw once the member has stopped. Otherwise a new waiter would wait
+   * forever.
    */
   constructor(storage: { snapshot(): Snapshot }, refuse: () => void) {
     this.#applied = storage.snapshot().metadata.index;

@@ -296,7 +296,7 @@ export class RaftMember implements RaftNode {
   }
 
   reportSnapshot(raftId: MemberId, ok: boolean): void {
-    // Reports even while the disk is full, because the core sends nothing more to that member until it gets this report.
+    // Report even while the disk is full, because the core sends nothing more to the snapshot's receiver until it gets this report.
     this.#loop.report((core) => core.reportSnapshot(raftId, ok));
   }
 
@@ -398,7 +398,7 @@ export class RaftMember implements RaftNode {
     const { role, term } = this.#loop;
     if (this.#ledTerm !== 0 && (role !== 'leader' || term !== this.#ledTerm)) {
       this.#ledTerm = 0;
-      // A new leader decides within one election whether pending proposals are committed.
+      // Within one election, a new leader either commits or discards the pending proposals.
       this.#pending.shortenDeadlines(2 * this.#settings.electionTicks * this.#settings.tickMs);
       this.#changes.failAll(() => unknownOutcome('the leader changed before a membership change finished'));
       this.#reads.failAll(() => this.#notLeader());

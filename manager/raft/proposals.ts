@@ -1,9 +1,8 @@
 /**
- * Proposals of this member that are not applied yet.
+ * Tracks this member's proposals until they are applied.
  *
- * In: proposals, committed entries, the loss of leadership. Out: each proposal's result, or an error that says
- * whether the change may still be committed. A proposal is identified by an id in the first bytes of its entry.
- * Nothing is proposed again here.
+ * In: proposals, committed entries, the loss of leadership. Out: each proposal's result, or an error that says whether the change may still be
+ * committed. A proposal is identified by an id in the first bytes of its entry. This module never retries a proposal.
  */
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Random } from '../../proto/runtime/runtime.ts';
@@ -52,8 +51,8 @@ export class PendingProposals {
   }
 
   /**
-   * Calls `propose` with the id and `data`, and resolves when that entry is applied. Rethrows what `propose`
-   * throws: then nothing was appended.
+   * Calls `propose` with the id and `data`, and resolves when that entry is applied. If `propose` throws, nothing was appended and the error is
+   * rethrown.
    */
   start(data: Uint8Array, propose: (data: Uint8Array) => void): Promise<ProposalResult> {
     this.#counter = (this.#counter + 1) >>> 0;
@@ -118,7 +117,7 @@ export class PendingProposals {
     }
   }
 
-  /** Limits all deadlines to `graceMs` from now. It is used when a new leader decides the outcome of the pending proposals. */
+  /** Limits all deadlines to `graceMs` from now. Call this after a leader change, which soon commits or discards the pending proposals. */
   shortenDeadlines(graceMs: number): void {
     const deadlineMs = this.#options.clock.monotonicMs() + graceMs;
     for (const pending of this.#pending.values()) {

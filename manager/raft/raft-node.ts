@@ -36,8 +36,8 @@ export interface StateMachine {
 /** A consistent snapshot of the state, in pieces. */
 export interface StatePieces extends Iterable<Uint8Array> {
   /**
-   * Reports that `state` holds all pieces concatenated and stays in memory. The next snapshot may then reuse its bytes instead of
-   * encoding them again.
+   * Tells the state machine that `state` holds all pieces concatenated and stays in memory. The next snapshot may then reuse these bytes instead of
+   * encoding the objects again.
    */
   keptIn?(state: Uint8Array): void;
 }
@@ -93,12 +93,11 @@ export interface RaftStatus {
 /**
  * What a member's directory says about a node, or about a node together with a Raft id:
  *
- * - `member`: a member, with that Raft id if one is given.
- * - `removed`: that Raft id was this node's, and was removed from the group.
- * - `former`: the node was a member under another Raft id and is none now: it was removed for good, or is joining
- *   again.
+ * - `member`: the node is a member, with that Raft id if an id is given.
+ * - `removed`: that Raft id belonged to this node, and was removed from the group.
+ * - `former`: the node was a member under another Raft id. It was removed for good, or is joining again.
  * - `impostor`: the Raft id belongs to another node.
- * - `unknown`: the directory has no entry for it, perhaps because this member lacks the newest log entries.
+ * - `unknown`: the directory doesn't list the node, perhaps because this member lacks the newest log entries.
  */
 export type Standing = 'member' | 'removed' | 'former' | 'impostor' | 'unknown';
 

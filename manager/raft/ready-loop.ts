@@ -81,7 +81,7 @@ export interface LoopOptions {
 /** The loop yields to the process's other work after this time. */
 const sliceMs = 5;
 
-/** These messages promise nothing about this member's disk, so they are sent before the flush. */
+/** These messages don't acknowledge any write to this member's disk, so they are sent before the flush. */
 const needsNoFlush: ReadonlySet<Message['type']> = new Set(['MsgApp', 'MsgHeartbeat', 'MsgSnap']);
 
 export class ReadyLoop {
@@ -173,8 +173,7 @@ export class ReadyLoop {
 
   /** Advances the core's clock by `count` ticks. */
   tick(count: number): void {
-    // Only a leader counts several ticks at once. If it was replaced while sleeping, that time must not count towards an
-    // election.
+    // Only a leader counts several ticks at once. If it lost leadership while its timer slept, those ticks must not count towards the election timeout.
     const ticks = this.role === 'leader' ? count : 1;
     for (let done = 0; done < ticks; done += 1) this.#input(() => this.core.tick());
   }
@@ -216,7 +215,7 @@ export class ReadyLoop {
     return this.core.hasReady() || this.#compaction.pendingMark !== undefined;
   }
 
-  /** Handles Ready batches until one has to wait, and returns the promise of that wait. Returns undefined when all work is done. */
+  /** Handles Ready batches until a batch has to wait, and returns a promise for that wait. Returns undefined when all work is done. */
   #run(): Promise<void> | undefined {
     const { clock } = this.#options;
     while (!this.#isStopped && this.#hasWork()) {
@@ -315,9 +314,8 @@ export class ReadyLoop {
   }
 
   /**
-   * Returns what must be durable before the rest of `ready` is handled. A new commit index alone is written only when the
-   * committed entries change the membership. Without that write, a restarted member could forget that it is a voter and never
-   * campaign, although it may be the only member that can win.
+   * Returns what must be durable before the rest of `ready` is handled. If only the commit index changed, it is written only when the committed entries
+   * change the membership. Otherwise a restarted member could forget that it is a voter and never campaign, even if no other member can win.
    */
   #batchOf(ready: Ready): LogBatch | undefined {
     const mark = ready.snapshot?.metadata ?? this.#compaction.pendingMark;

@@ -95,7 +95,7 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
   }
 }
 
-/** A new group starts with a snapshot, so that a joining member always gets the state from before the log's first entry. */
+/** A new group starts with a snapshot, so that joining members always receive the state that existed before the first log entry. */
 async function bootstrap(
   options: RecoveryOptions,
   walOptions: WalOptions,

@@ -26,7 +26,7 @@ export interface RaftNodeOptions {
   readonly keepEntries?: number;
   /** Returns the cluster's settings, which override `snapshotEntries` and `keepEntries`. Called each time they are needed. */
   readonly compactionPolicy?: () => CompactionPolicy;
-  /** Returns the node whose manager is removed in the same change that promotes node `nodeId`, or undefined if there is none. */
+  /** Returns the manager node that node `nodeId` replaces, if any. It is removed in the same change that promotes `nodeId`. */
   readonly replacedBy?: (nodeId: string) => string | undefined;
   /** The hostname of node `nodeId`; undefined when it is not known. */
   readonly hostnameOf?: (nodeId: string) => string | undefined;

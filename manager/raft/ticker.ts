@@ -7,7 +7,7 @@
 import type { Timer } from '../../proto/runtime/runtime.ts';
 import type { RaftSettings } from './settings.ts';
 
-/** Followers must not start an election because a few heartbeats are lost or late. */
+/** An idle leader still sends this many heartbeats per election timeout, so that a few lost or late heartbeats don't start an election. */
 const heartbeatsPerElection = 5;
 
 export interface TickedMember {
@@ -21,7 +21,7 @@ export interface TickedMember {
 
 type TickSettings = Pick<RaftSettings, 'clock' | 'tickMs' | 'electionTicks'>;
 
-/** Ticks until it is cancelled. A leader counts as idle after one election timeout with no new entries, silent members or delays. */
+/** Ticks until it is cancelled. A leader becomes idle after one election timeout in which no entry was added, all members responded and no tick was late. */
 export function startTicker({ clock, tickMs, electionTicks }: TickSettings, member: TickedMember): Timer {
   const ticksAtRest = Math.max(1, Math.floor(electionTicks / heartbeatsPerElection));
   let quietTicks = 0;

@@ -52,8 +52,7 @@ function reconcileHost(view: View, host: CertificateId, now: number): Reconcilia
   const services = view.find('service', 'routeHost', host);
   const { wakeAt, ...own } = ownFields(view, services, host, record, now);
   const mayOrder = services.length > 0 && agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {}) !== undefined;
-  // Authorities rate-limit orders per name, so the record is kept. A route that is added again reuses its certificate and
-  // back-off.
+  // Keep the record, because authorities rate-limit orders per name. If the route is added again, it reuses the certificate and back-off.
   const keptUntil = Math.max(
     Date.parse(record?.Issued?.NotAfter ?? '') || 0,
     Date.parse(record?.Failure?.RetryAt ?? '') || 0,
@@ -75,7 +74,7 @@ function recordChanges(host: CertificateId, record: HostCertificate | undefined,
   return [{ op: 'update', kind: 'certificate', object: { ...rest, ...own } }];
 }
 
-/** Chooses among the certificates that the host name's services provide. Prefers one that is already valid, then the latest expiry. */
+/** Chooses among the certificates that the host name's services provide. Prefers certificates that are already valid, and then the latest expiry. */
 function ownFields(
   view: View,
   services: readonly Service[],

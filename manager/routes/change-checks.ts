@@ -44,7 +44,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
 }
 
 /**
- * Refuses to publish the ports of routes while routes exist. Adding routes after the ports is allowed, so that users can prepare
+ * Refuses to publish a port that routes use while routes exist. Adding routes while such a port is published is allowed, so that users can prepare
  * routes while their own proxy still runs. Host mode is allowed once the user has chosen the nodes that serve routes.
  */
 function checkPorts(after: View, present: Service | undefined, { Spec }: Service): void {
@@ -61,7 +61,7 @@ function checkPorts(after: View, present: Service | undefined, { Spec }: Service
   );
 }
 
-/** A certificate fault that the service already has doesn't block other changes. */
+/** If the service already has a certificate fault, that fault doesn't block other changes. */
 function checkCertificates(
   { before, after }: { readonly before: View; readonly after: View },
   present: Service | undefined,

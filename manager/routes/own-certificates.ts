@@ -33,7 +33,7 @@ const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----/gs;
 const longestChain = 10;
 
 /**
- * Caches results by the first secret and the ids of all secrets. A wildcard certificate is checked for each of its hosts, and a
+ * Caches the parsed certificates by the first secret and the ids of all secrets. A wildcard certificate is checked once for each host name, and a
  * secret's data never changes.
  */
 const known = new WeakMap<Secret, Map<string, FoundCertificates>>();
@@ -98,7 +98,7 @@ function pairOf(leaf: X509Certificate, key: KeyObject, all: readonly X509Certifi
   };
 }
 
-/** Returns the secrets that a service names and, if they have no certificate for any of its routes, the reason. */
+/** Returns the certificate secrets that a service specifies. If they hold no certificate for any of its routes, also returns the reason. */
 export function ownCertificatesOf(
   view: Pick<View, 'find'>,
   { Labels }: Pick<ServiceSpec, 'Labels'>,

@@ -24,7 +24,7 @@ import { serverStatusChange } from './server-status.ts';
 
 /** Changes within this interval are sent in one update. */
 const coalesceMs = 10;
-/** The minimum interval between changes of one node's status, because each is a log entry. */
+/** The minimum interval between updates of a node's status, because each update is a log entry. */
 const statusGapMs = 1_000;
 
 /** The nodes that are up and chosen to serve routes, grouped by their progress with a challenge. */

@@ -28,7 +28,7 @@ export const servesNothing: ServedState = {
   trusted_proxies: [],
 };
 
-/** If a user's certificate has just lost its secret, it is taken from `previous` until the record names a replacement. */
+/** If the secret of a user's certificate was just removed, the certificate from `previous` is served until the record names a replacement. */
 export function buildServedState(view: View, previous: ServedState): ServedState {
   const records = view
     .list('certificate')

@@ -13,7 +13,7 @@ export interface PlacementRequest {
 
 /** A filter for one request. */
 export interface NodeFilter {
-  /** Whether the result does not depend on placed tasks: the filter tests the node itself, not its free resources. */
+  /** Whether the filter tests only the node's own properties, so that placing tasks doesn't change the result. */
   readonly isStatic: boolean;
   passes(entry: NodeEntry): boolean;
   /** Explains to users why the nodes in `failed` don't pass. `total` is the number of nodes in the cluster. */

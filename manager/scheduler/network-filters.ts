@@ -1,6 +1,6 @@
 /**
- * Filters for networks. All tasks on a network must be on nodes with the same data plane, which the network's first task decides.
- * Ports published in ingress mode need a node with a routing mesh.
+ * Defines the scheduler's network filters. All tasks on a network must run on nodes with the same data plane as the network's first task. Ports
+ * published in ingress mode need a node with a routing mesh.
  */
 
 import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
@@ -23,13 +23,13 @@ import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
 
-/** Older engines accept packets that another host on the LAN sends to 127.0.0.1. A node can't test itself for that flaw. */
+/** Older engines accept packets that another host on the LAN sends to 127.0.0.1. The version is checked because a node can't test itself for this flaw. */
 const firstGuardingEngine = 28;
 
 /**
- * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh can't reach
- * tasks on nodes with a proxy. So a node with a proxy gets such tasks only in three cases: no node has a mesh; each node serves
- * only its own tasks; or every node uses a proxy for the service, to pass on the client's address.
+ * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh can't reach tasks on nodes with a
+ * proxy. So a node with a proxy gets such tasks only if no node has a mesh, if each node serves only its own tasks, or if every node proxies the service
+ * to pass on the client's address.
  */
 export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter | undefined {
   if (!hasIngressPorts(spec)) return undefined;
@@ -240,7 +240,7 @@ export function portAddresses({ spec, table }: PlacementRequest): NodeFilter | u
   const onMesh = addressesOf(ports.filter(isIngressPort));
   const obstacleOf = ({ node, plane }: NodeEntry): string | undefined => {
     if (!obeysAddresses(node)) return whyUnable(node);
-    // An address that no node has reported may belong to a node that doesn't report its addresses.
+    // If no node has reported the address, allow nodes that don't report their addresses, because they may have it.
     const lacks = (address: string) =>
       !hasAddress(node, address) && (node.HostNetworks !== undefined || table.hasNodeWith(address));
     // A proxy reaches only the tasks on its own node, through a port that the engine publishes on 127.0.0.1.

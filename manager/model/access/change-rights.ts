@@ -40,7 +40,7 @@ export function beforeAndAfter(
 
 export function refusalOfChanges(view: View, caller: Caller, changes: readonly Change[]): string | undefined {
   if (caller.Role === 'admin') return undefined;
-  // Revisions are checked last, because each accompanies a service change, and refusing that change gives a clearer message.
+  // Revisions are checked last. Each revision comes with a service change, and refusing the service change gives a clearer message.
   const inOrder = changes.toSorted((a, b) => Number(a.kind === 'revision') - Number(b.kind === 'revision'));
   for (const change of inOrder) {
     const refusal = refusalOfChange(view, caller, change, changes);
@@ -49,7 +49,7 @@ export function refusalOfChanges(view: View, caller: Caller, changes: readonly C
   return undefined;
 }
 
-/** A command in a task has all of the task's access, so running it needs the same rights as creating the task. */
+/** A command that runs in a task can access everything that the task can, so it needs the same rights as creating the task. */
 export function refusalOfExec(
   view: View,
   caller: Caller,
@@ -132,7 +132,7 @@ function refusalOfChange(
   return undefined;
 }
 
-/** Names are unique in the cluster, so an object named after another stack would block that stack or be used by that stack. */
+/** Names are unique in the cluster. An object with another stack's name prefix could block that stack's deploy, or be used by that stack. */
 function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): string | undefined {
   const [holder] = view.find(kind, 'name', name);
   const stack = holder ? stackOf(view, kind, holder) : stackOfName(view, name);
@@ -167,7 +167,10 @@ function refusalOfImage(view: View, caller: Caller, spec: ServiceSpec): string |
 /** `{}` in base64, which the docker CLI sends when it has no credentials. */
 const noCredentials = 'e30=';
 
-/** An update inherits the stored credentials, perhaps an admin's. Nodes would send them to the new image's registry. */
+/**
+ * An update keeps the stored registry credentials, which may be an admin's. If the image moves to another registry, nodes would send the credentials
+ * there.
+ */
 function refusalOfCredentials(before: Service | undefined, spec: ServiceSpec): string | undefined {
   const { Image, PullOptions } = spec.TaskTemplate.ContainerSpec;
   if (!PullOptions || PullOptions.RegistryAuth === noCredentials || isClusterImage(Image)) return undefined;

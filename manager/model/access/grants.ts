@@ -17,7 +17,7 @@ export function isGrant(text: string): boolean {
   return hostGrants.some((grant) => grant === text) || sharedKinds.some((shared) => shared === kind);
 }
 
-/** A required grant, and the reason as text that completes a sentence about the object. */
+/** A required grant and the reason for it. The reason follows the object's name in an error message. */
 export type Need = readonly [grant: string, because: string];
 
 function when(condition: unknown, grant: HostGrant, because: string): Need[] {
@@ -67,7 +67,7 @@ export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
   ];
 }
 
-/** A published port receives the connections to all addresses of every node, so it would shadow any daemon on that port. */
+/** A published port captures connections on every address of every node, so it would hide a host daemon that listens on the same port. */
 function isHostPort(view: View, port: number): boolean {
   if (usualHostPorts.includes(port) || view.cluster()?.DataPathPort === port) return true;
   if (port === httpPort || port === httpsPort) return view.find('service', 'routes', 'true').length > 0;

@@ -42,8 +42,8 @@ export function stackOfName(view: View, name: string): string | undefined {
 }
 
 /**
- * Returns the stack of the named volume. For a volume without a record, the first of these applies: the stack for which a node
- * created the volume, the stack for which the name is reserved, or the stack of the first service that mounts the volume.
+ * Returns the stack that owns the named volume. Without a volume record, the first match wins: the stack that a node created the volume for, the stack
+ * that reserves the name, or the stack of the first service that mounts the volume.
  */
 export function stackOfVolume(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name) ?? volumeNamed(view, withoutOldCopySuffix(name));
@@ -53,7 +53,7 @@ export function stackOfVolume(view: View, name: string): string | undefined {
   return copy?.Stack ?? stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));
 }
 
-/** Returns the error for access to `what`, whose `stack` is not the caller's. `grant` is a grant that would allow the access. */
+/** Returns the error for a caller who accesses `what` in another `stack`. `grant` names a grant that would allow the access. */
 export function outsideOfStacks(
   { Name, Stacks }: Caller,
   what: string,

@@ -38,7 +38,7 @@ export function routeNeeds(
   ];
 }
 
-/** A path on another stack's host name would receive that site's requests and cookies. Routes that an admin has set may stay. */
+/** A route for a path under another stack's host name would receive that site's requests and cookies. Routes set by an admin are allowed. */
 export function refusalOfSharedHost(
   view: View,
   caller: Caller,

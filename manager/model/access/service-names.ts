@@ -1,6 +1,6 @@
 /**
- * Checks the names that a service claims or refers to, for a user who is limited to stacks. An alias or host name attracts
- * traffic, a dependency delays the other service's drain, and autoscaling sends requests to the other service.
+ * Checks the names that a service claims or refers to, when its user is limited to stacks. Names can affect other services: an alias or host name can
+ * take their traffic, a dependency delays their drain, and autoscaling sends them requests.
  */
 
 import type { Caller } from '../../../proto/objects/access.ts';
@@ -13,7 +13,7 @@ import type { View } from '../view.ts';
 import { hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
 
 interface ServiceChange {
-  /** The spec before the change. Its names may stay, because an admin may have set them. */
+  /** The spec before the change. Names that it already uses are allowed, because an admin may have set them. */
   readonly present: ServiceSpec | undefined;
   readonly spec: ServiceSpec;
   /** All changes that are committed together with this change. */
@@ -49,8 +49,7 @@ function refusalOfReferences(
   const kept = present ? referredNames(present) : [];
   for (const service of referredNames(spec).filter((name) => !kept.includes(name))) {
     const found = namesOfDependency(spec.Labels, { service }).flatMap((name) => named(name) ?? []);
-    // For autoscaling, all matching services count: if the user's service is removed, requests go to another service of that
-    // name.
+    // For autoscaling, check every service that the name matches. If the first match is removed, requests go to the next match.
     const meant = service === serviceOption(spec.Labels, 'autoscale.source') ? found : found.slice(0, 1);
     if (meant.some((one) => !isOwn(view, caller, one)))
       return `service ${spec.Name} refers to service ${service} in shoal.depends-on or shoal.autoscale.source, and user ${caller.Name} has no access to it. For a service in the same stack, write ${spec.Labels[stackLabel]}_${service}`;
@@ -90,7 +89,7 @@ const harmlessTemplate = /\{\{\s*\.(Service\.(ID|Name)|Task\.(ID|Name|Slot)|Node
 function whyTaken(view: View, caller: Caller, name: string): string | undefined {
   const text = name.replace(harmlessTemplate, '*').toLowerCase();
   if (text.includes('{{')) return 'its template could yield any name';
-  // `{{.Service.Name}}.{{.Task.Slot}}` begins with a name that nobody else has.
+  // A name like `{{.Service.Name}}.{{.Task.Slot}}` is safe, because it starts with the unique service name.
   const isOwnName = /^\{\{\s*\.Service\.Name\s*\}\}/.test(name);
   if (text.includes('.') && !isOwnName) return 'a name with a dot could replace a public host name';
   const isTaken = view
@@ -117,7 +116,7 @@ function whySharesAlias(
   return isUsed ? 'a service or container outside of all stacks has this name on that network' : undefined;
 }
 
-/** An engine resolves its containers' host names itself, regardless of the client's stack, so a host name can hide an alias. */
+/** The engine's DNS resolves container host names for clients of every stack, so a host name can shadow another stack's alias. */
 function whyHidesAlias(view: View, neighbours: readonly Service[], hostname: string): string | undefined {
   const stacks = new Set(neighbours.flatMap((one) => stackOf(view, 'service', one) ?? []));
   const services = [...neighbours, ...[...stacks].flatMap((stack) => view.find('service', 'stack', stack))];

@@ -42,7 +42,7 @@ export function changeOfUser(view: View, name: string, user: User | undefined): 
   return { op: 'update', kind: 'user', object: { ...stored, Spec: user } };
 }
 
-/** The users that differ between two states of the cluster's object. */
+/** Returns the users that differ between two versions of the cluster object. */
 export function changedUsers(
   before: Cluster,
   after: Cluster,

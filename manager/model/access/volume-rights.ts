@@ -26,7 +26,7 @@ export function volumeNeeds(view: View, caller: Caller, spec: ServiceSpec): Need
   });
 }
 
-/** The volume's name is checked instead of its record, because the snapshots of a directory outlive the record. */
+/** Checks the volume's name instead of its record, because a directory's snapshots remain after the record is removed. */
 export function directoryNeeds(name: string): Need[] {
   return isDirectoryName(name) ? [['bind-mounts', 'is a host directory']] : [];
 }
@@ -57,7 +57,7 @@ function copiesOf(view: View, names: Names): VolumeCopy[] {
   return view.list('node').flatMap(({ Volumes = [] }) => Volumes.filter(({ Name }) => names.test(Name)));
 }
 
-/** Nodes report a volume only after a task has created it, so the specs of services count too. */
+/** Also checks service specs, because nodes report a volume only after a task has created it. */
 function hasDriver(view: View, names: Names): boolean {
   if (typeof names === 'string' && isDirectoryName(names)) return true;
   if (copiesOf(view, names).some(({ IsExternal, Path }) => IsExternal || Path)) return true;
@@ -87,12 +87,12 @@ function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: stri
     typeof names === 'string'
       ? [names, withoutOldCopySuffix(names)].flatMap((one) => view.find('volume', 'name', one))
       : view.list('volume').filter(({ Spec }) => names.test(Spec.Name));
-  // Records and data outlive the services of their stack. Volumes of global services have no record.
+  // A stack's volume records and data remain after its services are removed. Volumes of global services have no record.
   const owners = [
     ...records.map((volume) => [volume.Spec.Name, stackOf(view, 'volume', volume)] as const),
     ...copiesOf(view, names).flatMap(({ Name, Stack }) => (Stack ? [[Name, Stack] as const] : [])),
   ];
-  // A volume that an admin has given to one of the caller's services stays usable.
+  // The caller may keep using a volume that an admin added to one of the caller's services.
   return owners.every(
     ([one, stack]) => hasStack(caller, stack) || usersOf(view, one).some(({ service }) => isOwn(service)),
   );

@@ -48,7 +48,7 @@ export function readImageConfig(text: string): Pick<Image, 'Platform' | 'Volumes
   };
 }
 
-/** Stores `pushed`, or renews the stack's record of the same image. A tagged push removes the tag from the stack's other records. */
+/** Stores `pushed`, or refreshes the record if the stack already has this image. A tagged push removes the tag from the stack's other records. */
 export function pushChanges(view: View, pushed: Image): { image: Image; changes: Change[] } {
   const named = view
     .find('image', 'name', pushed.Spec.Name)
@@ -69,8 +69,8 @@ export function pushChanges(view: View, pushed: Image): { image: Image; changes:
 }
 
 /**
- * Removes `images`, or only the tags of images that a rollback needs. Throws 'conflict' when a service runs one of the images.
- * The response and the error name only the services in `visible`.
+ * Removes `images`. An image that a rollback needs is only untagged. Throws 'conflict' when a service runs one of the images. The response and the error
+ * name only the services in `visible`.
  */
 export function removalChanges(
   view: View,
@@ -116,7 +116,7 @@ export function imageRefusal(
     const image = object.Spec.TaskTemplate.ContainerSpec?.Image ?? '';
     const reference = storedReferenceOf(image);
     if (reference === undefined || imagesFor(view, image).length > 0) continue;
-    // A service that lost its image under an earlier release can still be changed.
+    // Allow changes to a service whose image was already removed under an earlier release.
     if (view.find('revision', 'image', reference).length > 0) continue;
     const name = clusterNameOf(image) ?? image;
     return {

@@ -49,7 +49,7 @@ export function usersOfImage(view: View, image: Image): { Services: string[]; Hi
   return { Services, History: namesOf(revisions).filter((name) => !Services.includes(name)) };
 }
 
-/** Whether a node needs the image for one of its tasks, or for a service whose volume it is receiving or whose dump it is loading. */
+/** Whether a node needs the image: to run a task, to receive a service's volume, or to load a service's dump. */
 export function needsImage(view: View, nodeId: string, image: string): boolean {
   const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
   if (view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID))) return true;

@@ -3,14 +3,14 @@ import type { AcmeAccountId, CertificateId, SecretId } from '../../../proto/obje
 import type { Meta } from '../../../proto/objects/meta.ts';
 import { by, type StoredKind } from './kind.ts';
 
-/** Facts about a certificate. Times are in RFC 3339 format. */
+/** Metadata of a certificate. Times are in RFC 3339 format. */
 export interface CertificateFacts {
   readonly Issuer: string;
   readonly NotBefore: string;
   readonly NotAfter: string;
 }
 
-/** Extracts the facts from a certificate that node:crypto has parsed. */
+/** Extracts the metadata from a certificate that node:crypto has parsed. */
 export function certificateFactsOf(
   leaf: Record<'issuer' | 'validFrom' | 'validTo', string>,
 ): CertificateFacts {
@@ -37,7 +37,7 @@ export interface OrderFailure {
   /** The time of the first of `Count` consecutive failures. */
   readonly Since: string;
   readonly Count: number;
-  /** The time of the next attempt. It stays in the past while the leader repeats its own check of the name or the nodes. */
+  /** The time of the next attempt. It is not updated while the leader repeats its own checks of the host name or the nodes, so it may be in the past. */
   readonly RetryAt: string;
   /** The cause: the leader's own check (`name`, `nodes`), an authority error (`authority`), or a refused host name (`refused`). */
   readonly Kind?: 'name' | 'nodes' | 'authority' | 'refused';

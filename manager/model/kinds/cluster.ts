@@ -27,7 +27,7 @@ export const cluster: StoredKind<Cluster> = {
   ],
 };
 
-/** Hides the options of the default log driver, which may contain a token. Options that differ from `before` are marked. */
+/** Hides the default log driver's options, which may contain a token. Marks the options that differ from `before`. */
 function withoutLogOptions(cluster: Cluster, before = cluster): Cluster {
   const { LogDriver } = cluster.Spec.TaskDefaults;
   if (!LogDriver) return cluster;

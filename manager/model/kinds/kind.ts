@@ -19,10 +19,7 @@ export interface StoredKind<T> {
   readonly indexes: Readonly<Record<string, TableIndex<T>>>;
   readonly uniqueName: boolean;
   readonly access: KindAccess<T>;
-  /**
-   * Returns the attributes of an update's event, besides the name, or undefined if clients see no change. `false` means that the
-   * kind has no events.
-   */
+  /** Returns the attributes (other than the name) for an update event, or undefined if clients see no change. `false` means that the kind has no events. */
   readonly events: false | ((before: T, after: T) => Attributes | undefined);
   /** Returns the audit log's lines for a change, without secrets. `false` means that changes of this kind are not listed. */
   readonly audit: false | ((before: T | undefined, after: T) => string[]);
@@ -41,7 +38,7 @@ export interface KindAccess<T> {
   readonly isShared?: (object: T) => boolean;
   /** Returns the object without the fields that `role` must not see. */
   readonly redacted?: (object: T, role: UserRole, services: Services) => T;
-  /** Whether hidden objects are also hidden from a user's changes and plans, which could confirm a guessed value. */
+  /** If set, an object that a user can't see is also hidden from that user's changes and plans. Otherwise a plan could confirm a guessed value. */
   readonly isConfidential?: true;
 }
 
@@ -57,7 +54,7 @@ export type Attributes = Record<string, string>;
 export interface TableIndex<T> {
   readonly reads: readonly (keyof T)[];
   readonly keysOf: (object: T) => readonly string[];
-  /** Keys are mostly unique and not chosen by users; see HashedIndex. */
+  /** Set this when the keys are mostly unique and not chosen by users; see HashedIndex. */
   readonly isHashed: boolean;
 }
 

@@ -47,8 +47,8 @@ export const service: StoredKind<Service> = {
       ),
     ),
     /**
-     * The key is `true` for services that have routes, or publish ports in ingress mode or on a specific address. Ports on a
-     * specific address count because a node installs the rule that protects 127.0.0.1 only while it is attached to a network.
+     * The key is `true` for services that have routes, or publish ports in ingress mode or on a specific address. The last case is included because a
+     * node installs the rule that protects 127.0.0.1 only while it is attached to a network.
      */
     ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) || hasPortAddresses(Spec) ? ['true'] : [])),
     /** The key is `true` for services that have routes. */
@@ -102,7 +102,7 @@ export const revision: StoredKind<ServiceRevision> = {
     stackOf: (object, services) => stackByLabel(services.get('service', object.ServiceID) ?? object),
     redacted(object, role, services) {
       if (role !== 'view') return object;
-      // An update's progress is computed by comparing revisions, so values that differ must still differ after redaction.
+      // Update progress is computed by comparing revisions, so redaction must not make different values look equal.
       const present = services.get('service', object.ServiceID) ?? object;
       return {
         ...object,
@@ -132,7 +132,7 @@ export const task: StoredKind<Task> = {
   access: {
     seenBy: 'view',
     stackOf({ ServiceID, RevisionID }, services) {
-      // Falls back to the revision, because tasks briefly outlive their service.
+      // Uses the revision if the service is gone, because tasks remain briefly after their service is removed.
       const labelled = services.get('service', ServiceID) ?? services.get('revision', RevisionID);
       return labelled && stackByLabel(labelled);
     },

@@ -1,4 +1,4 @@
-/** Declares the stored webhooks, which are notified of problems. Their type is here because clients never receive it. */
+/** Declares how the store handles webhooks, which are notified of problems. The type is declared here because clients never receive it. */
 import type { Delivery, WebhookFormat } from '../../../proto/api/notifications.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { WebhookId } from '../../../proto/objects/ids.ts';

@@ -106,7 +106,7 @@ export function describeExhaustion(network: Network, family: Family, inUse: numb
   return `no free address in network ${network.Spec.Name} (subnet ${subnets}${count}): stop tasks on it, or create a network with a larger subnet`;
 }
 
-/** Whether the networks have their subnets, so that a task can get its addresses together with a node. */
+/** Whether all the networks have subnets. If so, a task can get its addresses when it is assigned to a node. */
 export function haveSubnets(attachments: readonly Attachment[]): boolean {
   return attachments.every(({ network }) => isReady(network));
 }
@@ -127,7 +127,7 @@ const mostNeeded = 3;
 interface Balance {
   left: number;
   includesWaiting: boolean;
-  /** Whether each node has an address. Only nodes that differ from the store are listed. */
+  /** Whether each node has an address on this network. Lists only the nodes for which the store is out of date. */
   readonly nodes: Map<NodeId, boolean>;
 }
 

@@ -10,9 +10,8 @@ import { formatSubnet, overlaps, subnetsOf } from '../../../proto/syntax/ip-addr
 import type { View } from '../view.ts';
 
 /**
- * Describes, with Docker's message, a port of `spec` that another service publishes already; undefined when there
- * is none. Two services may publish the same host port, as the scheduler places them on different nodes. `self` is
- * the service itself if it exists already.
+ * Returns Docker's error message if another service already publishes a port of `spec`, and undefined otherwise. Two services may publish the same host
+ * port, because the scheduler places them on different nodes. `self` identifies the service if it already exists.
  */
 export function describePortConflict(
   view: Pick<View, 'find' | 'get' | 'claims'>,
@@ -38,8 +37,8 @@ export function describePortConflict(
 }
 
 /**
- * Describes a subnet of `spec` that overlaps with another network's; undefined when there is none. `self` is the
- * network itself if it exists already.
+ * Returns an error message if a subnet of `spec` overlaps another network's subnet, and undefined otherwise. `self` is the network's id if it already
+ * exists.
  */
 export function describeSubnetConflict(view: View, spec: NetworkSpec, self?: NetworkId): string | undefined {
   const asked = subnetsOf(spec.IPAMOptions?.Configs);

@@ -30,7 +30,7 @@ export function ingressNetwork(view: NetworkLookup): Network | undefined {
   return view.find('network', 'ingress', 'true')[0];
 }
 
-/** Whether the cluster assigns the addresses on `network`. That holds for all networks except the engines' own. */
+/** Whether the cluster assigns the addresses on `network`. It does so for all networks except those local to an engine. */
 export function hasClusterAddresses(network: Network): boolean {
   if (predefinedNames.has(network.Spec.Name) || network.Spec.Scope === 'local') return false;
   return !driversWithoutAddresses.has(network.Spec.DriverConfiguration.Name);

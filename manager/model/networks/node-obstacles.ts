@@ -8,8 +8,8 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { View } from '../view.ts';
 
 /**
- * Returns why a service's tasks must not start: no node can publish one of its new ports. A port is not new once a task has run
- * with it. So a service that is in use, perhaps only through its DNS name, still gets replacement tasks.
+ * Returns why a service's tasks must not start, if no node can publish one of its new ports. A port is new until a task has run with it. Other ports are
+ * not checked, so a service that clients may still reach by its DNS name keeps getting replacement tasks.
  */
 export function whyNewPortFails(view: View, service: Service): string | undefined {
   if (!hasIngressPorts(service.Spec)) return undefined;
@@ -21,7 +21,7 @@ export function whyNewPortFails(view: View, service: Service): string | undefine
       const reason = whyUnpublished(nodes, service.ID, port, ingress);
       return reason === undefined ? [] : [{ port, reason }];
     });
-  // This returns early, because the function runs for each placement and a service may have many tasks.
+  // Return early, because this function runs for each placement and a service may have many tasks.
   if (failing.length === 0) return undefined;
   const ran = new Set(
     view
@@ -32,7 +32,7 @@ export function whyNewPortFails(view: View, service: Service): string | undefine
   const former = [...ran]
     .flatMap((id) => view.get('revision', id)?.Spec.EndpointSpec?.Ports ?? [])
     .filter(isIngressPort);
-  // If the spec names no published port, the allocator chooses it, so such a port is identified by its target port.
+  // A port whose published number is chosen by the allocator is identified by its target port.
   const known = new Set(former.map((port) => (port.PublishedPort ? portKey(port) : port.TargetPort)));
   return failing.find(({ port }) => !known.has(portKey(port)) && !known.has(port.TargetPort))?.reason;
 }

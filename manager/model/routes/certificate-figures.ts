@@ -11,7 +11,7 @@ export const certificateGauges = [
   },
   {
     name: 'shoal_route_certificate_failing',
-    help: '1 while the order for a host name fails, or the secrets of its own certificate can’t be used',
+    help: '1 if the certificate order for a host name is failing, or its certificate secrets can’t be used',
     read: figuresOf(({ State }) => Number(State === 'failing')),
   },
 ];

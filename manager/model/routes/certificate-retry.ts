@@ -19,7 +19,7 @@ export function isRetry(change: Change): change is Extract<Change, { op: 'merge'
   return Object.entries(change.fields).every(([field, value]) => field === 'Failure' && value === undefined);
 }
 
-/** Tells the leader to order new certificates with new keys for `hosts`, or for all host names with an ordered certificate. */
+/** Tells the leader to order new certificates with new keys for `hosts`. 'all' means every host name that has an ordered certificate. */
 export function renewalChanges(view: View, hosts: readonly string[] | 'all') {
   if (!agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {})) {
     throw new ShoalError(

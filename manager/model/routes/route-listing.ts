@@ -45,7 +45,7 @@ function answeringTasks(view: View, service: Service): number {
     ).length;
 }
 
-/** Only services that name certificate secrets see this failure, so that other services can't learn the secrets' names. */
+/** The failure is shown only for services that specify certificate secrets, so that users of other services can't learn the secrets' names. */
 export function ownFailureOf(service: Service, record: HostCertificate | undefined) {
   return optionLabel('route.certificate') in service.Spec.Labels ? record?.OwnFailure : undefined;
 }

@@ -20,7 +20,7 @@ export function whyCannotServeRoutes(view: View, node: ClusterNode): string | un
   if (kind === 'docker') return 'it runs Docker Engine without shoald';
   if (kind !== 'vxlan') return 'it has no overlay networks';
   if (!hasCapability(node.Description.Engine.Labels, 'routes')) return 'its shoald is older than 0.3.0';
-  // Tasks that are not running yet count too, or HAProxy would take the ports while the task restarts.
+  // Also count tasks that are not running yet. Otherwise HAProxy would take the ports while a task restarts.
   const holder = servicesOnRoutePorts(view).find(({ ID }) =>
     view
       .find('task', 'service', ID)

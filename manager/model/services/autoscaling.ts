@@ -28,7 +28,7 @@ export interface AutoscaleOptions {
   readonly upWindowMs: number;
   readonly downWindowMs: number;
   readonly cooldownMs: number;
-  /** The name of the service whose tasks are measured, as the label gives it. Undefined means the service itself. */
+  /** The service whose tasks are measured, named as in the label. If undefined, the autoscaled service's own tasks are measured. */
   readonly source: string | undefined;
   /** The port and path at which a task serves its metrics. */
   readonly port: number | undefined;

@@ -23,8 +23,8 @@ export function isBlockedByReplaced({ Status }: Task): boolean {
 }
 
 /**
- * Returns a warning if the service's next update will find every host port taken, because it is start-first and the service
- * already has a task on every eligible node. Returns undefined if a node is free.
+ * Returns a warning if the service's next start-first update would find no free host port, because every eligible node already runs one of its tasks.
+ * Returns undefined if a node is free.
  */
 export function blockedUpdateWarning(view: View, spec: ServiceSpec): string | undefined {
   if (spec.UpdateConfig?.Order !== 'start-first' || exclusiveVolume(spec)) return undefined;

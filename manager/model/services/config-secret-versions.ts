@@ -122,7 +122,7 @@ export function previousVersion(
   };
 }
 
-/** Returns the changes that remove a config's or secret's earlier versions, except versions that a service uses. */
+/** Returns the changes that remove the unused earlier versions of a config or secret. */
 export function earlierRemovals(view: View, kind: DataKind, name: string): Change[] {
   return earlierVersions(view, kind, name)
     .filter((object) => view.find('service', kind, object.ID).length === 0)

@@ -20,8 +20,8 @@ import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
 
 /**
- * Why dependencies are checked: to start a task; for an update, which may require updated dependencies; or to move a task to
- * another node, which requires dependencies that are not moving themselves.
+ * Why dependencies are checked: to start a task, to update a service, or to move a task to another node. An update may need the dependencies to be
+ * updated first. A move needs dependencies that are not being moved too.
  */
 type Occasion = 'start' | 'update' | 'move';
 
@@ -46,9 +46,8 @@ function describeUnmet({ service, condition }: Dependency, reason: string): stri
 }
 
 /**
- * Returns one line for each dependency that must start before the service's tasks are moved off their nodes. These tasks already
- * run, so only a dependency that is about to run counts. Waiting for a dependency that has no node or has failed would keep a
- * drained node from becoming empty.
+ * Returns one line for each dependency that must start before the service's tasks are moved off their nodes. The tasks are already running, so they wait
+ * only for dependencies that are about to run. If they waited for a failed or unschedulable dependency, the drain would never finish.
  */
 export function startingDependencies(
   view: View,

@@ -45,7 +45,7 @@ interface Comparison {
   readonly digest?: string;
 }
 
-/** Returns a function that says what `spec` changes for a task of its service. It compares each revision only once. */
+/** Returns a function that reports how `spec` differs from a task's revision. The function compares each revision only once. */
 export function differenceTest(view: View, spec: ServiceSpec): (task: Task) => Difference {
   const known = new Map<RevisionId, Comparison>();
   const compare = (own: ServiceSpec | undefined): Comparison => {
@@ -61,7 +61,7 @@ export function differenceTest(view: View, spec: ServiceSpec): (task: Task) => D
   };
 }
 
-/** Returns the digest in the image of `after`, if adding that digest is the only difference from the image of `before`. */
+/** If `after` only adds a digest to the image of `before`, returns that digest. */
 export function addedDigest(before: ServiceSpec, after: ServiceSpec): string | undefined {
   const [name = '', digest] = after.TaskTemplate.ContainerSpec.Image.split('@');
   return digest && fullImageName(name) === fullImageName(before.TaskTemplate.ContainerSpec.Image)

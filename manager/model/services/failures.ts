@@ -1,4 +1,4 @@
-/** Tracks the failures in a slot. Each task stores its predecessors' failures, because the task history is short. Pure. */
+/** Tracks the failures in a slot. Each task stores the failures of earlier tasks, because only a few old tasks are kept. Pure. */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Task } from '../../../proto/objects/objects.ts';
@@ -28,7 +28,7 @@ export function failuresWith(task: Task): Failures {
   };
 }
 
-/** Since when a task has not been running; undefined while it runs. */
+/** Returns the time since which a task has not been running, or undefined while it runs. */
 export function notRunningSince(view: View, { CreatedAt, NodeID, Private }: Task): number | undefined {
   const { RunningSince, EmptySince, EndedAt, RetiredAt = Number.POSITIVE_INFINITY } = Private;
   if (RunningSince === undefined) return EmptySince ?? Date.parse(CreatedAt);
@@ -37,7 +37,7 @@ export function notRunningSince(view: View, { CreatedAt, NodeID, Private }: Task
   return stoppedAt && Math.min(stoppedAt, RetiredAt);
 }
 
-/** Returns the time since which the node is down or its engine doesn't respond, so that its containers' state is unknown. */
+/** Returns when the node went down or its engine stopped responding. The state of its containers is unknown from then on. */
 export function lostSince(view: View, id: NodeId | undefined): number | undefined {
   const { DownSince, EngineDownSince } = view.get('node', id)?.Private ?? {};
   return DownSince ?? EngineDownSince;

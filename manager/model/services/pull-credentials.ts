@@ -1,13 +1,12 @@
 /**
- * Registry credentials expire, with some registries within hours. So images of earlier revisions are pulled with
- * the service's present credentials if they are for the same registry. Credentials don't make a task dirty
- * (dirty-task.ts).
+ * Chooses the registry credentials for a pull. Credentials can expire within hours, so images of earlier revisions are pulled with the service's current
+ * credentials if the registry is the same. Credentials don't make a task dirty (dirty-task.ts).
  */
 
 import { registryOf } from '../../../proto/images/references.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 
-/** Returns a current or earlier `spec` of `service` with the current credentials, unless they are for another registry. */
+/** Returns `spec` (current or earlier) with the service's current credentials, unless the credentials are for another registry. */
 export function withCurrentCredentials(service: Pick<Service, 'Spec'>, spec: ServiceSpec): ServiceSpec {
   const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
   const { TaskTemplate } = spec;

@@ -1,4 +1,4 @@
-/** Removes the values that often contain passwords from services, for the role `view` and the audit log. */
+/** Redacts the service fields that often contain passwords, for the role `view` and the audit log. */
 import type { Driver, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
 import type { FieldChange, ServiceChangeRecord } from '../../../proto/objects/service.ts';

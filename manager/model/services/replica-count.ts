@@ -14,7 +14,7 @@ export function withAutoscaledReplicas(service: Service, spec: ServiceSpec): Ser
   return isUnchanged ? withCurrentReplicas(service, spec) : spec;
 }
 
-/** Like withAutoscaledReplicas, but for an earlier spec of the service, whose number of tasks never counts as a new request. */
+/** Like withAutoscaledReplicas, but for an earlier spec of the service. The replica count in that spec never overrides the autoscaler. */
 export function withCurrentReplicas(service: Service, spec: ServiceSpec): ServiceSpec {
   const current = scaleOf(service.Spec.Mode);
   const isScaled = service.Private.Autoscale && autoscaleOptions(spec.Labels ?? {}) !== undefined;

@@ -169,8 +169,8 @@ function withCredentialsOf(
 }
 
 /**
- * Whether the update is paused because a node rejected a task, as happens when the image can't be pulled. New credentials resume
- * only such an update. After other failures, each regular renewal of the credentials would stop one more task.
+ * Whether the update is paused because a node rejected a task, for example after a failed image pull. New credentials resume an update only in this
+ * case. Otherwise each routine renewal of the credentials would resume a broken update and stop one more task.
  */
 function isPausedByRejection(view: View, service: Service): boolean {
   const state = service.UpdateStatus?.State;
@@ -285,7 +285,7 @@ function isJob(mode: ServiceMode): boolean {
   return modeName(mode) === 'ReplicatedJob' || modeName(mode) === 'GlobalJob';
 }
 
-/** Whether an update of a job only adds the digest of the image that its last run has used. */
+/** Whether a job's update only pins the image to the digest that the job's last run used. */
 function pinsLastRun(view: View, service: Service, spec: ServiceSpec): boolean {
   const { JobStatus, Spec } = service;
   if (!JobStatus || addedDigest(Spec, spec) === undefined || !sameValue(Spec.Mode, spec.Mode)) return false;
@@ -313,7 +313,7 @@ function nextRun(
   const { Cron } = service.Private;
   if (cronOptions(spec.Labels) === undefined) return { JobStatus, cron: {} };
   const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) !== (service.Spec.TaskTemplate.ForceUpdate ?? 0);
-  // A rollback changes ForceUpdate too if the job was forced to run in between, but must not start a run.
+  // A rollback must not start a run, even though it changes ForceUpdate when it undoes a forced run.
   if (!isForced || isRollback) return undefined;
   const Iteration = JobStatus.JobIteration.Index;
   const run: CronRun = { ScheduledAt: now, StartedAt: now, Iteration, Outcome: 'running' };

@@ -76,7 +76,7 @@ function compare(path: string, before: unknown, after: unknown): FieldChange[] {
   return Removed.length + Added.length > 0 ? [{ ...field, Removed, Added }] : reordered;
 }
 
-/** Matches, in a field's path or in a key inside a value, the fields whose values the audit log also omits. */
+/** Matches the fields whose values are hidden, as in the audit log. It is tested against field paths and against keys inside values. */
 const secretFields = /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver/;
 const secretKeys = /"(Test|Options|DriverOpts)":/;
 
@@ -112,7 +112,7 @@ function shortTexts(before: unknown, after: unknown): [string, string] {
   return [short(from.slice(same), same), short(to.slice(same), same)];
 }
 
-/** Returns how many characters of the common prefix to omit. A few are kept, so that the reader can find the place. */
+/** Returns how many characters of the common prefix to omit. A few characters are kept as context. */
 function sameStart(from: string, to: string): number {
   if (Math.max(from.length, to.length) <= longestValue) return 0;
   const limit = Math.min(from.length, to.length);

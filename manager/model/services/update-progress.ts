@@ -39,7 +39,7 @@ export function settledAtMs(task: Task): number | undefined {
   return task.Private.RunningSince ?? task.Private.EndedAt;
 }
 
-/** Explains what the current update or rollback waits for, beyond its stored message. `now` is in ms since the epoch. */
+/** Explains what the current update or rollback waits for, in more detail than its stored message. `now` is in ms since the epoch. */
 export function explainUpdate(view: View, service: Service, now: number): Reason {
   if (!isRollingOut(service)) return { kind: 'none' };
   const isDirty = dirtyTest(view, service);

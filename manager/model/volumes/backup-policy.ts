@@ -1,4 +1,4 @@
-/** Decides which service's labels apply to the backups of a volume, and which volumes are saved with it. Pure. */
+/** Decides which service's labels control a volume's backups, and which other volumes are backed up at the same time. Pure. */
 import {
   type Labels,
   type Service,
@@ -71,7 +71,7 @@ export function volumesSavedWith(view: View, volume: Volume): Volume[] {
 
 export interface BackupOperation extends VolumeOperation {
   Kind: 'backup';
-  /** Marks a scheduled backup. Only its failures count as failed attempts of the scheduled run. */
+  /** Marks a scheduled backup. Failures of manual backups don't count as failed attempts of the scheduled run. */
   IsScheduled?: true;
   Check?: RequestedCheck;
 }

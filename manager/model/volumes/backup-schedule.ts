@@ -12,7 +12,7 @@ import { beganAt, type Present } from '../stored-time.ts';
 
 /** Delays after the first, second and third failure. Together they exceed the 30 minutes after which restic's locks go stale. */
 const retryDelaysMs = [60_000, 10 * 60_000, 30 * 60_000];
-/** Two leaders' clocks may differ by up to this much without causing a scheduled backup to run twice. */
+/** The largest clock difference between two leaders that can't cause a scheduled backup to run twice. */
 const maximumClockDifferenceMs = 60_000;
 /** A backup is overdue after this time, which is longer than all retry delays together. */
 const overdueAfterMs = 3_600_000;
@@ -91,7 +91,7 @@ export function planUpkeep(
   return { lastGood: LastSuccess?.Snapshot, isDamaged: Check?.Damage !== undefined, check };
 }
 
-/** Returns the check that is due now, unless a backup will perform it before the next check is due. */
+/** Returns the repository check to run now. A check that is due is skipped if a backup will include it before the next scheduled check. */
 export function checkBetweenBackups(
   { LastSuccess, LastError, Schedule, Check }: BackupState,
   schedule: BackupSchedule,
@@ -130,7 +130,7 @@ export function afterCheck(state: BackupState, result: CheckResult | undefined, 
   return { ...state, Check };
 }
 
-/** Whether backups are overdue: no backup has succeeded long after the scheduled time or, after a failure, by the next run. */
+/** Whether backups are overdue. They are overdue long after the due time or, if the backup failed, at the next scheduled run at the latest. */
 export function isOverdue({ Schedule, LastError }: BackupState, isRunning: boolean, now: number): boolean {
   if (!Schedule) return false;
   if (LastError?.DueSince) {

@@ -51,8 +51,8 @@ export function withBackupState(view: View, name: string, Backup: BackupState): 
 }
 
 /**
- * Returns the hosts whose repository locks are stale. They are stale because a node stops restic when it loses the leader, and a
- * repository has only one backup at a time. Locks of other hosts may belong to a person or to another cluster.
+ * Returns the hosts whose repository locks are stale: nodes that are down, and the host of an interrupted backup. A node stops restic when it loses the
+ * leader, and a repository has only one backup at a time. Locks of other hosts may belong to a person or to another cluster.
  */
 export function lostHosts(view: View, state: BackupState | undefined): string[] {
   const nodes = view.list('node');

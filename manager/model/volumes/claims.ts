@@ -70,7 +70,7 @@ export function directoryOf(view: View, { path, nameIn }: VolumeMount): Volume |
   return volume?.Path === path ? volume : undefined;
 }
 
-/** Returns false if the service's tasks can't have claims, regardless of which records exist. */
+/** Returns false if the service's tasks can never claim a volume, whichever records exist. */
 export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
   const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(
     ({ Type }) => Type === 'volume' || (Type === 'bind' && projectServiceLabel in Labels),
@@ -78,7 +78,7 @@ export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
   return hasVolume || serviceOption(Labels, 'volume.sticky') === true;
 }
 
-/** Returns every volume name that a slot could claim under any labels, number of replicas and records. */
+/** Returns every volume name that a slot could claim, regardless of labels, replica count and existing records. */
 export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
   const mounts = volumeMountsOf(Spec, ID).filter((mount) => mayBeRecorded(mount) || mount.path);
   return [...mounts.map(({ nameIn }) => nameIn(slot)), slotPinName(Spec.Name, slot)];

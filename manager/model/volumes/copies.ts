@@ -18,7 +18,7 @@ export function reportsCopiesOf(node: ClusterNode, { Path }: Pick<Volume, 'Path'
   return hasCapability(node.Description.Engine.Labels, Path ? 'host-directories' : 'volumes');
 }
 
-/** Only nodes' reports show that a volume was created by hand with a driver or an NFS server; the spec doesn't. */
+/** Checks the nodes' reports, because a spec doesn't show that a volume was created by hand with a driver or an NFS server. */
 export function isExternal(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
 }

@@ -1,6 +1,6 @@
 /**
- * Rules for the host directories that Compose projects mount directly: which directories get a volume record, where their
- * services run, and what must not move to another node without its directories. Pure.
+ * Decides how to handle the host directories that Compose projects mount: which directories get a volume record, where their services run, and what must
+ * stay on the same node as the directories. Pure.
  */
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -35,7 +35,7 @@ export function writtenPaths(spec: ServiceSpec, serviceId: string): VolumeMount[
   return volumeMountsOf(spec, serviceId).filter(({ path, isWritable }) => path && isWritable);
 }
 
-/** Returns the host paths without a volume record that a task uses now. They may not exist until the task starts. */
+/** Returns the host paths that a task uses and that have no volume record. The paths may not exist until the task starts. */
 export function unrecordedPaths(view: View, task: Task): VolumeMount[] {
   const { Status, DesiredState, RevisionID, ServiceID } = task;
   const isInUse =
@@ -68,7 +68,7 @@ export function isReplacedPin(view: View, name: string): boolean {
   return services.some(({ ID, Spec }) => volumeMountsOf(Spec, ID).some((mount) => directoryOf(view, mount)));
 }
 
-/** Evicts the tasks of a missing directory: a container keeps the deleted directory mounted, and wouldn't see its replacement. */
+/** Evicts the tasks that mount a missing directory. Their containers keep the deleted directory mounted, and wouldn't see a new directory. */
 export function evictionsFromMissing(view: View, name: string): Change[] {
   const volume = volumeNamed(view, name);
   if (!volume?.Path || damageOf(view, volume) !== 'missing') return [];
@@ -123,7 +123,7 @@ function hasDirectories(view: View, nodeId: NodeId, stack: string): boolean {
   );
 }
 
-/** Returns why a host directory among these volumes prevents replacing their data on `target` together, if any does. */
+/** Returns an error message if a host directory among these volumes prevents replacing their data on `target` in one operation. */
 export function refusalOfNewDirectories(
   view: View,
   volumes: readonly Volume[],

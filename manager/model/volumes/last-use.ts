@@ -1,4 +1,4 @@
-/** Finds out from tasks where a volume was last used. The last use determines the location of a volume without a record. Pure. */
+/** Uses the task history to find where a volume was last used. That node is the location of a volume that has no record. Pure. */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { isOlderStartFailure } from '../../../proto/objects/older-sentences.ts';
@@ -21,7 +21,7 @@ export function mayHaveStarted({ Status, Private, NodeID }: Task): boolean {
   return Private.History?.some(({ Desired }) => Desired === 'running' || Desired === 'complete') ?? true;
 }
 
-/** Whether a task may have written to its volumes, and no later report can show that it has not. */
+/** Whether a task may have written to its volumes. Returns false while a later report could still show that the task never started. */
 export function hasStarted(view: View, task: Task): boolean {
   const isFinal = isTerminal(task.Status.State) || !view.get('node', task.NodeID);
   return task.Private.RunningSince !== undefined || (isFinal && mayHaveStarted(task));
@@ -34,7 +34,7 @@ function isAboutToStart(task: Task): boolean {
   return task.DesiredState === 'ready' || mayHaveStarted(task);
 }
 
-/** Returns whether the tasks for which a volume was reserved have used it, may still use it, or ended without using it. */
+/** Returns the state of a volume's reservation: its tasks have used the volume, may still use it, or ended without using it. */
 export function reservationState(view: View, { Spec, NodeID }: Volume): 'used' | 'open' | 'unused' {
   const tasks = tasksUsing(view, Spec.Name, NodeID);
   if (tasks.some((task) => hasStarted(view, task))) return 'used';
@@ -73,7 +73,7 @@ export function lastUseInSlot(view: View, tasks: readonly Task[], name: string):
 /** Returns all tasks of the slots that currently mount the volume and run on the volume's node. */
 export function tasksBoundTo(view: View, name: string): Task[] {
   return boundUsersOf(view, name).flatMap(({ service: { ID: ServiceID, Spec }, slot }) => {
-    // With `sticky`, a volume name that all slots mount determines the node of only the first slot.
+    // With `sticky`, a volume name shared by all slots ties only the first slot to the volume's node.
     const Slot = slot ?? (serviceOption(Spec.Labels, 'volume.sticky') ? 1 : undefined);
     return Slot === undefined
       ? view.find('task', 'service', ServiceID)

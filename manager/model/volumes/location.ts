@@ -53,7 +53,7 @@ export function locate(
   return found ?? { kind: 'anywhere' };
 }
 
-/** Until the user has chosen between several copies, each slot stays with the copy that it has used. */
+/** While the user has not chosen between several copies, each slot keeps using the copy that it last used. */
 function nodesFor(view: View, task: Task, name: string): NodeId[] {
   const own = !volumeNamed(view, name) && lastUseInSlot(view, view.find('task', 'slot', slotKey(task)), name);
   return own ? [own.nodeId] : candidatesFor(view, name);
@@ -64,8 +64,8 @@ function obstacleOf(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name);
   if (!volume) return undefined;
   if (volume.Operation?.StopsUsers) return reasons.operation(volume);
-  // New tasks wait until the reservation is released. They would otherwise renew it, and a service that fails on this node could
-  // never leave.
+  // New tasks wait until the reservation is released. Otherwise they would renew it, and a service that fails on this node could never move to another
+  // node.
   if (volume.IsReserved && !volume.Operation && reservationState(view, volume) === 'unused')
     return reasons.release(view, volume);
   const node = view.get('node', volume.NodeID);

@@ -195,7 +195,7 @@ export function unsavedData(view: View, service: Service, now?: number): MountWa
     const silence = `add ${mount.Target} to the label shoal.backup.exclude if it needs no backup`;
     return fault ? [[`${fault}, so it is not backed up`, `${remedy}, or ${silence}`]] : [];
   });
-  // A dump is saved in place of all files, and needs only one recorded volume.
+  // A dump replaces the backup of all files, so one recorded volume is enough.
   const isDumped = serviceOption(Spec.Labels, 'backup.dump') !== undefined && unsaved.length < written.length;
   return isDumped ? [] : unsaved.map(warning);
 }

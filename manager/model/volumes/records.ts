@@ -57,8 +57,8 @@ export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, n
 }
 
 /**
- * Records when the current generation ends, which gives the age of the old copy. The time at which a node archives that copy
- * would be misleading, because an offline node does so only when it returns.
+ * Records when the current generation ends, which determines the age of the old copy. The time of archiving can't be used for this, because an offline
+ * node archives its copy only when it returns.
  */
 export function withEndedGeneration(view: View, volume: Volume, now: number, isMoved = false): Volume {
   const owner = view.get('node', volume.NodeID);
@@ -69,8 +69,8 @@ export function withEndedGeneration(view: View, volume: Volume, now: number, isM
 }
 
 /**
- * Returns until when a copy with this marker was the volume's data; undefined if unknown. In the result, `isReplaced` means that
- * the volume's current data might not descend from that copy.
+ * Returns when the copy with this marker stopped being the volume's current data, or undefined if unknown. `isReplaced` in the result means that the
+ * current data may not be derived from that copy.
  */
 export function lastUseOfCopy({ ID, Generation, Ended = [] }: Volume, marker: VolumeMarker | undefined) {
   if (marker?.ID !== ID) return undefined;
@@ -80,15 +80,14 @@ export function lastUseOfCopy({ ID, Generation, Ended = [] }: Volume, marker: Vo
   return { until: since[0].Until, isReplaced: moves < Generation - marker.Generation };
 }
 
-/** Returns the series id for the volume's new snapshots. A new series begins when data in earlier backups may be missing. */
+/** Returns the series id for the volume's new snapshots. A new series begins when the volume may lack data that earlier backups contain. */
 export function seriesOf({ ID, AssignedGeneration = 0 }: Volume): string {
   return `${ID}-${AssignedGeneration}`;
 }
 
 /**
- * Returns the unrecorded volumes whose data exists only on `node`. They need a record when the node is removed, because its
- * report is removed too. Volumes that a service uses on any node are omitted, because a record would make that service's tasks
- * wait.
+ * Returns the unrecorded volumes whose data exists only on `node`. Removing the node deletes its report, so these volumes then need a record. Volumes
+ * that a service uses on any node are omitted, because a record would block that service's tasks.
  */
 export function unrecordedOnlyOn(view: View, node: ClusterNode): string[] {
   if (!canStore(view, 'volume')) return [];

@@ -19,7 +19,7 @@ export function whereabouts(name: string, node: string): string {
     : `volume ${name} is on node ${node}`;
 }
 
-/** Names the command that lists the remedies. They are not included, because a stored reason would become outdated. */
+/** Returns the command that lists the remedies. The remedies themselves are left out, because this text is stored and would become outdated. */
 function waysFor(name: string): string {
   return `"shoal volume inspect --pretty ${name}" shows how to continue`;
 }
@@ -81,7 +81,7 @@ export function removedWriter(view: View, volume: Volume, task: Task): string {
   return `waiting for task ${task.ID} of the removed service ${service} to stop on node ${ownerName(view, volume)}, because it uses volume ${volume.Spec.Name}`;
 }
 
-/** Why a task must not run on its node; undefined when it may. */
+/** Returns why a task that uses the volume must not run on this node, or undefined if it may. */
 export function refusalOn(view: View, volume: Volume, nodeId: NodeId | undefined): string | undefined {
   if (volume.Operation?.StopsUsers) return operation(volume);
   return volume.NodeID === nodeId

@@ -26,9 +26,8 @@ function drainOrder(context: ServiceContext): DrainOrder {
 }
 
 /**
- * Returns the order for moving a task to a better node. It equals drainOrder, except that a service with several replicas uses
- * start-first whatever its update order is. Nothing forces such a move, and clients write stop-first as the update order by
- * default.
+ * Returns the order for moving a task to a better node. This is drainOrder, except that a service with several replicas uses start-first whatever its
+ * update order is. Such a move is optional, and clients set the update order to stop-first by default.
  */
 export function moveOrder(context: ServiceContext, task: Task): DrainOrder {
   const isDrain = context.view.get('node', task.NodeID)?.Spec.Availability === 'drain';
@@ -61,9 +60,8 @@ export function drainReason(context: ServiceContext, task: Task): string | undef
 }
 
 /**
- * Returns the reason, for users, why a task can't stay on its node at all, or undefined when it can stay. Constraints count only
- * when the task's own revision violates them too, which means that the node changed. After a change of the spec, the rolling
- * update moves the tasks.
+ * Returns why a task can't stay on its node at all, as text for users, or undefined when it can stay. A violated constraint counts only if the task's
+ * own revision violates it too, which means that the node changed. If the spec changed instead, the rolling update moves the task.
  */
 export function lossReason(context: ServiceContext, task: Task): string | undefined {
   if (task.NodeID === undefined) return undefined;

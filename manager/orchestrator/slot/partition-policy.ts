@@ -32,7 +32,7 @@ export function graceMsOf(spec: ServiceSpec): number {
   return grace === undefined ? defaultGraceMs : grace / 1e6;
 }
 
-/** Whether the agents guarantee that a slot of the service never has two running tasks, whatever happens to nodes. */
+/** Whether the agents guarantee that no slot of the service ever runs two tasks, even when nodes fail or are disconnected. */
 export function isFenced(service: Service): boolean {
   return serviceOption(service.Spec.Labels, 'partition.stopOnIsolation') !== undefined;
 }
@@ -43,8 +43,8 @@ export function mustStopFirst(service: Service): boolean {
 }
 
 /**
- * Returns the volume that keeps a task on its down node. A replacement could start only on that node, and would restart a program
- * that may still be running.
+ * Returns the volume that ties a task to its down node. Such a task is not replaced: the replacement could run only on that node, where the old task may
+ * still be running.
  */
 function keepingVolume({ view }: ServiceContext, task: Task, { Status }: ClusterNode): string | undefined {
   const hasEnded = Status.HasLeft || Status.HasShutDown || isTerminal(task.Status.State);
@@ -65,8 +65,8 @@ function replacedAt(context: ServiceContext, task: Task, node: ClusterNode): num
 }
 
 /**
- * Returns how long to wait when a replacement task was itself lost before it started. The delay doubles with each loss, because
- * immediate replacements would only add load when overloaded nodes keep going down and returning.
+ * Returns how long to wait when a replacement task was itself lost before it started. The delay doubles with each loss. When overloaded nodes keep going
+ * down and coming back, immediate replacements would only add load.
  */
 function repeatedLossMs({ view }: ServiceContext, task: Task): number {
   if (task.Slot === undefined || task.Private.RunningSince !== undefined) return 0;
@@ -78,8 +78,8 @@ function repeatedLossMs({ view }: ServiceContext, task: Task): number {
 }
 
 /**
- * Returns the time by which a disconnected agent has certainly stopped the task itself. Undefined when the agent doesn't stop
- * tasks on isolation. Infinity when it can't, because its engine was unresponsive when the node was last connected.
+ * Returns the time by which a disconnected agent has certainly stopped the task. Returns undefined if the agent doesn't stop tasks on isolation. Returns
+ * Infinity if the agent can't stop the task, because the engine was unresponsive when the node was last connected.
  */
 function stoppedByAgentAt(context: ServiceContext, task: Task, node: ClusterNode): number | undefined {
   const sentSpec = specOf(context, task);
@@ -94,8 +94,8 @@ function downSince(context: ServiceContext, node: ClusterNode): number {
 }
 
 /**
- * Returns the latest time at which the node can have gone down. The stored time may be too early if it came from another clock,
- * or from this clock before an adjustment.
+ * Returns the latest possible time at which the node went down. The stored time may be too early if another leader wrote it, or if this leader's clock
+ * has jumped since.
  */
 function latestDownSince(context: ServiceContext, node: ClusterNode): number {
   return Math.max(downSince(context, node), context.steadySince ?? 0);
@@ -108,7 +108,7 @@ export function toleratedUntil(context: ServiceContext, task: Task, node: Cluste
   return at > context.now ? at : undefined;
 }
 
-/** Writes into a tolerated task's status why the task is not replaced. Returns no changes when the status already says so. */
+/** For a task that is kept on a down node, records in its status why it is not replaced. Returns no changes if the status is up to date. */
 export function explainToleration(
   context: ServiceContext,
   task: Task,
@@ -139,8 +139,8 @@ function explainWait(context: ServiceContext, task: Task, node: ClusterNode, unt
 }
 
 /**
- * Returns until when (ms since the epoch) a stopping task may still be running, or undefined when it is not running. The time is
- * infinite when only the agent can report that the task has stopped. `isGuarded` means that nothing else may end the wait.
+ * Returns until when (ms since the epoch) a stopping task may still be running, or undefined when it is not running. The time is infinite when only the
+ * agent can report that the task has stopped. With `isGuarded`, no other timeout may end the wait.
  */
 export function stopDeadline(
   context: ServiceContext,

@@ -54,8 +54,8 @@ export function restartDelayMs(context: ServiceContext, task: Task): number {
 }
 
 /**
- * Returns the earliest time (ms since the epoch) at which a task may start. The delay comes from its own restart policy or from
- * the task that it replaces.
+ * Returns the earliest time (ms since the epoch) at which a task may start. The delay comes from the task's restart policy or from the task that it
+ * replaces.
  */
 export function startsAt(context: ServiceContext, task: Task): number {
   const { StartAt = 0, Replaces } = task.Private;

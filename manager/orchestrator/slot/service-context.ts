@@ -1,4 +1,4 @@
-/** The inputs that all decisions about a service share, and the changes that they can make. */
+/** Provides the inputs shared by all decisions about a service, and builds the task changes that those decisions make. */
 
 import type { NewId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -31,9 +31,8 @@ export interface ServiceContext {
   /** The revision of a slot's next task. */
   revisionFor(place: Slot['place']): TaskRevision;
   /**
-   * Whether a task must not start yet because its service's dependencies are not ready. Pass undefined for a task that is about
-   * to be created. A task without a node always waits, because a dependency could be lost before the task gets a node, and the
-   * desired state `running` can't be withdrawn.
+   * Whether a task must not start yet because its service's dependencies are not ready. Pass undefined for a task that is about to be created. A task
+   * without a node always waits: a dependency could fail before the task is placed, and the desired state `running` can't be reverted.
    */
   awaitsDependencies(task: Task | undefined): boolean;
   /** Whether the replacement of a task on a drained node must wait for dependencies that are about to run. */
@@ -149,10 +148,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   return { op: 'create', kind: 'task', object: task };
 }
 
-/**
- * Returns the nodes that hold a slot's data when no volume record says so. Each new task stores them, because the slot's older
- * tasks get removed from the history.
- */
+/** Returns the nodes that hold a slot's unrecorded data. Each new task stores these nodes, because the slot's older tasks get removed from the history. */
 export function dataNodesOf(
   { view, service }: { readonly view: View; readonly service: Pick<Service, 'ID' | 'Spec'> },
   { Slot }: Slot['place'],

@@ -123,11 +123,11 @@ function explainTolerations(
 /** Chooses the healthy tasks to keep. It prefers an up-to-date task, and keeps two tasks while one replaces the other. */
 function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
   const replaceable = healthy.filter((task) => mustBeReplaced(context, task));
-  // While an update is paused, the replacement of a task that leaves its node is dirty too.
+  // While an update is paused, a task that replaces a leaving task is dirty too, but must be kept.
   const staying = isPaused(context.service) ? replaceable.filter((task) => !isLeaving(context, task)) : [];
   const lasting = preferred(healthy.filter((task) => !replaceable.includes(task))) ?? preferred(staying);
   const others = replaceable.filter((task) => task !== lasting);
-  // When the node is drained during a start-first update, the old task must not replace the new one.
+  // If the node is drained during a start-first update, don't keep the old task in place of the new task.
   const other = others.find((task) => isServing(task) && !context.isDirty(task)) ?? preferred(others);
   if (lasting && other && isServing(other) && !isServing(lasting)) {
     return isCancelled(context, lasting, other) ? [other] : [lasting, other];
@@ -154,8 +154,8 @@ function canBeReplaced(context: ServiceContext, task: Task, kept: readonly Task[
 }
 
 /**
- * Whether a task must still wait for its service's dependencies. The task doesn't wait if its predecessor was already stopped,
- * because a lost dependency must not cause an outage. If its slot is leaving a node, the task waits only briefly.
+ * Whether a task must still wait for its service's dependencies. It doesn't wait if the task that it replaces was already stopped, because that would
+ * cause an outage. If the slot is moving off a node, the task waits only briefly.
  */
 function isHeld(context: ServiceContext, tasks: readonly Task[], task: Task): boolean {
   if (!context.awaitsDependencies(task) && !context.mustHoldMove()) return false;
@@ -166,7 +166,7 @@ function isHeld(context: ServiceContext, tasks: readonly Task[], task: Task): bo
   return isMove ? context.mustHoldMove() : context.awaitsDependencies(task);
 }
 
-/** Whether a task was stopped while it ran, and neither failed before nor was lost with its node. */
+/** Whether a running task was stopped on purpose, rather than failing or being lost with its node. */
 function wasStoppedWhileRunning({ view }: ServiceContext, task: Task): boolean {
   if (task.DesiredState !== 'shutdown' || task.Private.RunningSince === undefined) return false;
   const node = view.get('node', task.NodeID);
@@ -202,7 +202,7 @@ function taskToReplace(
   if (kept.some((task) => !mustBeReplaced(context, task))) return undefined;
   const source = failed.findLast(({ task }) => !context.isDirty(task)) ?? failed.at(-1);
   if (!source || kept.length === 0) return source;
-  // Another task still serves. A failed replacement is retried for a move, but not for a paused update.
+  // Another task still serves. A failed replacement is retried if the slot is being moved, but not if it belongs to a paused update.
   if (isPaused(context.service)) return kept.every((task) => isLeaving(context, task)) ? source : undefined;
   return context.isDirty(source.task) ? undefined : source;
 }
@@ -221,7 +221,7 @@ function replaceTask(
 ): Change | undefined {
   if (!mayRestart(context, slot.tasks, task)) return undefined;
   const hasEnded = isTerminal(task.Status.State);
-  // The update still waits for a task that was lost before it ran.
+  // If a task of the update was lost before it ran, its replacement is part of the update too.
   const isUnsettled = task.Private.Cause === 'update' && task.Private.RunningSince === undefined;
   const isUpdate = !hasEnded && isUnsettled && !context.isDirty(task);
   const startAt = loss === undefined ? context.now + restartDelayMs(context, task) : startsAt(context, task);
@@ -253,8 +253,8 @@ function requestedRestart(context: ServiceContext, slot: Slot): Change | undefin
 }
 
 /**
- * Whether the current update has yet to try replacing the slot's dirty task. The update creates no task while an earlier
- * replacement is being retried, so the next retry counts as the update's attempt.
+ * Whether the current update has not yet tried to replace the slot's dirty task. While an earlier replacement is being retried, the update creates no
+ * task of its own. The next retry then counts as the update's attempt.
  */
 function awaitsAttempt({ service, isDirty }: ServiceContext, slot: Slot, kept: readonly Task[]): boolean {
   return isRollingOut(service) && kept.some(isDirty) && !slot.tasks.some((task) => isAttempt(service, task));

@@ -1,6 +1,6 @@
 /**
- * Chooses the revision of a slot's next task. That is the service's current revision, unless its update is paused: a
- * slot that the update has not reached then keeps its version, because the new version is known to fail.
+ * Chooses the revision of a slot's next task, normally the service's current revision. While an update is paused, slots that are not updated yet keep
+ * their revision, because the new revision is known to fail.
  */
 import type { Service, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
 import { currentTask } from '../../../proto/objects/task-state.ts';
@@ -36,8 +36,8 @@ export function revisionChoice(view: View, service: Service): (place: Slot['plac
 }
 
 /**
- * The revisions whose networks, secrets and configs still exist. The newest is first, because it may have a digest or
- * constraints that the task's own revision lacks.
+ * Returns the revisions whose networks, secrets and configs still exist. The newest comes first, because it may have a digest or constraints that the
+ * task's own revision lacks.
  */
 function usableRevisions(view: View, service: Service): ServiceRevision[] {
   return view

@@ -1,6 +1,6 @@
 /**
- * Encodes membership changes for log entries, in the protobuf format of etcd's raftpb.ConfChangeV2. The change that only leaves a
- * joint configuration is encoded as no bytes.
+ * Encodes membership changes for log entries, in the protobuf format of etcd's raftpb.ConfChangeV2. The change that exits a joint configuration is
+ * encoded as empty data.
  */
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2 } from './types.ts';

@@ -41,7 +41,7 @@ export const appendThread: MemberId = -1;
 /** The pseudo-member that applies committed entries when asyncStorageWrites is on. No real member has this id. */
 export const applyThread: MemberId = -2;
 
-/** These message types are valid only when a member sends them to itself. From another member they would be forged. */
+/** A member sends these message types only to itself. Such a message from another member is forged. */
 const localTypes: ReadonlySet<MessageType> = new Set([
   'MsgHup',
   'MsgBeat',

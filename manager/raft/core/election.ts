@@ -89,8 +89,7 @@ export function handleVoteRequest(core: CoreState, message: Message): void {
     term: granted ? message.term : core.term,
   };
   core.messagesAfterAppend.push(granted ? answer : { ...answer, reject: true });
-  // A candidate with a less up-to-date log can't win. This member has no leader either and might win, so it campaigns at the next
-  // tick.
+  // The candidate can't win, because its log is behind. This member also has no leader and might win, so it campaigns at the next tick.
   const canReplace = isPreVote && free && !granted && core.role === 'follower';
   if (canReplace && core.config.replacesOutdatedCandidates === true) {
     core.electionElapsed = core.randomizedElectionTicks;

@@ -47,7 +47,7 @@ function follow(core: CoreState, leader: number): void {
   core.lead = leader;
 }
 
-/** A forwarded message keeps its original sender, who gets the response. It has no term, because the leader's may have changed. */
+/** A forwarded message keeps its original sender, who gets the response. It carries no term, because the leader's term may have changed. */
 function forwarded(core: CoreState, message: Message): Message {
   return { ...message, to: core.lead, from: message.from === 0 ? core.id : message.from, term: 0 };
 }

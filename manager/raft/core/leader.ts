@@ -157,10 +157,7 @@ function propose(core: CoreState, proposals: readonly Proposal[]): void {
   broadcastAppend(core);
 }
 
-/**
- * A membership change that can't be accepted now becomes an empty entry, so that the indexes of the proposal's
- * other entries stay the same.
- */
+/** Replaces a membership change that can't be accepted now with an empty entry, so that the proposal's other entries keep their indexes. */
 function screened(core: CoreState, proposal: Proposal, position: number): Proposal {
   if (proposal.type === 'normal') return proposal;
   const alreadyPending = core.pendingConfIndex > core.log.applied;
@@ -205,7 +202,7 @@ function handleAcknowledgement(core: CoreState, from: MemberId, index: number, p
   } else if (progress.state === 'replicate') {
     progress.inflights.freeUpTo(index);
   } else if (progress.match + 1 >= core.log.firstIndex) {
-    // Continue replication from the index that the member reported, whichever snapshot it restored.
+    // Continue replication from the index that the member reported, even if it restored a different snapshot.
     progress.becomeProbe();
     progress.becomeReplicate();
   }

@@ -189,7 +189,7 @@ export class RaftLog {
     return this.applying < this.#appliable(allowUnstable);
   }
 
-  /** Returns the committed entries to apply next, up to the size limit for entries being applied, but at least one entry. */
+  /** Returns the next committed entries to apply. The result respects the size limit for entries being applied, but has at least one entry. */
   nextCommitted(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommitted(allowUnstable)) return [];
     const room = this.#maxApplyingBytes - this.#applyingBytes;

@@ -39,7 +39,7 @@ export function isJoint(configuration: ConfState): boolean {
   return configuration.votersOutgoing.length > 0;
 }
 
-/** Whether the change only leaves a joint configuration. */
+/** Whether the change does nothing but exit a joint configuration. */
 function leavesJoint(change: ConfChangeV2): boolean {
   return change.transition === 'auto' && change.changes.length === 0;
 }

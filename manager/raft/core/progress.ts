@@ -98,7 +98,7 @@ export class Progress {
     this.recentActive = recentActive;
   }
 
-  /** Returns a copy for a draft of the membership. The window is shared, because only one of the two objects stays in use. */
+  /** Returns a copy for a draft of the membership. The in-flight window is shared, because either the copy or the original is discarded. */
   copy(): Progress {
     const copy = new Progress(this.next, this.isLearner, this.inflights, this.recentActive);
     copy.match = this.match;

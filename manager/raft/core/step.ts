@@ -17,8 +17,8 @@ export interface Written {
 
 /** Records that a write has become durable. */
 export function written(state: CoreState, { term, stable, snapshot }: Written): void {
-  // Ignore a write from an earlier term. Its entries may have been replaced twice, so that they look identical again while a
-  // write in progress still holds the other version. A write in the current term will report the entries again.
+  // Ignore a write from an earlier term. Its entries may have been replaced and then restored, so they match the log while a pending write is about to
+  // overwrite them. A write in the current term will report the entries again.
   if (stable !== undefined && term === state.term) state.log.unstable.stableTo(stable.term, stable.index);
   if (snapshot === undefined) return;
   state.log.unstable.stableSnapshot(snapshot.metadata.index);
@@ -88,7 +88,7 @@ export function stepRole(state: CoreState, message: Message): void {
 function meetLaterTerm(state: CoreState, message: Message): boolean {
   const { type } = message;
   if (type === 'MsgVote' || type === 'MsgPreVote') {
-    // During the leader's lease, an election timeout after its last message, votes are refused (Raft dissertation, 4.2.3).
+    // Refuse votes during the leader's lease, which lasts one election timeout from its last message (Raft dissertation, 4.2.3).
     const inLease =
       state.config.checkQuorum && state.lead !== 0 && state.electionElapsed < state.config.electionTicks;
     if (inLease && !isTransfer(message)) return false;
@@ -105,7 +105,7 @@ function answerEarlierTerm(state: CoreState, message: Message): void {
   const { type, from: to } = message;
   const { checkQuorum, preVote } = state.config;
   if ((checkQuorum || preVote) && (type === 'MsgHeartbeat' || type === 'MsgApp')) {
-    // A member that lost an election has a higher term than the leader. Without this response it would ignore the leader forever.
+    // This member may have a higher term than the leader after a lost election. Without this response, it would ignore the leader forever.
     state.messagesAfterAppend.push({ type: 'MsgAppResp', to, from: state.id, term: state.term });
   } else if (type === 'MsgPreVote') {
     state.messagesAfterAppend.push({

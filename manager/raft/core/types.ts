@@ -1,7 +1,7 @@
 /**
- * The types of the consensus core: plain data, no behaviour. Terms, indexes and member ids are integers below 2^53.
- * The contract is that of etcd's raft: the caller steps messages and ticks in, takes a Ready out, makes its entries
- * and hard state durable, sends its messages, applies its committed entries and calls advance().
+ * Defines the plain data types of the consensus core. Terms, indexes and member ids are integers below 2^53. The contract is the same as in etcd's raft:
+ * the caller passes in messages and ticks, and gets a Ready. It then makes the Ready's entries and hard state durable, sends the messages, applies the
+ * committed entries and calls advance().
  */
 
 /** A member's number in the group. 0 means none. */
@@ -172,8 +172,8 @@ export interface CoreStatus {
 }
 
 /**
- * The durable log, which the core reads synchronously from memory. Methods throw CompactedError and UnavailableError
- * (core/log.ts). snapshot() throws UnavailableError when no snapshot is available yet.
+ * The durable log, which the core reads synchronously from memory. Methods throw CompactedError and UnavailableError (core/errors.ts). snapshot() throws
+ * UnavailableError when no snapshot is available yet.
  */
 export interface Storage {
   initialState(): { hardState: HardState; confState: ConfState };
@@ -206,7 +206,7 @@ export interface CoreConfig {
   readonly random: () => number;
   readonly disableConfChangeValidation?: boolean;
   readonly stepDownOnRemoval?: boolean;
-  /** If set, a member that rejects a pre-vote because its own log has more entries campaigns at once, without waiting for a timeout. */
+  /** If set, a member that rejects a pre-vote because the candidate's log is behind campaigns at once, without waiting for a timeout. */
   readonly replacesOutdatedCandidates?: boolean;
   /**
    * If set, a Ready's work comes as messages to `appendThread` and `applyThread` (core/core.ts). Each thread handles its messages
@@ -216,7 +216,7 @@ export interface CoreConfig {
   readonly disableProposalForwarding?: boolean;
 }
 
-/** The core's interface, modelled on etcd's RawNode. Methods throw ProposalDropped or StepError (core/core.ts). */
+/** The core's interface, modelled on etcd's RawNode. Methods throw ProposalDropped or StepError (core/errors.ts). */
 export interface RawNode {
   tick(): void;
   campaign(): void;

@@ -1,7 +1,6 @@
 /**
- * The last entries of the log, which are not known to be durable yet, and a received snapshot that is not stored
- * yet. Entries returned in a Ready are `in progress`: they are not returned again, nor removed before they are
- * reported stable.
+ * Holds the log entries that are not known to be durable yet, and a received snapshot that is not stored yet. Entries returned in a Ready are `in
+ * progress`: they are not returned again, and are kept until they are reported stable.
  */
 import { broken } from './errors.ts';
 import type { Entry, MemberId, Snapshot } from './types.ts';

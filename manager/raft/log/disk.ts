@@ -18,8 +18,8 @@ export interface Disk {
   /** Like replace, but a worker thread encrypts and writes the large file. Absent on disks without worker threads. */
   replaceSealed?(name: string, file: SealedFile): Promise<void>;
   /**
-   * Reads and decrypts a file written by replaceSealed in a worker thread. Returns undefined for a small file, which the calling
-   * thread reads just as quickly.
+   * Uses a worker thread to read and decrypt a file written by replaceSealed. Returns undefined for a small file, which the calling thread reads just as
+   * quickly.
    */
   readSealed?(name: string, job: OpeningJob): Promise<PartialBuffer | undefined>;
   remove(name: string): Promise<void>;

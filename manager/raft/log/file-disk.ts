@@ -23,8 +23,8 @@ const paddingBytes = 2 ** 20;
 /** Larger writes are slow on any disk, so they always use the thread pool. */
 const largestInlineBytes = 256 * 1024;
 /**
- * Writing or removing a file of this size causes more disk writes at the file system's next journal commit (every 5 s on ext4),
- * and when the freed space is discarded. Log flushes were measured to wait 60 ms for those writes.
+ * Writing or removing a file of this size causes extra disk writes later: at the next journal commit (every 5 s on ext4), and when freed space is
+ * discarded. In measurements, those writes delayed log flushes by 60 ms.
  */
 const largeFileBytes = 2 ** 25;
 const journalMs = 7_000;
@@ -82,8 +82,8 @@ interface DiskState {
 }
 
 /**
- * Runs `work`, which writes or removes a file of `bytes` bytes. That can delay the log's flushes by 50 ms or more, so they use
- * the thread pool meanwhile.
+ * Runs `work`, which writes or removes a file of `bytes` bytes. This can delay log flushes by 50 ms or more, so flushes use the thread pool until it is
+ * done.
  */
 async function withFlushesInPool(state: DiskState, bytes: number, work: () => Promise<void>): Promise<void> {
   state.filesInProgress += 1;
@@ -120,8 +120,8 @@ function openForAppending(
 }
 
 /**
- * A file that is preallocated with zeros in the background. A flush into allocated space need not persist a new file size, which
- * would double the flush's cost. The zeros are truncated on close, but remain after a crash.
+ * A file that is preallocated with zeros in the background. Writes into allocated space don't change the file size, and persisting a new size would
+ * double the cost of a flush. The zeros are truncated on close, but remain after a crash.
  */
 class PaddedFile implements AppendFile {
   readonly #handle: FileHandle;

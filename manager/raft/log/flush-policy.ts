@@ -1,11 +1,11 @@
 /**
- * Decides whether a flush runs inline, blocking the event loop, or in the thread pool. The pool's overhead exceeds a fast flush,
- * by several times on busy processors. But a slow disk must not block all other work of this thread.
+ * Decides whether a flush runs inline, blocking the event loop, or in the thread pool. The pool's overhead is larger than a fast flush, and several
+ * times larger on busy processors. But an inline flush to a slow disk blocks all other work.
  *
  * In: the duration of each flush. Out: how to run the next flush. Pure.
  *
- * Followers that always flush in the pool are 15 % faster when leader and follower share processors, and 10 % slower when each
- * has its own, as in production.
+ * Always using the pool makes followers 15 % faster when they share processors with the leader, but 10 % slower on separate processors, as in
+ * production.
  */
 
 /**
@@ -14,8 +14,8 @@
  */
 const quickMs = 1;
 /**
- * Flushes move to the pool once slow flushes outnumber fast flushes by this many. Switching after single flushes of 5 or 10 ms
- * would make a single client's median write 10 to 20 % slower.
+ * Flushes move to the pool once slow flushes outnumber fast flushes by this many. Switching after a single flush of 5 or 10 ms would make the median
+ * write 10 to 20 % slower for one client.
  */
 const maxExcess = 32;
 /** A single flush that takes this long moves flushing to the thread pool. */

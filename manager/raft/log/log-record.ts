@@ -19,7 +19,7 @@ export interface LogBatch {
   readonly entries: readonly Entry[];
 }
 
-/** A segment's header. It repeats all state from earlier segments except their entries, so that they can be removed. */
+/** A segment's header. It repeats all state from earlier segments except the entries, so that those segments can be removed. */
 export interface SegmentHead {
   /** The member that owns the log. */
   readonly self: Member;

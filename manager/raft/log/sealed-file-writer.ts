@@ -1,9 +1,9 @@
 /**
- * Seals and writes a large file in a worker thread. Sealing hundreds of megabytes on the event loop, even in time slices, would
- * create as much garbage, and collecting it stops everything else.
+ * Seals and writes a large file in a worker thread. On the event loop, sealing hundreds of megabytes would create the same amount of garbage even in
+ * time slices, and garbage collection would block all other work.
  *
- * In: the content, in shared memory, and the parameters for sealing one text. Out: the new file, complete and durable, or an
- * error and the old file. The data key stays in this process's memory.
+ * In: the content, in shared memory, and the sealing parameters. Out: the complete and durable new file, or an error that leaves the old file in place.
+ * The data key stays in this process's memory.
  */
 import { fdatasyncSync, writeSync } from 'node:fs';
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';

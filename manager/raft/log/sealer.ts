@@ -65,7 +65,7 @@ export interface Opening {
   final(): void;
 }
 
-/** Encrypts and decrypts records. Use one sealer per process and log, so that nonces never repeat under one key. */
+/** Encrypts and decrypts records. Use a single sealer for each log in a process, so that nonces never repeat under one key. */
 export interface Sealer {
   /**
    * Seals `plaintext` for `place` (file and offset), which is authenticated: a record moved elsewhere can't be

@@ -12,7 +12,7 @@ import type { Sealer } from './sealer.ts';
 
 /** A segment's first bytes; the digit is its format. */
 export const segmentMagic = Buffer.from('SHOALOG1', 'latin1');
-/** A record's head has the payload's length, the payload's checksum, and a checksum of both values and the record's position. */
+/** A record's header holds the payload's length, the payload's checksum, and a checksum that covers these two values and the record's position. */
 const recordHeadBytes = 12;
 const namePattern = /^log-(\d{10})$/;
 
@@ -62,8 +62,8 @@ export interface SegmentContents {
 }
 
 /**
- * Reads segment `number`. Throws 'corrupted' for damage anywhere but at the end of the last segment, because a power cut can't
- * explain it. Throws 'not-supported' when a newer version wrote the segment.
+ * Reads segment `number`. Throws 'corrupted' unless any damage is at the end of the last segment, the only place that a power cut can damage. Throws
+ * 'not-supported' when a newer version wrote the segment.
  */
 export function readSegment(
   sealer: Sealer,

@@ -162,7 +162,7 @@ class Replay {
     }
   }
 
-  /** Keeps the entries if the snapshot matches the log or precedes it. Any other snapshot replaces the log. */
+  /** Keeps the entries if the snapshot matches an entry or is older than the first entry. Otherwise the snapshot replaces the log. */
   #mark(mark: SnapshotMark): void {
     this.marks = withMark(this.marks, mark);
     const known = this.#entries[this.#entries.length - (this.#nextIndex - mark.index)];
@@ -196,8 +196,8 @@ class SegmentedWal implements Wal {
   }
 
   /**
-   * Continues from the state that Replay has read. The file is opened and truncated only at the first append, so a start that
-   * fails earlier leaves the file unchanged.
+   * Continues from the state that Replay has read. The file is opened and truncated only at the first append, so it stays unchanged if startup fails
+   * before then.
    */
   resume(replay: Replay, endBytes: number): void {
     this.#segments = replay.segments;

@@ -47,9 +47,9 @@ export class LeaderFailover {
   }
 
   /**
-   * Handles the exit of member `raftId`'s process. If it was the leader, the core forgets it, and the voters campaign half a tick
-   * apart to avoid a split vote. A repeated report while there is no leader starts another round, even for members that have
-   * already campaigned. The other voters may not have noticed the leader's exit during the first round.
+   * Handles the exit of member `raftId`'s process. If that member was the leader, the core forgets it, and the voters campaign half a tick apart to
+   * avoid a split vote. If the exit is reported again while there is no leader, the voters campaign again, because some voters may not have noticed the
+   * exit in the first round.
    */
   memberGone(raftId: MemberId): void {
     const { lead } = this.#loop;

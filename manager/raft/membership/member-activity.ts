@@ -64,8 +64,8 @@ export class MemberActivity {
   }
 
   /**
-   * The leader hears from every active member once per heartbeat. Followers rarely exchange messages, so for them an open
-   * connection counts as reachable.
+   * The leader hears from every active member once per heartbeat. Followers rarely exchange messages, so a follower treats any connected member as
+   * reachable.
    */
   isReachable(member: Member): boolean {
     if (member.raftId === this.#self) return true;

@@ -36,9 +36,8 @@ export function decodeContext(data: Uint8Array): ChangeContext | undefined {
 }
 
 /**
- * Returns the directory after `change`. In a joint change, a leaving voter keeps its vote and address until the joint
- * configuration ends, so `before` and `after` give the voters before and after the change. If they are omitted, leaving members
- * are removed at once.
+ * Returns the directory after `change`. `before` and `after` list the voters before and after the change. They are needed for a joint change, where a
+ * leaving voter keeps its vote and address until the joint configuration ends. Without them, leaving members are removed at once.
  */
 export function changeDirectory(
   directory: Directory,

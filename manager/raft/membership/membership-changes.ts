@@ -60,8 +60,8 @@ export class MembershipChanges {
   }
 
   /**
-   * Call this when `entries` were added to the log. The core replaces a change by an empty entry while an older change is
-   * unapplied, so such a change is proposed again.
+   * Call this when `entries` were added to the log. While an older change is unapplied, the core replaces a new change with an empty entry. The new
+   * change is then proposed again.
    */
   appended(entries: readonly Entry[]): void {
     const current = this.#current;

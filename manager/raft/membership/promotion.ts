@@ -15,9 +15,8 @@ export type Promotion =
   | { readonly kind: 'wait' };
 
 /**
- * Returns the next step for `learner`, which replaces the manager on node `replaced` if that manager is a voter. A sole voter has
- * nobody to transfer leadership to. In that case the learner is promoted alone, and the replaced manager is removed later by a
- * normal demotion.
+ * Returns the next step for `learner`. It replaces the manager on node `replaced` if that manager is a voter. If that manager is the only voter, it
+ * can't transfer leadership. The learner is then promoted alone, and the replaced manager is demoted later.
  */
 export function decidePromotion(
   view: QuorumView,

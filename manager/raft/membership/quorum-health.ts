@@ -64,7 +64,7 @@ function incompatibilities(view: QuorumView, missing: readonly MemberId[]): stri
   return lines.map((line) => `; ${line}`).join('');
 }
 
-/** Returns the recovery instructions for when `missing` managers don't respond and the quorum needs `lacking` more. */
+/** Returns the recovery instructions. `missing` is the number of unresponsive managers, and `lacking` is how many more the quorum needs. */
 function recoverySteps({ isAutolocked }: QuorumView, missing: number, lacking: number): string {
   if (lacking <= 0) return ', and is electing a leader: try again';
   const what = missing === 1 ? 'it' : `${lacking === 1 ? 'one' : lacking} of them`;

@@ -14,8 +14,8 @@ export function removalNotice(from: MemberId, to: MemberId, term: number): Messa
 }
 
 /**
- * Returns a notice for each former Raft id of node `nodeId`, to be sent when that node connects. A removed learner that lags
- * behind sends no messages, and would otherwise never be notified. A member with a different Raft id ignores the notices.
+ * Returns a notice for each former Raft id of node `nodeId`, to be sent when that node connects. Without it, a removed learner that lags behind would
+ * never be notified, because it sends no messages. A member with a different Raft id ignores the notices.
  */
 export function removalNotices(
   { removed }: Directory,

@@ -1,9 +1,8 @@
 /**
- * Keeps the log short: after a number of entries, or of bytes, a snapshot replaces the entries before it.
+ * Keeps the log short by replacing old entries with a snapshot after a certain number of entries or bytes.
  *
- * In: how far the state machine has applied the log. Out: a snapshot file, written in the background, then its mark
- * for the log, then the removal of old segments and snapshots. A snapshot that fails (a full disk) is retried
- * later; the log continues meanwhile.
+ * In: the applied index. Out, in this order: a snapshot file (written in the background), the snapshot's mark for the log, and the removal of old
+ * segments and snapshots. A failed snapshot (for example on a full disk) is retried later, and the log keeps growing meanwhile.
  */
 import pLimit from 'p-limit';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -21,7 +20,7 @@ import { removeOlderSnapshots, saveSnapshot } from './snapshot.ts';
 const leastKeptSnapshots = 2;
 /** A failed snapshot is retried after this fraction of the usual number of entries. */
 const retryShare = 0.1;
-/** A state up to this size gets snapshots as often as configured. A larger state gets them less often. */
+/** Up to this state size, snapshots are created as often as configured. For a larger state they are created less often. */
 const smallStateBytes = 32 * 2 ** 20;
 const longestSpacing = 10;
 /**
@@ -67,13 +66,13 @@ export interface CompactionOptions {
 export class Compaction {
   readonly #options: CompactionOptions;
   #marks: readonly SnapshotMark[];
-  /** The index from which entries are counted for the next snapshot. That snapshot is due after `#spacing` times the configured number. */
+  /** The index at which counting for the next snapshot starts. That snapshot is due after `#spacing` times the configured number of entries. */
   #lastIndex: number;
   #spacing = 1;
   /** The size of the entries applied since the last snapshot was begun. */
   #logBytes = 0;
   #isSaving = false;
-  /** Whether the snapshot being saved took longer than a time slice to create. A second snapshot would be just as slow. */
+  /** Whether creating the snapshot that is being saved took longer than a time slice. If so, another attempt would be just as slow. */
   #isSlow = false;
   #saving: Promise<void> = Promise.resolve();
   readonly #cleaning = pLimit(1);
@@ -176,7 +175,7 @@ export class Compaction {
 
   async #clean(): Promise<void> {
     const { wal, disk, log } = this.#options;
-    // Keeps the log from the older snapshot on, because that snapshot is the fallback when the newer snapshot is damaged.
+    // Keep all entries after the older snapshot, which is the fallback if the newer snapshot is damaged.
     const [oldest, newest] = this.#marks;
     if (oldest === undefined || newest === undefined) return;
     try {

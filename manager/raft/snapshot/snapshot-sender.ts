@@ -1,8 +1,8 @@
 /**
  * Sends a snapshot to another member in chunks over gRPC. A large snapshot is sent from a worker thread.
  *
- * gRPC copies each chunk several times, and V8 marks its whole heap for each 64 MB of those copies. With a million objects in the
- * heap, that would stall the leader. The worker thread's heap has only the chunks.
+ * gRPC copies each chunk several times, and every 64 MB of copies makes V8's garbage collector scan the whole heap. With a million objects in the heap,
+ * that would stall the leader. The worker thread's heap holds only the chunks.
  */
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';
 import { createChannel, type NodeIdentity } from '../../../proto/rpc/grpc.ts';

@@ -80,10 +80,9 @@ export async function saveSnapshot(
 export type RestoreSnapshot = (snapshot: Snapshot, arrivedBytes: () => number) => Promise<void>;
 
 /**
- * Restores and returns the newest intact snapshot among `marks` (newest last), or undefined when `marks` is empty. A damaged
- * snapshot is skipped with a warning, which is safe because the log is kept from the previous snapshot on. `restore` may start on
- * a damaged snapshot, but never gets all its data. Throws 'corrupted' when no snapshot is intact, and rethrows errors of
- * `restore` for an intact snapshot.
+ * Restores and returns the newest intact snapshot among `marks` (newest last), or undefined when `marks` is empty. A damaged snapshot is skipped with a
+ * warning. This is safe, because the log keeps all entries after the previous snapshot. `restore` may be called for a damaged snapshot, but never
+ * receives all of its data. Throws 'corrupted' when no snapshot is intact, and rethrows errors of `restore` for an intact snapshot.
  */
 export async function loadSnapshot(
   disk: Disk,

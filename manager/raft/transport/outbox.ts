@@ -12,10 +12,7 @@ import type { CoreStatus, MemberId, Message } from '../core/types.ts';
 import { sizeOfMessage } from './frame.ts';
 import { PreferredQuorum } from './preferred-quorum.ts';
 
-/**
- * The interval for checking delayed messages. A check sends appends that carry only a commit index, and entries that are still
- * uncommitted.
- */
+/** How often delayed messages are checked. Each check sends the appends that carry only a commit index or still have uncommitted entries. */
 const checkMs = 3;
 /** The longest delay for a follower's appends. A longer delay would save little, because a check is very cheap. */
 const maxDelayMs = 20;
@@ -97,7 +94,7 @@ export class Outbox {
     this.#options.send(to, messages);
   }
 
-  /** Whether the append may be delayed. That requires a receiver that lacks only the newest entries and is not needed for a majority. */
+  /** Whether the append may be delayed: its receiver must lack only the newest entries, and must not be needed for a majority. */
   #isDeferrable({ type, to, index }: Message, firstNew: number | undefined): boolean {
     if (firstNew === undefined || type !== 'MsgApp' || index! < firstNew - 1) return false;
     if (this.#timer === undefined) this.#deferrable = undefined;
@@ -167,7 +164,7 @@ export class Outbox {
   }
 }
 
-/** Adds a message to the queue. Of the heartbeats that a batch of ticks produces, only the last is kept. */
+/** Adds a message to the queue. If several ticks at once produce several heartbeats, only the last heartbeat is kept. */
 function addTo(messages: Message[], next: Message): void {
   const last = messages.length - 1;
   if (isPlainHeartbeat(next) && isPlainHeartbeat(messages[last]!)) messages[last] = next;

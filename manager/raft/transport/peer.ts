@@ -33,7 +33,7 @@ type Connection =
   | { readonly kind: 'open'; readonly link: Link; isEstablished: boolean; isFull: boolean }
   | { readonly kind: 'closed' };
 
-/** A release with its encoding of messages for each protocol version. */
+/** A release, with a function that encodes messages for each protocol version. */
 export interface ReleaseEncoder extends Release {
   readonly encode: (messages: readonly Message[], linkVersion: number) => Buffer;
 }
@@ -133,7 +133,7 @@ export class Peer {
     const { clock } = this.#options;
     if (connection.kind === 'waiting') connection.timer.cancel();
     if (connection.kind !== 'open') return;
-    // The link lingers, because the leader still answers requests in progress before it closes its side.
+    // Keep the link open briefly, because the leader still answers requests in progress before it closes its side.
     const { link } = connection;
     this.#lingering = { link, timer: clock.after(lingerMs, () => link.destroy()) };
     link.end();
@@ -248,7 +248,7 @@ export class Peer {
     const wasEstablished = this.#connection.isEstablished;
     this.#queue = [];
     this.#queuedBytes = 0;
-    // The first reconnect is immediate, because it shows whether the process has exited or only the connection broke.
+    // Reconnect at once the first time, to find out whether the process has exited or only the connection broke.
     const waitMs = wasEstablished ? 0 : backoffMs(this.#failures++, firstBackoffMs, longestBackoffMs);
     const timer = clock.after(waitMs, () => {
       this.#connection = this.#open();

@@ -13,8 +13,8 @@ const newestWeight = 1 / 8;
 /** Cap on a measured response time, because a member may have been offline. It is also the penalty for each response that is overdue. */
 const maxResponseMs = 1_000;
 /**
- * Another voter is preferred only if it is faster by this factor. Response times are not directly comparable, because that
- * voter's appends were delayed and batched.
+ * A non-preferred voter becomes preferred only if it is faster by this factor. Its appends were delayed and batched, so its response times are not
+ * directly comparable.
  */
 const switchFactor = 1.5;
 

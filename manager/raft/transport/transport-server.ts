@@ -37,7 +37,7 @@ export interface RaftServicesOptions {
   readonly clock: Clock;
   /** Defaults to ownRelease. */
   readonly release?: ReleaseEncoder | undefined;
-  /** Whether a former member may have rejoined through an entry that this member has not applied yet. Defaults to false. */
+  /** Whether a former member may have rejoined in a log entry that this member has not applied yet. Defaults to false. */
   readonly mayReEnrol?: (call: AuthenticatedCall, nodeId: string) => boolean;
 }
 
@@ -126,8 +126,8 @@ function requireMember(nodeId: string, node: RaftNode): void {
 }
 
 /**
- * Throws unless the node may send messages as member `from`. It accepts members, removed members (which then get a removal
- * notice), and unknown members, because this member may lag behind.
+ * Throws unless the node may send messages as member `from`. Members may, and so may removed members, which then get a removal notice. Unknown members
+ * are accepted too, because this member's log may be behind.
  */
 function requireSender(
   call: AuthenticatedCall,
