@@ -13,6 +13,7 @@ import {
   requireRole,
 } from '../proto/rpc/caller-identity.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
+import { nodeNotFound } from './dispatcher/session-errors.ts';
 import type { View } from './model/view.ts';
 import type { RaftNode } from './raft/raft-node.ts';
 
@@ -44,7 +45,7 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
       // An agent stops its tasks on 'not-found', so only the leader may respond with that code.
       throw new ShoalError(
         isLeader ? 'not-found' : 'permission-denied',
-        `node ${caller.nodeId} not found: it was removed from the cluster`,
+        nodeNotFound(asId<NodeId>(caller.nodeId)).message,
       );
     }
     if (!roles.includes('worker') && raft.standing(caller.nodeId) !== 'member') {

@@ -43,6 +43,7 @@ export function membershipOf(state: MembershipState, nodeId: () => NodeId): Memb
         kind: 'worker',
         nodeId: nodeId(),
         ingressNetworkId: state.agent.dataPlane?.ingressNetworkId,
+        warning: connectionWarning(state.agent),
         managers: state.agent.managers.map((manager) => ({
           NodeID: manager.nodeId,
           Addr: manager.address,
@@ -51,6 +52,11 @@ export function membershipOf(state: MembershipState, nodeId: () => NodeId): Memb
     default:
       return assertNever(state);
   }
+}
+
+function connectionWarning({ session }: Member['agent']): string | undefined {
+  if (session.kind !== 'connecting') return undefined;
+  return `This node has no connection to the leader: ${session.reason}`;
 }
 
 /** Returns the source of the node's metrics. Each scrape reads the current membership state. */

@@ -198,6 +198,8 @@ export type Membership =
       readonly managers: { NodeID: string; Addr: string }[];
       readonly node?: ClusterNode;
       readonly ingressNetworkId?: string | undefined;
+      /** Says why the node has no connection to the leader, for example because it was removed. */
+      readonly warning?: string | undefined;
     }
   | { readonly kind: 'manager'; readonly cluster: ManagedCluster }
   | { readonly kind: 'error'; readonly nodeId?: NodeId; readonly message: string };

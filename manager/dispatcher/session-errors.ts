@@ -15,7 +15,10 @@ export function notLeader(leaderAddress: string | undefined): ShoalError {
 }
 
 export function nodeNotFound(nodeId: NodeId): ShoalError {
-  return new ShoalError('not-found', `node ${nodeId} not found: it was removed from the cluster`);
+  return new ShoalError(
+    'not-found',
+    `node ${nodeId} not found: it was removed from the cluster. To use the machine again, run \`shoal swarm leave\` on it, and then the join command`,
+  );
 }
 
 export function stockManager(nodeId: NodeId): ShoalError {

@@ -28,17 +28,28 @@ export function systemHandlers(host: ApiHost, engine: EngineClient): Router {
   });
   router.get('/info', async (request, response) => {
     const [facts, Swarm] = await Promise.all([engineFacts(host), swarmInfo(host, scopeOf(request))]);
-    const info = infoResponse(host, facts);
+    const membership = host.membership();
+    const info = withWarning(
+      infoResponse(host, facts),
+      membership.kind === 'worker' ? membership.warning : undefined,
+    );
     const AddressProblem = host.addressWarning?.();
     if (AddressProblem === undefined) return void response.json({ ...info, Swarm });
     const AddressWarning = [AddressProblem.Cause, ...AddressProblem.Remedies].join('. ');
-    const Warnings = [...(Array.isArray(info.Warnings) ? info.Warnings : []), AddressWarning];
-    response.json({ ...info, Warnings, Swarm: { ...Swarm, AddressWarning, AddressProblem } });
+    response.json({
+      ...withWarning(info, AddressWarning),
+      Swarm: { ...Swarm, AddressWarning, AddressProblem },
+    });
   });
   return router;
 }
 
-/** Queries the engine. Returns undefined if the engine doesn't respond in time, so that the rest of the response can still be sent. */
+function withWarning(info: Record<string, unknown>, warning: string | undefined): Record<string, unknown> {
+  if (warning === undefined) return info;
+  return { ...info, Warnings: [...(Array.isArray(info.Warnings) ? info.Warnings : []), warning] };
+}
+
+/** Queries the engine. Returns undefined if the engine doesn't respond in time, because the rest of the response doesn't need it. */
 async function engineFacts(host: ApiHost): Promise<EngineFacts | undefined> {
   return within(host.clock, engineTimeoutMs, host.engine());
 }

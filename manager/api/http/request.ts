@@ -80,7 +80,7 @@ function clusterOf(host: ApiHost): ManagedCluster {
     case 'pending':
       throw new ShoalError('not-a-manager', notManagerPending);
     case 'worker':
-      throw new ShoalError('not-a-manager', notManagerWorker);
+      throw new ShoalError('not-a-manager', [notManagerWorker, membership.warning].join('\n').trim());
     case 'locked':
       throw new ShoalError('locked', lockedMessage);
     case 'error':

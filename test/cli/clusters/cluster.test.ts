@@ -317,6 +317,21 @@ describe('cli: a cluster of two nodes', function () {
     assert.equal(await nodeRow('n2'), undefined);
   });
 
+  it('a removed node says that it was removed, and can join again as it recommends', async () => {
+    const token = await first.out('swarm', 'join-token', '-q', 'worker');
+    await second.out('swarm', 'join', '--token', token, first.address);
+    await second.end();
+    await first.out('node', 'rm', '--force', 'n2');
+    await second.run();
+    const removed = /was removed from the cluster.*`shoal swarm leave`/;
+    await waitFor('info to say so', boundMs, async () => removed.test((await second.shoal('info')).stderr));
+    assert.match((await second.shoal('doctor')).stderr, removed);
+    await second.out('swarm', 'leave');
+    await second.out('swarm', 'join', '--token', token, first.address);
+    await second.out('swarm', 'leave');
+    await first.out('node', 'rm', '--force', 'n2');
+  });
+
   it('a locked manager asks for its key after a restart', async () => {
     const text = await first.out('swarm', 'update', '--autolock=true');
     const key = /SWMKEY-1-\S+/.exec(text)?.[0] ?? '';

@@ -305,7 +305,7 @@ function withoutRoutesTests(): void {
     const page = readFileSync(join(repositoryRoot, 'docs/services.md'), 'utf8');
     const [, stack = ''] = /^### Traefik\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(page) ?? [];
     await h1.shoalWithInput(stack, 'stack', 'deploy', '-d', '--resolve-image', 'never', '-c', '-', 'edge');
-    await waitForRunning(h1, 'edge_shop', 3);
+    const before = await waitForRunning(h1, 'edge_shop', 3);
     await onEachHost(lab, 'Traefik', (host) => curl(lab, host, 'http://shop.example.com/'));
 
     const load = startLoad([lab.scriptPath, 'exec', 'sw'], lab.environment, 'shop.example.com', 80, 100, 4);
@@ -315,6 +315,14 @@ function withoutRoutesTests(): void {
     const { failures, succeeded, servers } = await load.finish();
     assert.match(updated, /converged/);
     assert.deepEqual(failures, []);
-    assert.ok(succeeded > 200 && Object.keys(servers).length > 3, JSON.stringify(servers));
+    assert.ok(succeeded > 200, JSON.stringify(servers));
+    // Traefik keeps its few connections open, so it doesn't reach every task. A container's host name begins its id.
+    const isOld = (server: string) =>
+      before.some(({ Status }) => Status.ContainerStatus?.ContainerID?.startsWith(server));
+    assert.deepEqual(
+      new Set(Object.keys(servers).map(isOld)),
+      new Set([true, false]),
+      JSON.stringify(servers),
+    );
   });
 }
