@@ -241,7 +241,10 @@ export class AgentIdentity {
       this.#isStoredEarly = false;
       this.#setCurrent({ identity: own, certificate: this.#calls.verifyIdentity(own) });
     });
-    log.warn({}, "this manager's certificate is not valid at the current time, so the manager issued itself a new certificate");
+    log.warn(
+      {},
+      "this manager's certificate is not valid at the current time, so the manager issued itself a new certificate",
+    );
     return false;
   }
 

@@ -123,7 +123,9 @@ export class ClusterImages {
     // One "not-found" is enough, because a manager reports an image as lost only after asking all other managers.
     const lost = failures.find((error) => isShoalError(error, 'not-found'));
     if (lost) throw lost;
-    return failures.length > 0 ? messageOf(failures[0]) : 'this node does not know the address of any manager';
+    return failures.length > 0
+      ? messageOf(failures[0])
+      : 'this node does not know the address of any manager';
   }
 }
 

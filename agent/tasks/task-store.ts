@@ -118,10 +118,16 @@ export class FileTaskStore implements TaskStore {
         await rm(join(this.#tasks, name), { force: true });
         continue;
       }
-      const entry = await this.#read<StoredTask>(join(this.#tasks, name), 'the managers will send the task again');
+      const entry = await this.#read<StoredTask>(
+        join(this.#tasks, name),
+        'the managers will send the task again',
+      );
       if (entry?.task?.id !== undefined && entry.status?.state !== undefined) tasks.push(entry);
     }
-    const managers = await this.#read<KnownManager[]>(this.#managers, 'the file will be rebuilt when a manager answers');
+    const managers = await this.#read<KnownManager[]>(
+      this.#managers,
+      'the file will be rebuilt when a manager answers',
+    );
     const lastContact = await this.#read<Contact>(
       this.#lastContactFile,
       'the file will be rebuilt when a manager answers',

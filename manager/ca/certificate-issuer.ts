@@ -282,7 +282,10 @@ export class CertificateIssuer {
   #cluster(): Cluster {
     const cluster = this.#options.store.cluster();
     if (cluster) return cluster;
-    throw new ShoalError('unavailable', "this manager has not received the cluster's state yet: try again shortly");
+    throw new ShoalError(
+      'unavailable',
+      "this manager has not received the cluster's state yet: try again shortly",
+    );
   }
 
   #node(nodeId: string): ClusterNode {

@@ -139,7 +139,9 @@ export function describeUnaskedHosts(hosts: readonly Host[]): string {
   const shown = hosts
     .slice(0, 2)
     .map(({ name, report }) => `node ${name} ${report.Problem ?? 'has not answered'}`);
-  return [...shown, ...(hosts.length > 2 ? [`${hosts.length - 2} more can’t be queried`] : [])].join(', and ');
+  return [...shown, ...(hosts.length > 2 ? [`${hosts.length - 2} more can’t be queried`] : [])].join(
+    ', and ',
+  );
 }
 
 export function deployedSpec(survey: Survey, key: string): ServiceSpec | undefined {

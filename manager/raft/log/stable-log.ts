@@ -1,6 +1,5 @@
 /**
- * The stable log in memory. Its snapshots list all current members, because a member ignores a snapshot that doesn't list it. A
- * snapshot from before a member joined could never initialize that member.
+ * The stable log in memory. Its snapshots list all current members, so that a new member finds itself in its first snapshot.
  *
  * When the members changed after the last snapshot, a new snapshot is created: at once if that is fast, and otherwise in the
  * background.

@@ -191,7 +191,7 @@ describe('the image puller', () => {
     const refused = (error: unknown) =>
       isShoalError(error, 'not-found') &&
       error.message ===
-        'No such image: web:1 (pull access denied for web). If only your Docker has it, run `shoal image push web:1` and deploy again with shoal';
+        'No such image: web:1 (pull access denied for web). If the image exists only in your local Docker, run `shoal image push web:1` and deploy again with shoal';
     await assert.rejects(registry.ensure('web:1'), refused);
     await assert.rejects(registry.ensure('web:1'), refused);
     assert.equal(registry.fetched.length, 2);

@@ -113,7 +113,7 @@ describe('shoal compose: renamed and removed data', function () {
     write('scripts', 'db', ['./init:/docker-entrypoint-initdb.d']);
     mkdirSync(join(root.path, 'scripts/init'));
     root.write('scripts/init/1.sql', 'select 1');
-    assert.match(await compose('scripts', 'up --dry-run'), /is sent along as 1 read-only file/);
+    assert.match(await compose('scripts', 'up --dry-run'), /is sent with the deploy as 1 read-only file/);
   });
 
   it('removes all copies of a volume with down -v, and never reuses the copies on a node that was down', async () => {

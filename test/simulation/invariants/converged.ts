@@ -78,7 +78,7 @@ function managersOf(cluster: SimulatedCluster, store: Store): string[] {
       .map(({ nodeId }) => `${short(nodeId)} is a member still`),
   ];
   for (const { machine, manager } of cluster.managers()) {
-    // Uses Raft's index, because after a snapshot the store's index includes the empty entries before the snapshot.
+    // The store's index can't be compared: on a manager that loaded a snapshot, it also counts the empty entries before that snapshot.
     const { role, appliedIndex } = manager.raft.status();
     if (role === 'removed') different.push(`${machine} was removed and runs still`);
     else if (appliedIndex !== wantedIndex)

@@ -254,7 +254,7 @@ describe('a connection trace from outside the cluster', () => {
     ],
     [
       'the rule is old',
-      /^✘ the managers have not sent this node a task with 10\.60\.1\.99/,
+      /^✘ the managers have sent this node no task with the address 10\.60\.1\.99/,
       withTable(held(state()), ({ chains }) => ({
         chains: new Map([...chains, ['port_tcp_8080', { hook: '', rules: ['dnat ip to 10.60.1.99:80'] }]]),
       })),

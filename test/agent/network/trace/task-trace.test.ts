@@ -218,7 +218,7 @@ describe('a connection trace from a task', () => {
     [
       'the rule is old',
       'web',
-      /^✘ the managers have not sent this node a task with 10\.60\.1\.99/,
+      /^✘ the managers have sent this node no task with the address 10\.60\.1\.99/,
       ({ ruleset }) => ({
         ruleset: withTable(ruleset, ({ chains }) => ({
           chains: new Map([...chains, ['vip4_4097_idweb', { hook: '', rules: ['dnat ip to 10.60.1.99'] }]]),

@@ -76,7 +76,7 @@ describe('access: volumes', () => {
     assert.equal((await assign(guest, 'bank_data')).status, 403);
   });
 
-  it("a user can’t mount another stack’s volume, even when the volume’s name has the prefix of the user’s stack", async () => {
+  it('a user can’t mount another stack’s volume, even when the volume’s name has the prefix of the user’s stack', async () => {
     for (const name of ['shop_old', 'shop_part-2', 'shop_new']) cluster.record(name, 'h2', 'bank');
     for (const source of [
       'shop_old',

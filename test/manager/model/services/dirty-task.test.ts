@@ -36,6 +36,6 @@ describe('the effect of a new spec on a task', () => {
     ],
   ];
   for (const [name, spec, expected] of cases) {
-    it(`is "${expected}" when the specs differ in ${name}`, () => assert.equal(compareSpecs(base, spec), expected));
+    it(`${name}: ${expected}`, () => assert.equal(compareSpecs(base, spec), expected));
   }
 });

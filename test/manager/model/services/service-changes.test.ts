@@ -156,5 +156,6 @@ describe('equivalent specs', () => {
     ['another mode', { ...base, Mode: { Global: {} } }],
     ['an empty argument', makeSpec({ TaskTemplate: { ContainerSpec: { Args: [''] } } })],
   ];
-  for (const [name, spec] of different) it(`a spec with ${name} differs from the base spec`, () => assert.ok(!sameServiceSpec(base, spec)));
+  for (const [name, spec] of different)
+    it(`a spec with ${name} differs from the base spec`, () => assert.ok(!sameServiceSpec(base, spec)));
 });
