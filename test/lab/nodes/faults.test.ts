@@ -53,6 +53,14 @@ describe('lab: engines, hosts and networks that fail', () => {
     });
   }
 
+  /** Spreads the tasks again if `host` has none. An earlier fault may have moved them away, and tasks don't move back by themselves. */
+  async function giveTasksTo(host: LabHost): Promise<void> {
+    if ((await containersOn(host)).length > 0) return;
+    await first.shoal('service', 'update', '--force', '--quiet', '--update-parallelism', '0', 'web');
+    await converged(first);
+    assert.notDeepEqual(await containersOn(host), []);
+  }
+
   const saysSo = (host: LabHost) =>
     waitFor('the node to say that its engine does not answer', 60_000, async () =>
       /container engine does not answer/.test((await nodeNamed(first, host.name)).Status.Message ?? ''),
@@ -74,7 +82,7 @@ describe('lab: engines, hosts and networks that fail', () => {
     const left = (await tasksOf(first, 'web')).filter(
       (task) => task.NodeID === ID && task.Status.State !== 'failed',
     );
-    assert.ok(left.length > 0 && left.every((task) => task.DesiredState === 'shutdown'));
+    assert.deepEqual(new Set(left.map((task) => task.DesiredState)), new Set(['shutdown']));
     assert.ok(left.every((task) => /engine unavailable/.test(task.Status.Err ?? '')));
     assert.match((await first.docker('service', 'ps', '--no-trunc', 'web')).stdout, /engine unavailable/);
   }
@@ -144,20 +152,21 @@ describe('lab: engines, hosts and networks that fail', () => {
     });
 
     it('when an engine is killed, its tasks move and the node reports the fault; no slot has two tasks after the engine returns', async () => {
+      await giveTasksTo(worker);
       await lab.script('crash', worker.name);
-      await saysSo(worker);
-      await movedFrom(worker);
-      await lab.script('start', worker.name);
+      try {
+        await saysSo(worker);
+        await movedFrom(worker);
+      } finally {
+        await lab.script('start', worker.name);
+      }
       await converged(first);
-      // Forces an update, because the next test needs tasks on this node, and tasks don't move back by themselves.
-      await first.shoal('service', 'update', '--force', '--quiet', '--update-parallelism', '0', 'web');
-      await converged(first);
-      assert.ok((await containersOn(worker)).length > 0);
     });
   });
 
   describe('host faults', () => {
     it('a frozen host’s tasks are replaced elsewhere, and the host stops the old tasks when it resumes', async () => {
+      await giveTasksTo(worker);
       await lab.script('freeze', worker.name);
       try {
         await waitFor('every slot to run elsewhere', 60_000, async () => {
