@@ -9,7 +9,6 @@
 import { noCertificate } from '../proto/rpc/caller-identity.ts';
 import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
-import { backoffMs } from '../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock, Runtime, Timer } from '../proto/runtime/runtime.ts';
 import {
@@ -387,7 +386,7 @@ export class Session {
     if (!this.#isRunning) return;
     this.#reason = messageOf(error);
     const waitMs = this.#retryMs * (1 + this.#options.random.float());
-    this.#retryMs = backoffMs(1, this.#retryMs, (lastRetryMs * this.#timeoutFactor) / 2);
+    this.#retryMs = Math.min(this.#retryMs * 2, (lastRetryMs * this.#timeoutFactor) / 2);
     this.#retryIn(waitMs);
   }
 

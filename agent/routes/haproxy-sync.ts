@@ -72,10 +72,11 @@ export class HaproxySync {
     return this.#worker !== undefined;
   }
 
-  /** Whether the worker or the installed program has changed since the last check. */
+  /** Whether no worker runs, or the worker or the installed program has changed since the last check. */
   async hasChanged(): Promise<boolean> {
     const before = this.#worker?.pid;
-    if ((await this.look())?.pid !== before) return true;
+    const worker = await this.look();
+    if (!worker || worker.pid !== before) return true;
     const stamp = (await findProgram(this.#options.haproxy))?.stamp;
     return this.#host !== undefined && stamp !== undefined && stamp !== this.#host.programStamp;
   }

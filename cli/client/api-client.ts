@@ -296,7 +296,7 @@ function isService(host: Host): boolean {
 
 function reasonOf({ code, message }: Error & { code?: string }, host: Host): string {
   if (code === 'ECONNREFUSED' && host.kind === 'tcp')
-    return 'nothing listens there. Is shoald running? It listens on TCP only with the setting "host" in /etc/shoal/shoald.json';
+    return 'nothing listens there. Check the address, and that the daemon is running. shoald listens on TCP only with the setting "host" in /etc/shoal/shoald.json';
   if (code === 'ENOENT' || code === 'ECONNREFUSED') {
     const advice = isService(host)
       ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'

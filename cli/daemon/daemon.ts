@@ -63,7 +63,6 @@ const joinWaitMs = 20_000;
 /** `swarm init` waits at most this long for an agent session, because a hanging engine must not prevent creating the cluster. */
 const initWaitMs = 2_000;
 const pollMs = 50;
-const pendingPollMs = 50;
 
 export class Daemon implements ApiHost {
   readonly clock: Clock;
@@ -196,7 +195,7 @@ export class Daemon implements ApiHost {
       const manager = await startManager(this.#node, start);
       const { agent } = await this.#becomeMember(manager, [settings.advertiseAddress]);
       await manager.manager.readBarrier();
-      await waitForFirstNode(agent, this.clock);
+      await sessionWithin(initWaitMs, agent, this.clock);
       return held.certificate.nodeId;
     } catch (error) {
       await this.#clearMembership();
@@ -234,7 +233,7 @@ export class Daemon implements ApiHost {
   /** Leaves the cluster: stops the node's tasks and clears its directories. A manager's state is kept for a week. */
   async leave(force: boolean): Promise<Departure> {
     // A join or recovery in progress would continue in the directories that are cleared here.
-    while (this.#state.kind === 'pending') await delay(this.clock, pendingPollMs);
+    while (this.#state.kind === 'pending') await delay(this.clock, pollMs);
     const { dataDir } = this.#node;
     const isManager = leavesAsManager(this.#state, dataDir, force);
     this.#isEnding = true;
@@ -392,11 +391,6 @@ async function waitForSession(agent: Pick<Agent, 'session'>, clock: Clock): Prom
     'timeout',
     'Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.',
   );
-}
-
-/** Resolves when the first node of a new cluster has its session, or after a short time without one. */
-async function waitForFirstNode(agent: Pick<Agent, 'session'>, clock: Clock): Promise<void> {
-  await sessionWithin(initWaitMs, agent, clock);
 }
 
 async function sessionWithin(boundMs: number, agent: Pick<Agent, 'session'>, clock: Clock): Promise<boolean> {

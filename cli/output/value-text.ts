@@ -1,4 +1,4 @@
-/** Formats times, durations, sizes, states and names as docker does. Pure. */
+/** Formats times, durations and names as docker does. Pure. */
 
 export { ago, duration } from '../../proto/syntax/duration.ts';
 

@@ -38,8 +38,7 @@ export async function checkConsistency(view: View, now: number, random: Random):
     ...serviceFaults(view),
     ...taskFaults(view),
   ];
-  const nameOf = (role: 'manager' | 'worker'): string[] =>
-    view.find('node', 'role', role).map((node) => nodeName(node));
+  const nameOf = (role: 'manager' | 'worker'): string[] => view.find('node', 'role', role).map(nodeName);
   return {
     counts: Object.fromEntries(kinds.map((kind) => [kind, view.count(kind)])) as Record<Kind, number>,
     managers: nameOf('manager'),

@@ -158,14 +158,10 @@ function describeUsage({ metric, target, source }: AutoscaleOptions, load: numbe
   const each = known === 0 ? 0 : load / known;
   const rounded = (value: number) => String(Number(value.toPrecision(3)));
   if (metric.kind === 'prometheus') {
-    const [value, whose] =
-      source === undefined
-        ? [each, 'per task']
-        : [load, `at ${source}, target ${rounded(target.value)} per task`];
-    const amount = rounded(value * target.value);
+    const goal = `target ${rounded(target.value)}`;
     return source === undefined
-      ? `${metric.name} is ${amount} per task, target ${rounded(target.value)}`
-      : `${metric.name} is ${amount} ${whose}`;
+      ? `${metric.name} is ${rounded(each * target.value)} per task, ${goal}`
+      : `${metric.name} is ${rounded(load * target.value)} at ${source}, ${goal} per task`;
   }
   const value = rounded(each * (target.kind === 'size' ? target.value / 2 ** 20 : target.value));
   return target.kind === 'size'

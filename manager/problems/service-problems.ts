@@ -345,7 +345,7 @@ function whyRemedy(service: string, Text = 'to see the history of its tasks'): R
   return readOnly(Text, `shoal service why ${service}`);
 }
 
-export function pausedUpdate(service: Omit<Service, 'Private'>): Problem | undefined {
+export function pausedUpdate(service: Service): Problem | undefined {
   const { Spec, PreviousSpec, UpdateStatus } = service;
   if (UpdateStatus?.State !== 'paused' && UpdateStatus?.State !== 'rollback_paused') return undefined;
   const canGoBack = PreviousSpec !== undefined && UpdateStatus.State === 'paused';

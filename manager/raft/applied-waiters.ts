@@ -1,5 +1,5 @@
 /**
- * Tracks callers that wait until an index is applied, and requests whose result many callers share. The owner's calls settle the
+ * Tracks callers that wait until an index is applied. The owner's calls settle the
  * promises; there are no timers here.
  */
 import type { ShoalError } from '../../proto/runtime/errors.ts';

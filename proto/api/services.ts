@@ -12,7 +12,7 @@ export interface HistoryEntry {
   readonly At: string;
   readonly By: string;
   readonly What: string;
-  /** The structured form of `What`. Absent if release 0.3.0 or earlier recorded the change or sent the response. */
+  /** The structured form of `What`. Absent if a manager of 0.3.0 or earlier sent the response, or recorded the change of a service. */
   readonly Updates?: readonly DescribedUpdate[] | undefined;
   /** Whether a rollback to this entry is possible. */
   readonly IsKept: boolean;

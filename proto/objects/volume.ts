@@ -52,7 +52,7 @@ export interface RemovedVolume extends Meta<RemovedVolumeId> {
   VolumeID?: VolumeId;
   /** The nodes that had a copy at the time of the removal and still have it, whether or not the copy has a marker. */
   NodeIDs: NodeId[];
-  /** The host names of those nodes. They identify a copy without a marker on a machine that rejoins as a new node. */
+  /** The host names of those nodes. A machine that rejoins gets a new node id, so a copy without a marker is recognized by the host name. */
   Hostnames?: string[];
 }
 

@@ -37,6 +37,7 @@ import { DockerPauses } from './docker-pauses.ts';
 import { DockerStorage } from './docker-storage.ts';
 import { DockerVolumes } from './docker-volumes.ts';
 
+const removalRetryMs = 100;
 const networkRetryMs = [25, 50, 100, 200, 400, 800];
 /** A busy engine may take up to a second after a container exits to record that the container ran out of memory. */
 const outOfMemoryRetryMs = [50, 250, 700];
@@ -201,14 +202,17 @@ export class DockerEngine implements Engine {
   }
 
   async remove(containerId: string): Promise<void> {
-    await this.#api
-      .delete(containerPath(containerId), { v: true, force: true })
-      .catch((error: unknown) => {
-        if (!isShoalError(error, 'already-exists') || !/already in progress/.test(messageOf(error)))
-          throw error;
-        return this.#api.post(containerPath(containerId, '/wait'), undefined, { condition: 'removed' });
-      })
-      .catch(ignoring('not-found'));
+    try {
+      await this.#api
+        .delete(containerPath(containerId), { v: true, force: true })
+        .catch(ignoring('not-found'));
+    } catch (error) {
+      if (!isShoalError(error, 'already-exists') || !/already in progress/.test(messageOf(error)))
+        throw error;
+      // Repeats the request instead of waiting for the other removal, because that removal may fail.
+      await delay(this.#clock, removalRetryMs);
+      await this.remove(containerId);
+    }
   }
 
   async inspect(containerId: string): Promise<ContainerState> {

@@ -26,7 +26,7 @@ export function parseResolvConf(text: string): ResolverSettings {
   };
 }
 
-/** Returns `base` with each list replaced by the corresponding list from `own`, if `own` defines that list. */
+/** Returns `base` with each list replaced by the corresponding list from `own`, if that list is not empty. */
 export function overridden(base: ResolverSettings, own: Partial<ResolverSettings>): ResolverSettings {
   const chosen = (key: keyof ResolverSettings) => (own[key]?.length ? own[key] : base[key]);
   return { nameservers: chosen('nameservers'), search: chosen('search'), options: chosen('options') };

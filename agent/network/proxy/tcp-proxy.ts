@@ -52,7 +52,7 @@ export class TcpProxy {
     this.#host = host;
   }
 
-  /** The total number of forwarded connections, and the total number of connections that all targets refused. */
+  /** The total number of forwarded connections, and the total number of connections that no target accepted. */
   get figures(): { readonly passedOn: number; readonly refused: number } {
     return { passedOn: this.#passedOn, refused: this.#refused };
   }

@@ -73,7 +73,7 @@ function notInstalled(name: string): ShoalError {
 
 const packageOf: Readonly<Record<string, string>> = { sync: 'coreutils', find: 'findutils' };
 
-/** Returns the output of a program that `startProgram` started. Errors refer to the program by `description`. */
+/** Runs a program until it exits, and returns its output. Throws unless it succeeds. Errors refer to the program by `description`. */
 export async function programOutput(
   name: string,
   args: readonly string[],

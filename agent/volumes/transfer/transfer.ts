@@ -30,7 +30,7 @@ import { flushFileSystem, programOutput } from './programs.ts';
 import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
 import { receiveArchive, requireRemappedOwners, requireTar, sendArchive } from './tar.ts';
 
-const program = fileURLToPath(new URL('./digest-program.js', import.meta.url));
+const digestProgram = fileURLToPath(new URL('./digest-program.js', import.meta.url));
 const progressIntervalMs = 500;
 const flushIntervalMs = 1_000;
 /** The safety margin on the required disk space. The engine and the daemon need space too, and sizes vary by file system. */
@@ -282,7 +282,7 @@ class Transfers {
 
 /** Computes the digest that a move uses to compare the copy with its source. The computation shares no code with rsync. */
 export async function computeDigest(directory: string, signal: AbortSignal): Promise<DirectoryDigest> {
-  const text = await programOutput(process.execPath, [program, directory], signal, 'reading the files');
+  const text = await programOutput(process.execPath, [digestProgram, directory], signal, 'reading the files');
   return JSON.parse(text) as DirectoryDigest;
 }
 

@@ -108,9 +108,11 @@ async function up(
   const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
   const complete = imageVolumeStep(context, before, prepared, flags);
   const request = { ...flags, prune, resolveImage, complete } as const;
-  if (flags.dryRun) printExited(before, selected);
-  if (flags.dryRun)
-    return printPlan(context, before.name, compiled, request, hasNewImages ? null : 'compose up');
+  if (flags.dryRun) {
+    printExited(before, selected);
+    const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
+    return printPlan(context, before.name, compiled, request, hasNewImages ? null : howToApply);
+  }
   const routes = await deployStack(context, before.name, compiled, { ...request, detach: true });
   await startExited(context, before, selected);
   const interrupt = new AbortController();

@@ -54,13 +54,14 @@ export async function deployStack(
   return routes;
 }
 
-/** Prints the plan. `command` is the command line that applies it, or null when a deploy would differ from the plan. */
+/** Prints the plan. `howToApply` returns the advice for the flag that applies the plan, and is null when a deploy would differ from the plan. */
 export async function printPlan(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: PlanFlags,
-  command: string | null = 'stack deploy',
+  howToApply: ((flag: string) => string) | null = (flag) =>
+    `run shoal stack deploy ${flag} with the same arguments`,
 ): Promise<void> {
   const { body } = await requestOf(context, name, compiled, flags);
   const plan = await context.client().post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body);
@@ -71,8 +72,8 @@ export async function printPlan(
   for (const { Kind, Name } of others(plan.Updated)) print(`update ${Kind} ${Name}`);
   printServices(plan.Services);
   for (const { Kind, Name } of plan.Unchanged) print(`leave ${Kind} ${Name}`);
-  const advice = command
-    ? ` To apply exactly this plan, run shoal ${command} --plan-version ${plan.Version} with the same arguments.`
+  const advice = howToApply
+    ? ` To apply exactly this plan, ${howToApply(`--plan-version ${plan.Version}`)}.`
     : '';
   print(`Nothing was changed.${advice}`);
 }

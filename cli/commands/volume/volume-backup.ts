@@ -108,7 +108,9 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
   const client = context.client();
   // Look up the old directories, because a restore keeps a directory only if it has files. Errors are ignored, because the list is only for a note.
   const oldDirectories = async () =>
-    (await getOtherCopies(client).catch(() => [])).filter(({ Status, Path }) => Status === 'old' && Path);
+    (await getOtherCopies(client).catch(() => undefined))?.filter(
+      ({ Status, Path }) => Status === 'old' && Path,
+    );
   const earlier = await oldDirectories();
   const { ID, Volumes, Node, Snapshot, LeftOut } = await client.post<RestoreVolumeResponse>(
     `${volumePath(name)}/restore`,
@@ -126,10 +128,11 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
     printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);
   }
-  if (flags.detach) return;
-  await waitForServices(context, Volumes, flags);
+  if (!flags.detach) await waitForServices(context, Volumes, flags);
   if (!Volumes.some(isDirectoryName)) return;
-  for (const copy of await oldDirectories()) {
+  if (flags.detach || !earlier)
+    return printNote('If a directory had files, they are kept in PATH.old-DATE-TIME until you delete them.');
+  for (const copy of (await oldDirectories()) ?? []) {
     if (copy.Node === Node && !earlier.some((one) => one.Node === Node && one.Path === copy.Path))
       printNote(`The replaced files are kept in ${copy.Path} on node ${Node} until you delete them.`);
   }

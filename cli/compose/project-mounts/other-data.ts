@@ -44,7 +44,7 @@ function isFromThisDirectory({ hosts, origin }: Survey, { name }: KnownVolume): 
 
 /**
  * Returns the volumes that probably have the source's data after a rename of the project's directory or of the path. Under Compose, the data would have
- * moved with the directory. Volumes that the deployed project no longer mounts are ignored.
+ * moved with the directory. While the project is deployed, the volume of a former path counts only if a service still mounts it.
  */
 function renamedFrom(survey: Survey, source: Source): KnownVolume[] {
   const isFree = servicesOf(source.uses).every((key) => runsAnywhere(serviceOf(survey, key)));

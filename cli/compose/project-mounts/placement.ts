@@ -202,7 +202,7 @@ export function choosePin(survey: Survey, group: Group): Pin | undefined {
   return { host, services, sticky };
 }
 
-/** Picks a host deterministically, so that the plan and the deploy agree. Different services get different hosts. */
+/** Picks a host deterministically, so that the plan and the deploy agree. A hash of the service names spreads the services over the hosts. */
 function newHost(hosts: readonly Host[], services: readonly string[]): Host {
   const active = hosts.filter(
     ({ node }) => node.Status.State === 'ready' && node.Spec.Availability === 'active',

@@ -58,7 +58,7 @@ export function waitingReasons(view: View, service: Service, now: number): strin
   const status = service.UpdateStatus;
   const progress = explainUpdate(view, service, now);
   const detail = progress.kind === 'none' ? '' : `: ${progress.text}`;
-  // An update's message already names the state, so only rollbacks need a prefix.
+  // Only rollbacks get a prefix, because their message gives the cause and not the state.
   const state = status?.State.startsWith('rollback') ? `${status.State}: ` : '';
   const update =
     status && !status.State.endsWith('completed')

@@ -38,8 +38,9 @@ export function shortened(change: FieldChange): FieldChange {
   if (Removed) return { ...change, Removed: words(Removed), Added: words(Added) };
   if (Math.max(text(From).length, text(To).length) <= longestKeptValue) return change;
   const [from, to] = shortTexts(From, To);
+  // Variables stay a list, so that their names can be shown without their values. Other values keep the text around the first difference.
   const kept = (value: unknown, otherwise: string) =>
-    isWordList(value)
+    isWordList(value) && change.Field === 'ContainerSpec.Env'
       ? words(value.length > mostKeptWords ? [...value.slice(0, mostKeptWords), '…'] : value)
       : otherwise;
   return {
@@ -76,7 +77,7 @@ function compare(path: string, before: unknown, after: unknown): FieldChange[] {
   return Removed.length + Added.length > 0 ? [{ ...field, Removed, Added }] : reordered;
 }
 
-/** Matches the fields whose values are hidden, as in the audit log. It is tested against field paths and against keys inside values. */
+/** `secretFields` matches the paths of fields whose values are hidden, as in the audit log. `secretKeys` matches keys inside a value. */
 const secretFields = /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\.))\b|Driver/;
 const secretKeys = /"(Test|Options|DriverOpts)":/;
 

@@ -22,7 +22,7 @@ export interface ServiceContext {
   readonly service: Service;
   /** The current time in ms since the epoch. */
   readonly now: number;
-  /** The time (ms since the epoch) since which the leader's clock has run without a jump; undefined when it is not known. */
+  /** The time (ms since the epoch) since which the leader's clock has run without a jump; undefined if it has never jumped. */
   readonly steadySince: number | undefined;
   readonly newId: NewId;
   /** If set, tasks that were lost with their nodes are ignored, because lost-tasks.ts replaces them. */

@@ -238,8 +238,6 @@ describe('HAProxy during changes and faults', function () {
       const worker = await node.workerPid();
       process.kill((await pidOf())!, 'SIGKILL');
       await until(async () => ![worker, undefined].includes(await node.workerPid()) && (await isServed()));
-      // The worker answers before the node has finished starting it. A kill in that time counts as a failed start.
-      await node.apply();
     }
   });
 

@@ -70,7 +70,7 @@ describe('shoal compose', function () {
       'compose.override.yaml': { services: { web: { environment: { MORE: '1' } } } },
     });
     const plan = await compose('up --dry-run');
-    const version = /compose up (--plan-version \S+)/.exec(plan.stdout)?.[1];
+    const version = /this command with (--plan-version \S+) instead of --dry-run/.exec(plan.stdout)?.[1];
     assert.deepEqual([plan.stderr, await names('/services', 'myshop')], ['', []]);
     assert.match(await failure(`up -d --scale web=2 ${version}`), /plan/);
     assert.match(await out(`up -d ${version}`), /Creating service myshop_web/);

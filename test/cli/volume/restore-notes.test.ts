@@ -33,21 +33,28 @@ describe('the restore of a directory', function () {
     rmSync(folder, { recursive: true });
   });
 
-  async function notesWith(...added: object[]): Promise<string> {
+  async function notesWith(added: object[], ...flags: string[]): Promise<string> {
     [copies, setAside] = [[oldCopy('/srv/data.old-20250101-120000')], added];
-    const words = ['-H', `unix://${manager.address()}`, 'volume', 'restore', '--force', name];
+    const words = ['-H', `unix://${manager.address()}`, 'volume', 'restore', '--force', ...flags, name];
     const { status, stderr } = await runProgram('shoal', words);
     assert.equal(status, 0, stderr);
     return stderr;
   }
 
   it('mentions no old copy when the directory had no files', async () => {
-    assert.equal(await notesWith(), '');
+    assert.equal(await notesWith([]), '');
+  });
+
+  it('says where replaced files are kept when it does not wait for the restore', async () => {
+    assert.match(await notesWith([], '--detach'), /kept in PATH\.old-DATE-TIME until you delete them/);
   });
 
   it('names only the old copy that this restore created', async () => {
     assert.equal(
-      await notesWith(oldCopy('/srv/data.old-20260102-120000'), oldCopy('/srv/x.old-20260102-120000', 'h2')),
+      await notesWith([
+        oldCopy('/srv/data.old-20260102-120000'),
+        oldCopy('/srv/x.old-20260102-120000', 'h2'),
+      ]),
       'The replaced files are kept in /srv/data.old-20260102-120000 on node h1 until you delete them.\n',
     );
   });

@@ -63,7 +63,7 @@ describe('pings to clients', () => {
     await waitFor(() => step === undefined, 10_000, 'the timer ends with the last connection');
   });
 
-  it('close a connection after 15 s without data', () => {
+  it('close the connection of a client that has sent nothing for 15 s', () => {
     passSeconds(14);
     assert.equal(accepted.destroyed, false);
     passSeconds(1);

@@ -75,9 +75,7 @@ function ChangeDialog({ target: { kind, name }, verb, command, result, makePlan 
   const run = async ({ apply }: Planned) => {
     await apply().catch((error) => {
       if (!isShoalError(error, 'out-of-sequence') && !isShoalError(error, 'failed-precondition')) throw error;
-      throw new Error(
-        `Nothing was done, because ${name} has changed since the plan was shown. Check the new plan above.`,
-      );
+      throw new Error(`Nothing was done, because ${name} has changed since the plan was shown.`);
     });
     return `${name} ${result}.`;
   };

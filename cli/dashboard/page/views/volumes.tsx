@@ -62,7 +62,7 @@ export function Volumes() {
   );
 }
 
-/** Shows the matching volumes. Renders nothing when there are none, or when the daemon doesn't record volumes. */
+/** Shows the matching volumes. Renders nothing when there are none. */
 export function VolumesOf(filters: Filters) {
   const { rows = [] } = useVolumes(filters);
   if (rows.length === 0) return null;

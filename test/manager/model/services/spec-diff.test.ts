@@ -53,4 +53,10 @@ describe('the difference between two specs', () => {
     ]);
     assert.ok(JSON.stringify(changes).length < 600);
   });
+
+  it('keeps a change at the end of a long script when it is shortened', () => {
+    const script = (end: string) => spec({ Args: ['sh', '-c', `${'true; '.repeat(300)}${end}`] });
+    const [change] = fieldChanges(script('old'), script('new')).map(shortened);
+    assert.match(changeLine(change!), /old.* → .*new/);
+  });
 });
