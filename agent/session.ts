@@ -9,6 +9,7 @@
 import { noCertificate } from '../proto/rpc/caller-identity.ts';
 import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
+import { backoffMs } from '../proto/runtime/backoff.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock, Runtime, Timer } from '../proto/runtime/runtime.ts';
 import {
@@ -73,7 +74,7 @@ export interface SessionOptions extends Runtime {
 /** The session's state for `docker info`. */
 export type SessionState =
   | { readonly kind: 'stopped' }
-  | { readonly kind: 'connecting'; readonly reason: string }
+  | { readonly kind: 'connecting'; readonly reason: string; readonly isRemoved?: true }
   | { readonly kind: 'established'; readonly address: string; readonly sessionId: string };
 
 /** One connection to a manager. */
@@ -112,6 +113,8 @@ export class Session {
   #timeoutFactor = 1;
   #isRunning = false;
   #reason = 'not connected yet';
+  /** Whether the leader has refused a session because it doesn't know this node. */
+  #isRemoved = false;
 
   constructor(options: SessionOptions) {
     this.#options = options;
@@ -121,7 +124,7 @@ export class Session {
     if (!this.#isRunning) return { kind: 'stopped' };
     const attempt = this.#attempt;
     if (this.#unansweredSession || attempt?.sessionId === undefined)
-      return { kind: 'connecting', reason: this.#reason };
+      return { kind: 'connecting', reason: this.#reason, ...(this.#isRemoved && { isRemoved: true }) };
     return { kind: 'established', address: attempt.client.address, sessionId: attempt.sessionId };
   }
 
@@ -266,6 +269,7 @@ export class Session {
     this.#retryMs = firstRetryMs;
     this.#hints = 0;
     this.#unanswered = 0;
+    this.#isRemoved = false;
     attempt.timer?.cancel();
     if (this.#unansweredSession) this.#end(this.#unansweredSession.attempt);
     this.#beat(attempt, sessionId);
@@ -355,6 +359,7 @@ export class Session {
     const wasEstablished = attempt.sessionId !== undefined;
     log.info({ manager: address, reason: messageOf(error) }, 'session with the managers ended');
     this.#end(attempt);
+    if (!wasEstablished && isShoalError(error, 'not-found')) this.#isRemoved = true;
     if (isShoalError(error) && error.details.reason === noCertificate) this.#options.onCertificateRejected();
     if (isDuplicateNode(error) && ++this.#refusals === finalRefusal) this.#options.onDuplicate?.(error);
     const leader = isShoalError(error) ? error.details.leader : undefined;
@@ -386,7 +391,7 @@ export class Session {
     if (!this.#isRunning) return;
     this.#reason = messageOf(error);
     const waitMs = this.#retryMs * (1 + this.#options.random.float());
-    this.#retryMs = Math.min(this.#retryMs * 2, (lastRetryMs * this.#timeoutFactor) / 2);
+    this.#retryMs = backoffMs(1, this.#retryMs, (lastRetryMs * this.#timeoutFactor) / 2);
     this.#retryIn(waitMs);
   }
 

@@ -303,6 +303,8 @@ function reasonOf({ code, message }: Error & { code?: string }, host: Host): str
       : 'Start it with "shoald"';
     return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST`;
   }
+  if (code === 'ECONNRESET' && host.kind === 'tcp')
+    return `${message}. Only managers accept users over TCP: check that this node is still a manager`;
   if (code === 'EACCES')
     return 'permission denied. Run as root, or as a member of the group that owns the socket';
   if ((code === 'ECONNRESET' || code === 'EPIPE') && isService(host)) {

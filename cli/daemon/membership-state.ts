@@ -56,6 +56,8 @@ export function membershipOf(state: MembershipState, nodeId: () => NodeId): Memb
 
 function connectionWarning({ session }: Member['agent']): string | undefined {
   if (session.kind !== 'connecting') return undefined;
+  if (session.isRemoved)
+    return 'This node was removed from the cluster. To use it again, run `shoal swarm leave` here. Then run `shoal swarm join-token worker` on a manager, and run the command that it prints here.';
   return `This node has no connection to the leader: ${session.reason}`;
 }
 

@@ -15,10 +15,7 @@ export function notLeader(leaderAddress: string | undefined): ShoalError {
 }
 
 export function nodeNotFound(nodeId: NodeId): ShoalError {
-  return new ShoalError(
-    'not-found',
-    `node ${nodeId} not found: it was removed from the cluster. To use the machine again, run \`shoal swarm leave\` on it (\`docker swarm leave\` on a Docker Engine), and then the join command`,
-  );
+  return new ShoalError('not-found', `node ${nodeId} not found: it was removed from the cluster`);
 }
 
 export function stockManager(nodeId: NodeId): ShoalError {

@@ -78,7 +78,10 @@ function managerCountProblems(
     return found(cause, moreManagers('two managers', 2, spare));
   }
   if (managers.length === 0 || managers.length % 2 === 1) return [];
-  const cause = `there are ${managers.length} managers: they tolerate the loss of ${managers.length / 2 - 1}, the same as ${managers.length - 1} would`;
+  const cause =
+    managers.length === 2
+      ? 'there are 2 managers: if either fails, the cluster can no longer be changed'
+      : `there are ${managers.length} managers: they tolerate the loss of ${managers.length / 2 - 1}, the same as ${managers.length - 1} would`;
   const demote = (Text: string, { reference }: NamedNode) => ({
     Text,
     Command: `shoal node demote ${reference}`,

@@ -143,7 +143,7 @@ export class KernelMonitor {
   #notify(): void {
     const now = this.#options.clock.monotonicMs();
     const isRepeated = now - this.#notifiedAtMs < 2 * this.#waitMs;
-    this.#waitMs = isRepeated ? Math.min(this.#waitMs * 2, lastWaitMs) : firstWaitMs;
+    this.#waitMs = isRepeated ? backoffMs(1, this.#waitMs, lastWaitMs) : firstWaitMs;
     this.#notifiedAtMs = now;
     this.#options.onChange();
   }

@@ -69,7 +69,7 @@ export function addServiceWhy(service: Command, context: Context): void {
     if (why.Tasks.some(isOpen)) await printChoices(context, why.Name);
     if (Problems.length === 0 && why.Reasons.length === 0 && !why.Tasks.some(isOpen))
       print(`${why.Name}: all tasks are in their desired state`);
-    if (why.Routes) printRoutes(why.Routes, context.clock.now());
+    if (why.Routes) printRoutes(why.Routes, Problems, context.clock.now());
     const failed = Problems.find(({ TaskID }) => TaskID)?.TaskID;
     if (failed) await printLastLines(context, failed);
     process.stdout.write('\n');
@@ -89,11 +89,19 @@ async function printVolumeProblems(context: Context, service: string): Promise<v
   }
 }
 
-function printRoutes(routes: readonly ListedRoute[], nowMs: number): void {
+function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[], nowMs: number): void {
   process.stdout.write('\n');
   const columns = routeColumns(nowMs).filter(({ field }) => field !== 'Service');
   printList(routes, columns, (row) => row.URL, {});
-  print(certificateNotes(routes, nowMs).join('\n'));
+  // Collect the remedies already shown, so that a route's note doesn't repeat the remedy for its certificate problem.
+  const told = problems.flatMap(adviceOf).map(({ Text }) => Text);
+  const isTold = ({ Certificate: { Remedy = '' } }: ListedRoute) => told.includes(Remedy);
+  print(
+    certificateNotes(
+      routes.filter((route) => !isTold(route)),
+      nowMs,
+    ).join('\n'),
+  );
 }
 
 function withoutWhy(problem: Problem, service: string): Problem {

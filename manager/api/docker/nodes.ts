@@ -200,7 +200,7 @@ export function removal(view: View, node: ClusterNode, force: boolean, now: numb
   if (node.Spec.Role === 'manager' && node.ManagerStatus) {
     throw swarmError(
       'failed-precondition',
-      `node ${node.ID} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal`,
+      `node ${node.ID} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal: run "shoal node demote ${node.ID}", or wait until the manager that replaces it has caught up`,
     );
   }
   if (!force && node.Status.State === 'ready') {

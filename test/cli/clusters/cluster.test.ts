@@ -325,7 +325,14 @@ describe('cli: a cluster of two nodes', function () {
     await second.run();
     const removed = /was removed from the cluster.*`shoal swarm leave`/;
     await waitFor('info to say so', boundMs, async () => removed.test((await second.shoal('info')).stderr));
+    // The node keeps saying so while its attempts fail for another reason.
+    await first.end();
+    const failures = () => second.log.split('ECONNREFUSED').length;
+    const before = failures();
+    await waitFor('a failed attempt', boundMs, () => failures() > before);
     assert.match((await second.shoal('doctor')).stderr, removed);
+    await first.run();
+    await waitFor('the manager to lead', boundMs, async () => (await first.shoal('node', 'ls')).status === 0);
     await second.out('swarm', 'leave');
     await second.out('swarm', 'join', '--token', token, first.address);
     await second.out('swarm', 'leave');

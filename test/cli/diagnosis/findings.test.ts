@@ -71,7 +71,7 @@ describe('shoal doctor', () => {
     );
     assert.match(
       told([...managers(2), ...workers])[0]!,
-      /2 managers: they tolerate the loss of 0.* → add a third manager: shoal node promote w1$/,
+      /2 managers: if either fails.* → add a third manager: shoal node promote w1$/,
     );
     assert.match(
       told(managers(4))[0]!,
