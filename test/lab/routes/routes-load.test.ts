@@ -16,8 +16,6 @@ import { webApp } from './web-app.ts';
 const name = 'shop.example.com';
 const replicas = 3;
 const leastRequests = Number(process.env.SHOAL_LOAD_REQUESTS ?? 10_000);
-/** Each round adds and removes a route. A longer run has more rounds. */
-const routeRounds = process.env.SHOAL_LOAD_REQUESTS ? 10 : 2;
 const kinds = ['kept', 'new', 'posts'] as const;
 
 const total = ({ succeeded }: HttpsReport) =>
@@ -125,7 +123,7 @@ describe('lab: routes under load', function () {
       await onEachHost(lab, 'a certificate of the other authority', (host) => get(host, `https://${name}/`));
     }));
 
-  it(`no request fails during ${2 * routeRounds} route changes, and each change takes effect on every node`, () =>
+  it('no request fails during 20 route changes, and each change takes effect on every node', () =>
     withoutLoss(async () => {
       const [chat] = await taskIds('chat');
       const isChat = (host: LabHost, route: string) =>
@@ -136,7 +134,7 @@ describe('lab: routes under load', function () {
           (is) => !is,
           () => !route.includes('/'),
         );
-      for (let round = 0; round < routeRounds; round++) {
+      for (let round = 0; round < 10; round++) {
         const route = round % 2 === 0 ? `${name}/path${round}` : `name${round}.example.com`;
         if (round % 2 === 1) await pointAtAllHosts(lab, route);
         for (const [flag, value, probe] of [
