@@ -2,16 +2,14 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { type Job, JobQueue, nextLimit } from './queue.ts';
 
-const isBackground = (job: Job) => job.isBackground;
-const needsQuiet = (job: Job) => job.needsQuiet;
-
 describe('the queue of test files', () => {
-  it('hands out each job once, in order and within the limit, and runs a job that needs quiet beside at most one background job', () => {
+  it('hands out each job once, in order and within the limit, and runs jobs that need an idle machine last, one at a time', () => {
     const limits = fc.infiniteStream(fc.integer({ min: 1, max: 4 }));
-    const kind = fc.constantFrom({}, { needsQuiet: true }, { isBackground: true });
     fc.assert(
-      fc.property(fc.array(kind, { maxLength: 20 }), limits, (kinds, limit) => {
-        const jobs = kinds.map((one, at): Job => ({ path: '', name: `${at}`, timeoutMs: 1, ...one }));
+      fc.property(fc.array(fc.boolean(), { maxLength: 20 }), limits, (quiet, limit) => {
+        const jobs = quiet.map(
+          (needsQuiet, at): Job => ({ path: '', name: `${at}`, timeoutMs: 1, needsQuiet }),
+        );
         const queue = new JobQueue(jobs);
         const running: Job[] = [];
         const taken: Job[] = [];
@@ -25,16 +23,12 @@ describe('the queue of test files', () => {
           }
           running.push(job);
           taken.push(job);
-          assert.ok(running.length <= most);
-          assert.ok(running.filter(isBackground).length <= 1);
-          if (running.some(needsQuiet)) assert.equal(running.filter((one) => !isBackground(one)).length, 1);
+          assert.ok(running.length <= (running.some(({ needsQuiet }) => needsQuiet) ? 1 : most));
         }
-        assert.deepEqual(taken.filter(isBackground), jobs.filter(isBackground));
-        const others = jobs.filter((job) => !isBackground(job));
-        assert.deepEqual(
-          taken.filter((job) => !isBackground(job)),
-          [...others.filter((job) => !needsQuiet(job)), ...others.filter(needsQuiet)],
-        );
+        assert.deepEqual(taken, [
+          ...jobs.filter((job) => !job.needsQuiet),
+          ...jobs.filter((job) => job.needsQuiet),
+        ]);
       }),
     );
   });

@@ -8,33 +8,30 @@ export interface Job {
   readonly name: string;
   /** The time limit of each test and hook. */
   readonly timeoutMs: number;
-  /** Whether no other file may run at the same time, except for one background file. */
+  /** Whether the file must run alone. */
   readonly needsQuiet?: boolean;
-  /** Whether the file runs late, on a core that other files leave idle. */
-  readonly isBackground?: boolean;
   /** Whether the file must fail if it starts a process or opens a socket. */
   readonly isQuick?: boolean;
   /** The job gets a new process with these additional variables. */
   readonly environment?: NodeJS.ProcessEnv;
 }
 
-/** Hands out jobs in order. Jobs that need a quiet machine come last and run one at a time, each beside at most one background job. */
+/** Hands out jobs in order. Jobs that need an idle machine come last, and run one at a time. */
 export class JobQueue {
-  readonly #waiting: Job[];
+  readonly #shared: Job[];
+  readonly #alone: Job[];
   readonly #running = new Set<Job>();
 
   constructor(jobs: readonly Job[]) {
-    const rank = (job: Job) => (job.isBackground ? 2 : job.needsQuiet ? 1 : 0);
-    this.#waiting = jobs.toSorted((a, b) => rank(a) - rank(b));
+    this.#shared = jobs.filter((job) => !job.needsQuiet);
+    this.#alone = jobs.filter((job) => job.needsQuiet);
   }
 
   /** Returns the next job and counts it as running. Returns undefined if no job may start now. At most `limit` jobs run at once. */
   take(limit: number): Job | undefined {
     if (this.#running.size >= limit) return undefined;
-    const at = this.#waiting.findIndex((job) => mayRunTogether([...this.#running, job]));
-    if (at < 0) return undefined;
-    const [job] = this.#waiting.splice(at, 1);
-    this.#running.add(job!);
+    const job = this.#shared.shift() ?? (this.#running.size === 0 ? this.#alone.shift() : undefined);
+    if (job) this.#running.add(job);
     return job;
   }
 
@@ -43,13 +40,8 @@ export class JobQueue {
   }
 
   get isDone(): boolean {
-    return this.#waiting.length + this.#running.size === 0;
+    return this.#shared.length + this.#alone.length + this.#running.size === 0;
   }
-}
-
-function mayRunTogether(jobs: readonly Job[]): boolean {
-  const background = jobs.filter((job) => job.isBackground).length;
-  return background <= 1 && (jobs.length - background === 1 || !jobs.some((job) => job.needsQuiet));
 }
 
 export interface Load {

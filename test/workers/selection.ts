@@ -65,8 +65,8 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
         .filter((path) => includes(path) && (!isShort(selection) || isInShortRun(listed(path))))
         .map((path): Job => {
           const name = settings.environment ? `${sourcePath(path)} (${stage})` : sourcePath(path);
-          const { needsQuiet = false, isBackground = false } = listed(path) ?? {};
-          return { path, name, needsQuiet, isBackground, isQuick: isQuick(shortName(path)), ...settings };
+          const needsQuiet = listed(path)?.needsQuiet ?? false;
+          return { path, name, needsQuiet, isQuick: isQuick(shortName(path)), ...settings };
         }),
     )
     .sort(

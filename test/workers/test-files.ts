@@ -7,10 +7,8 @@ export interface TestFile {
   readonly feature?: string;
   /** `npm test` without `--all` leaves out this unit test. */
   readonly isLong?: true;
-  /** The file generates heavy load and checks every request, so only a background file may run at the same time. */
+  /** The file generates heavy load and checks every request, so no other file may run at the same time. */
   readonly needsQuiet?: true;
-  /** The file only computes, on one core. It runs at the end, when the remaining lab files leave a core idle. */
-  readonly isBackground?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
   readonly hasTwoEngines?: true;
   /** Why the file can fail without a bug. Only files with this field are run again after a failure. */
@@ -44,10 +42,10 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'cli/terminal': { seconds: 2 },
   'cli/usage-error': { seconds: 10 },
   'cli/volume/cluster': { seconds: 23 },
-  'conformance/compose/stack-deploy': { seconds: 23, isLong: true, isBackground: true },
+  'conformance/compose/stack-deploy': { seconds: 23, isLong: true },
   'conformance/docker-cli/coverage': { seconds: 1 },
-  'conformance/docker-cli/flags/service-flags': { seconds: 10, isBackground: true, isLong: true },
-  'conformance/docker-cli/format/format': { seconds: 16, isBackground: true, isLong: true },
+  'conformance/docker-cli/flags/service-flags': { seconds: 10, isLong: true },
+  'conformance/docker-cli/format/format': { seconds: 16, isLong: true },
   'deploy/demo': { seconds: 20 },
   'manager/certificates/orders': { seconds: 18 },
   'manager/overload': { seconds: 21, isLong: true },
@@ -58,9 +56,9 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'proto/backup/restic': { seconds: 19 },
   'proto/backup/targets': { seconds: 20 },
   'proto/backup/upkeep': { seconds: 22 },
-  'simulation/planted-bugs': { seconds: 52, isLong: true, isBackground: true },
-  'simulation/rollout/rollout': { seconds: 14, isBackground: true, isLong: true },
-  'simulation/simulation': { seconds: 57, isBackground: true, isLong: true },
+  'simulation/planted-bugs': { seconds: 52, isLong: true },
+  'simulation/rollout/rollout': { seconds: 14, isLong: true },
+  'simulation/simulation': { seconds: 57, isLong: true },
 
   'conformance/clients/clients': { seconds: 121, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 6 },

@@ -1,7 +1,7 @@
 /** Tests the engine client with documented API responses of engine releases that the tests don't run. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type Server } from 'node:http';
+import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { DockerEngine } from '../../../agent/engine/docker/docker-engine.ts';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
@@ -10,13 +10,17 @@ describe('Docker Engine: responses of other releases', () => {
   let server: Server;
 
   /** Returns an engine that responds with `bodies`, keyed by the end of the path, and with 404 to all other requests. */
-  async function responding(bodies: Readonly<Record<string, unknown>>): Promise<DockerEngine> {
-    server = createServer((request, response) => {
+  function responding(bodies: Readonly<Record<string, unknown>>): Promise<DockerEngine> {
+    return engineWith((request, response) => {
       const [path = ''] = (request.url ?? '').split('?');
       const body = Object.entries(bodies).find(([end]) => path.endsWith(end))?.[1];
       response.writeHead(body === undefined ? 404 : 200, { 'Content-Type': 'application/json' });
       response.end(`${JSON.stringify(body ?? { message: `no ${path}` })}\n`);
-    }).listen(0, '127.0.0.1');
+    });
+  }
+
+  async function engineWith(listener: RequestListener): Promise<DockerEngine> {
+    server = createServer(listener).listen(0, '127.0.0.1');
     await once(server, 'listening');
     const address = `tcp://127.0.0.1:${(server.address() as AddressInfo).port}`;
     return new DockerEngine({ address, clock: realClock, random: realRandom });
@@ -38,6 +42,17 @@ describe('Docker Engine: responses of other releases', () => {
       await assert.rejects(engine.pull('web:1', undefined, new AbortController().signal), /no such manifest/);
     });
   }
+
+  it("removes a container itself when another client's removal fails", async () => {
+    const statuses = [409, 409, 204];
+    const engine = await engineWith(({ method }, response) => {
+      const status = method === 'DELETE' ? statuses.shift()! : 404;
+      response.writeHead(status, { 'Content-Type': 'application/json' });
+      response.end(JSON.stringify({ message: 'removal of container c1 is already in progress' }));
+    });
+    await engine.remove('c1');
+    assert.deepEqual(statuses, []);
+  });
 
   it('does not use the engine that DOCKER_HOST names', async () => {
     await responding({ '/info': { ID: 'other', NCPU: 2, MemTotal: 1 } });

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import http from 'node:http';
+import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ApiClient, parseHost } from '../../../cli/client/api-client.ts';
@@ -83,3 +85,18 @@ for (const way of ['a local socket', 'ssh', 'ssh with a relay that reports a clo
     });
   });
 }
+
+describe('client: a TCP connection that the daemon resets', () => {
+  it('says that only managers accept users', async () => {
+    const daemon = net.createServer((connection) =>
+      connection.once('data', () => connection.resetAndDestroy()),
+    );
+    await once(daemon.listen(0, '127.0.0.1'), 'listening');
+    try {
+      const host = parseHost(`tcp://127.0.0.1:${(daemon.address() as net.AddressInfo).port}`, undefined)!;
+      await assert.rejects(new ApiClient(host, '').get('/a'), /check that this node is still a manager/);
+    } finally {
+      daemon.close();
+    }
+  });
+});

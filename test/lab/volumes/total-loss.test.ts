@@ -186,7 +186,8 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
       (await shoal('service', 'logs', '--raw', 'client')).split('\n').filter(Boolean);
 
     before(async () => {
-      const ask = `psql -h db -Atc "select count(*), to_regclass('unfinished') from pgbench_history" 2>&1 | head -n 1`;
+      // Without the time limit, a query that is running when the database's host loses power would wait forever.
+      const ask = `timeout 10 psql -h db -Atc "select count(*), to_regclass('unfinished') from pgbench_history" 2>&1 | head -n 1`;
       const place = [
         '--detach',
         '--no-resolve-image',

@@ -134,7 +134,7 @@ describe('api: nodes', () => {
     const manager = await api.delete(`/nodes/${api.host.nodeId}?force=1`);
     assert.match(
       manager.json.message,
-      /is a cluster manager and is a member of the raft cluster\. It must be demoted/,
+      /is a cluster manager and is a member of the raft cluster\. It must be demoted .*"shoal node demote \w+"/,
     );
     const up = await api.delete('/nodes/w1');
     assert.deepEqual(
