@@ -308,7 +308,8 @@ describe('lab: Debian 13 with systemd', function () {
     });
 
     it('allows all cluster traffic when firewalld starts before Docker, and still does after a reload', async () => {
-      await h2.reboot();
+      // A command that still runs must not keep the host from shutting down.
+      await Promise.all([assert.rejects(h2.shell('sleep 600')), h2.reboot()]);
       await waitFor('nginx on h2', 2 * minuteMs, () => h2.shell('docker ps | grep "(healthy).*app_proxy"'));
       await waitForStack();
       assert.equal(await h2.shell('firewall-cmd --get-zone-of-interface docker0'), 'docker');

@@ -36,7 +36,10 @@ export class DebianHost {
   /** Runs a shell script as root and returns its trimmed output. Rejects with all output when a command fails. */
   async shell(script: string): Promise<string> {
     // The host's systemd is the only child of systemd-nspawn.
-    const enter = `read -r nspawn <"$0"; exec nsenter --all --target $(pgrep --newest --parent $nspawn) "$@"`;
+    // A shell waits for the command in place of nsenter. A shutdown sends SIGSTOP to every process, and nsenter stops with its child.
+    // It would then never reap the child, and the host could not end.
+    const enter = `read -r nspawn <"$0"
+      exec nsenter --all --no-fork --target $(pgrep --newest --parent $nspawn) sh -c '"$@"; exit' sh "$@"`;
     const environment = [
       'env',
       '-i',
