@@ -23,4 +23,4 @@ function readVersion(): string {
 
 /** The range of minor versions of API 1.x that Shoal serves. */
 export const minimumMinor = 24;
-export const maximumMinor = 52;
+export const maximumMinor = 55;

@@ -22,7 +22,7 @@ import {
   matchesExactly,
   readFilters,
 } from '../http/filters.ts';
-import { managedCluster, query, requestedVersion } from '../http/request.ts';
+import { apiVersion, managedCluster, query, requestedVersion } from '../http/request.ts';
 import { type ResponseStream, streamResponse, whenAborted } from '../http/response-stream.ts';
 import { readTime } from './logs.ts';
 
@@ -83,15 +83,18 @@ async function sendEvents(
     stream.onEnd(() => timer.cancel());
   }
   const filters = query(request, 'filters');
+  const type = contentTypeOf(request);
   const local = (times: Omit<EngineEventQuery, 'filters'>) =>
     engineEvents(engine, requestedVersion(request), { filters, ...times }, sources.signal);
   const sendAll = async (lines: Iterable<string> | AsyncIterable<string>): Promise<void> => {
-    for await (const text of lines) await stream.send(text);
+    // RFC 7464 puts a record separator before each event.
+    for await (const text of lines)
+      await stream.send(type === jsonSequence ? text.replace(/[^\n]+/g, '\x1e$&') : text);
   };
   if (host.membership().kind !== 'manager') {
     const [since, until] = [query(request, 'since'), query(request, 'until')];
     const lines = await local({ ...(since ? { since } : {}), ...(until ? { until } : {}) });
-    stream.begin('application/json');
+    stream.begin(type);
     return sendAll(lines);
   }
   const { store } = await managedCluster(host, request);
@@ -113,9 +116,17 @@ async function sendEvents(
       if (!isShoalError(error) || !withoutEngine.includes(error.code)) throw error;
     }
   }
-  stream.begin('application/json');
+  stream.begin(type);
   await sendAll(await inOrder(past, enginePast));
   if (!isPast) await Promise.race((engineFuture ? [future, engineFuture] : [future]).map(sendAll));
+}
+
+const jsonSequence = 'application/json-seq';
+
+/** Since API 1.52, a client can choose the format. A client that names none gets the type that all versions have sent. */
+function contentTypeOf(request: Request): string {
+  const types = ['application/json', 'application/x-ndjson', 'application/jsonl', jsonSequence];
+  return (apiVersion(request) >= 52 && request.accepts(types)) || types[0]!;
 }
 
 /** Merges the past events into lines sorted by time. */

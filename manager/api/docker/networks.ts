@@ -7,6 +7,7 @@ import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { type Network, type NetworkSpec, networkIdLabel } from '../../../proto/objects/objects.ts';
 import { ignoring, ShoalError } from '../../../proto/runtime/errors.ts';
 import { newMeta } from '../../model/change.ts';
+import { subnetUse } from '../../model/networks/address-supply.ts';
 import { describeHostOverlap, describeSubnetConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
@@ -33,13 +34,13 @@ import { lookup } from '../http/lookup.ts';
 import { localNetwork, networkResponse, predefinedNetworks } from '../http/object-responses.ts';
 import { actionPlan, requireShownPlan } from '../http/plans.ts';
 import {
+  apiVersion,
   commit,
   idMaker,
   jsonBody,
   managedCluster,
   pathParameter,
   query,
-  requestedVersion,
   requireOwnStack,
   strictFlag,
 } from '../http/request.ts';
@@ -235,7 +236,9 @@ async function inspectNetwork(
     const { store } = await managedCluster(host, request);
     const Services = strictFlag(request, 'verbose') ? servicesOnNetwork(store, found.network) : undefined;
     const Containers = local?.Containers ?? {};
-    response.json({ ...networkResponse(found.network), Containers, ...(Services ? { Services } : {}) });
+    const Subnets = apiVersion(request) >= 52 ? subnetUse(store, found.network) : undefined;
+    const Status = Subnets && { IPAM: { Subnets } };
+    response.json({ ...networkResponse(found.network), Containers, Services, Status });
   }
 }
 
@@ -454,10 +457,8 @@ async function connectToClusterNetwork(
   const answer = await engine
     .request({
       method: 'POST',
-      path: await engine.versionedPath(
-        requestedVersion(request),
-        `/networks/${encodeURIComponent(network.name)}/connect`,
-      ),
+      // Use the engine's newest API version, because versions before 1.54 ignore the MAC address.
+      path: `/networks/${encodeURIComponent(network.name)}/connect`,
       body: JSON.stringify({ ...body, EndpointConfig: endpointConfigFor(network, endpoint) }),
     })
     .catch((error: unknown) => {

@@ -1,5 +1,5 @@
 /**
- * Schema of a service spec: every field of the Docker Engine API 1.41 to 1.52. Rules that concern several fields are
+ * Schema of a service spec: every field of the Docker Engine API 1.41 to 1.55. Rules that concern several fields are
  * in spec-validation.ts.
  */
 import * as z from 'zod';

@@ -51,6 +51,11 @@ export function gatewaysOf(network: Network): { family: Family; value: bigint }[
   return network.IPAMOptions.Configs.flatMap(({ Gateway = '' }) => parseAddress(hostOf(Gateway)) ?? []);
 }
 
+function sizeOf(network: Network, range: Range): number {
+  const gateways = gatewaysOf(network).filter(({ family, value }) => isIn(range, family, value));
+  return Number(range.last - range.first + 1n) - gateways.length;
+}
+
 interface Capacity {
   /** The family with the fewest addresses. */
   readonly family: Family;
@@ -63,14 +68,10 @@ const capacities = new WeakMap<Network, Capacity>();
 function capacityOf(network: Network): Capacity {
   const known = capacities.get(network);
   if (known) return known;
-  const gateways = gatewaysOf(network);
-  const sizeOf = (range: Range) =>
-    Number(range.last - range.first + 1n) -
-    gateways.filter(({ family, value }) => isIn(range, family, value)).length;
   const capacity = familiesOf(network)
     .map((family) => {
       const ranges = rangesOf(network).filter((range) => range.family === family);
-      return { family, count: ranges.reduce((sum, range) => sum + sizeOf(range), 0) };
+      return { family, count: ranges.reduce((sum, range) => sum + sizeOf(network, range), 0) };
     })
     .reduce((least, one) => (one.count < least.count ? one : least));
   capacities.set(network, capacity);
@@ -84,8 +85,28 @@ function isReady({ IPAMOptions, DriverState }: Network): boolean {
 /** How many more tasks, nodes and services can get an address on the network; infinite while it has no subnet. */
 function freeAddresses(view: View, network: Network): number {
   if (!isReady(network)) return Number.POSITIVE_INFINITY;
-  const holders = Math.ceil(view.claims.countAddresses(network.ID) / familiesOf(network).length);
-  return capacityOf(network).count - holders;
+  return capacityOf(network).count - holdersOf(view, network);
+}
+
+function holdersOf(view: View, network: Network): number {
+  return Math.ceil(view.claims.countAddresses(network.ID) / familiesOf(network).length);
+}
+
+/** Counts each subnet's addresses as Docker's API does. Returns undefined if a family has several subnets, because the store counts by network. */
+export function subnetUse(view: View, network: Network) {
+  const { Configs } = network.IPAMOptions;
+  if (!isReady(network) || Configs.length > familiesOf(network).length) return undefined;
+  const holders = holdersOf(view, network);
+  const subnets = Configs.flatMap((config) => {
+    const range = rangeOf(config);
+    if (!range) return [];
+    // Docker also counts the network address, IPv4's broadcast address and the gateway.
+    const IPsInUse = holders + (range.family === 4 ? 2 : 1) + (config.Gateway ? 1 : 0);
+    // Clients read a 64-bit integer, which the rounded size of an IPv6 subnet could exceed.
+    const DynamicIPsAvailable = Math.min(sizeOf(network, range) - holders, Number.MAX_SAFE_INTEGER);
+    return [[config.Subnet!, { IPsInUse, DynamicIPsAvailable }] as const];
+  });
+  return Object.fromEntries(subnets);
 }
 
 export function isFull(view: View, id: NetworkId): boolean {

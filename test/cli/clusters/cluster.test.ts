@@ -1,7 +1,9 @@
 /** Tests the client's commands against real daemons with simulated containers. */
+
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { ApiClient } from '../../../cli/client/api-client.ts';
 import { TestDaemon, waitFor } from './daemon.ts';
 
 const boundMs = 40_000;
@@ -236,6 +238,29 @@ describe('cli: a cluster of two nodes', function () {
     await first.out('node', 'update', '--availability', 'active', '--label-rm', 'disk', 'n2');
     assert.equal((await first.shoal('node', 'update', '--label-rm', 'disk', 'n2')).status, 2);
     await first.out('service', 'rm', 'web');
+  });
+
+  it("since API 1.52, a network's status counts each subnet's addresses as Docker does", async () => {
+    await first.out(
+      'network',
+      'create',
+      '--ipv6',
+      '--subnet',
+      '10.98.0.0/24',
+      '--subnet',
+      'fd00:98::/64',
+      'both',
+    );
+    const inspect = (prefix: string) =>
+      new ApiClient({ kind: 'unix', path: first.socket }, prefix).get<{
+        Status?: { IPAM: { Subnets: unknown } };
+      }>('/networks/both');
+    assert.equal((await inspect('/v1.51')).Status, undefined);
+    assert.deepEqual((await inspect('/v1.52')).Status?.IPAM.Subnets, {
+      '10.98.0.0/24': { IPsInUse: 3, DynamicIPsAvailable: 253 },
+      'fd00:98::/64': { IPsInUse: 2, DynamicIPsAvailable: Number.MAX_SAFE_INTEGER },
+    });
+    await first.out('network', 'rm', 'both');
   });
 
   it('secrets, configs and networks are created, shown and removed', async () => {

@@ -1,7 +1,9 @@
 /** Tests that Shoal respects the administrator's firewall and ports on a host, and that tasks still work. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { formCluster } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning, webServer } from '../requests.ts';
 
 describe('lab: the firewall and ports of a host', () => {
@@ -49,6 +51,17 @@ describe('lab: the firewall and ports of a host', () => {
     assert.equal(await all(), 'closed,closed,closed');
     await second.exec('iptables', '-D', ...rule);
     assert.equal(await all(), 'container,mesh,direct');
+  });
+
+  it("the manual's nftables table blocks one published port", async () => {
+    const commands = readFileSync(join(repositoryRoot, 'docs/networks.md'), 'utf8').match(
+      /^ {4}nft add .*/gm,
+    )!;
+    const both = async () => (await Promise.all([8080, 9091].map(fetched))).join();
+    await second.exec('sh', '-ec', commands.join('\n'));
+    assert.equal(await both(), 'closed,direct');
+    await second.exec('nft', 'delete', 'table', 'inet', 'own');
+    assert.equal(await both(), 'mesh,direct');
   });
 
   it('a UDP client that was already sending before the port was published reaches the task without changing its source port', async () => {

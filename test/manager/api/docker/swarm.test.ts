@@ -289,7 +289,7 @@ describe('api: common behaviour', () => {
 
   it('/_ping has headers that identify the server, and other responses are JSON', async () => {
     const { headers } = await api.get('/v1.41/_ping');
-    assert.equal(headers['api-version'], '1.52');
+    assert.equal(headers['api-version'], '1.55');
     assert.equal(headers.ostype, 'linux');
     assert.match(String(headers.server), /^Shoal\//);
     assert.equal(headers['docker-experimental'], 'false');
@@ -298,13 +298,13 @@ describe('api: common behaviour', () => {
     assert.deepEqual([head.status, head.text], [200, '']);
   });
 
-  it('supports versions 1.24 to 1.52 and refuses other versions with Docker’s message', async () => {
-    assert.equal((await api.get('/v1.52/nodes')).status, 200);
+  it('supports versions 1.24 to 1.55 and refuses other versions with Docker’s message', async () => {
+    assert.equal((await api.get('/v1.55/nodes')).status, 200);
     assert.equal((await api.get('/v1.24/nodes')).status, 200);
     const tooNew = await api.get('/v1.99/nodes');
     assert.deepEqual(
       [tooNew.status, tooNew.json.message],
-      [400, 'client version 1.99 is too new. Maximum supported API version is 1.52'],
+      [400, 'client version 1.99 is too new. Maximum supported API version is 1.55'],
     );
     const tooOld = await api.get('/v1.12/nodes');
     assert.match(

@@ -1,6 +1,8 @@
 /** Tests /events, which combines the events of the cluster and of the engine. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import http from 'node:http';
+import { text as readText } from 'node:stream/consumers';
 import { waitFor } from '../../../agent/wait.ts';
 import { FakeEngine } from '../fake-engine.ts';
 import { TestApi } from '../host.ts';
@@ -102,6 +104,26 @@ describe('api: events of the cluster and of the engine', () => {
     events.stop();
     await waitFor(() => engine.connections === 0, boundMs);
   });
+
+  for (const [version, accept, type, start] of [
+    ['1.52', 'application/json-seq', 'application/json-seq', '\x1e'],
+    ['1.53', 'application/jsonl, application/json-seq;q=0.5', 'application/jsonl', ''],
+    ['1.55', '*/*', 'application/json', ''],
+    ['1.51', 'application/json-seq', 'application/json', ''],
+  ] as const) {
+    it(`sends ${type} to a client of API ${version} that accepts ${accept}`, async () => {
+      past = [container('start', startMs - 5_000), container('die', startMs - 4_000)];
+      const path = `/v${version}/events?since=${startMs / 1000 - 60}&until=${startMs / 1000 - 1}`;
+      const [response] = await once(
+        http.get({ socketPath: api.socketPath, path, headers: { accept } }),
+        'response',
+      );
+      assert.deepEqual(
+        [response.headers['content-type'], await readText(response)],
+        [type, past.map((event) => `${start}${JSON.stringify(event)}\n`).join('')],
+      );
+    });
+  }
 
   it('ends the response when only past events are requested', async () => {
     past = [container('start', startMs - 5_000)];

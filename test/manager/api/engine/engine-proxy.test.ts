@@ -243,8 +243,8 @@ describe('api: proxying requests to the container engine', () => {
   it('refuses a request with an unsupported API version without forwarding it', async () => {
     await behind(FakeEngine.http((_request, response) => response.end('{}')));
     assert.match((await api.get('/v1.23/containers/json')).json.message, /too old/);
-    assert.match((await api.get('/v1.53/containers/json')).json.message, /too new/);
-    assert.equal((await api.get('/v1.52/containers/json')).status, 200);
+    assert.match((await api.get('/v1.56/containers/json')).json.message, /too new/);
+    assert.equal((await api.get('/v1.55/containers/json')).status, 200);
   });
 
   const answers = {
@@ -350,6 +350,6 @@ describe('api: proxying requests to the container engine', () => {
     assert.equal((await api.get('/version')).json.ApiVersion, '1.41');
     assert.equal((await api.get('/nodes')).headers['api-version'], '1.41');
     version = '1.60';
-    assert.equal((await api.send('HEAD', '/_ping')).headers['api-version'], '1.52');
+    assert.equal((await api.send('HEAD', '/_ping')).headers['api-version'], '1.55');
   });
 });

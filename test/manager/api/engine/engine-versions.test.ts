@@ -4,7 +4,13 @@ import { FakeEngine } from '../fake-engine.ts';
 import { TestApi } from '../host.ts';
 
 /** The oldest and newest minor API version (1.x) of each engine release, as its documentation lists them. */
-const releases = { '20.10': [12, 41], '28.5': [24, 51], '29.0': [44, 52], '29.3': [40, 54] } as const;
+const releases = {
+  '20.10': [12, 41],
+  '28.5': [24, 51],
+  '29.0': [44, 52],
+  '29.3': [40, 54],
+  '29.7': [40, 55],
+} as const;
 
 describe('api: an engine that accepts only some API versions', () => {
   let api: TestApi;
@@ -38,7 +44,7 @@ describe('api: an engine that accepts only some API versions', () => {
   for (const [release, range] of Object.entries(releases)) {
     it(`clients of every API version get a response when the engine is release ${release}`, async () => {
       [oldest, newest] = range;
-      for (const minor of [24, 41, 52]) {
+      for (const minor of [24, 41, 52, 55]) {
         for (const path of [
           '_ping',
           'version',
@@ -53,7 +59,7 @@ describe('api: an engine that accepts only some API versions', () => {
           assert.equal(status, 200, `1.${minor} ${path}: ${text}`);
         }
       }
-      const used = [24, 41, 52].map((minor) => Math.min(Math.max(minor, oldest), newest));
+      const used = [24, 41, 52, 55].map((minor) => Math.min(Math.max(minor, oldest), newest));
       assert.deepEqual(accepted, used);
     });
   }
