@@ -13,6 +13,7 @@ import {
   engineDiskLabel,
   engineIdLabel,
   engineUnavailableLabel,
+  engineUnsupportedLabel,
 } from '../proto/objects/node-labels.ts';
 import type { GenericResource } from '../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../proto/options/agent-capabilities.ts';
@@ -124,6 +125,7 @@ export class NodeDescriber {
       [daemonVersionLabel]: packageVersion(),
       [daemonPortsLabel]: this.#options.daemonPorts?.join(',') || undefined,
       [engineUnavailableLabel]: this.#unavailableBecause,
+      [engineUnsupportedLabel]: this.#engine?.unsupported,
       [engineDiskLabel]: this.#fullDisk,
       [dataPlaneLabel]: proxy ? 'proxy' : dataPlane && 'vxlan',
       [encryptionLabel]: dataPlane?.encryption?.kind,
@@ -169,6 +171,12 @@ export class NodeDescriber {
         this.#options.engine.describe(),
       );
       if (description === undefined) throw new Error('the engine does not answer');
+      const { unsupported } = description;
+      if (unsupported && unsupported !== this.#engine?.unsupported)
+        this.#options.log.warn(
+          { engine: unsupported },
+          'this container engine is not supported: install the package docker-ce or docker.io',
+        );
       this.#engine = description;
       this.#unavailableBecause = undefined;
       // The disks are measured first, so that the first description doesn't hide a full disk.

@@ -113,6 +113,8 @@ export interface EngineDescription {
   readonly genericResources: readonly GenericResource[];
   /** Absent when the engine has no disk. */
   readonly directories?: EngineDirectories | undefined;
+  /** The engine's name, if it serves Docker's API but Shoal does not work with it. */
+  readonly unsupported?: string | undefined;
   /** Whether the engine writes its rules with nftables (`--firewall-backend=nftables`) instead of iptables. */
   readonly usesNftables?: boolean;
   /** Whether the engine confines containers with SELinux. */

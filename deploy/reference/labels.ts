@@ -45,6 +45,7 @@ const engineLabels = {
   'shoal.engine.disk': "the engine's directory whose disk is filling up, and how full it is",
   'shoal.engine.id': 'the ID of the container engine',
   'shoal.engine.unavailable': "why the engine doesn't respond",
+  'shoal.engine.unsupported': "the engine's name, if it is Podman or Docker from snap",
   'shoal.version': 'the version of `shoald`',
 };
 

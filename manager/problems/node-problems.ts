@@ -10,6 +10,7 @@ import {
   encryptionMissingLabel,
   engineDiskLabel,
   engineUnavailableLabel,
+  engineUnsupportedLabel,
 } from '../../proto/objects/node-labels.ts';
 import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
@@ -112,11 +113,15 @@ function host({ node, reference }: NamedNode): Found[] {
     const remedies = [readOnly('to see what uses the disk', 'docker system df', Host), pruneRemedy];
     found.push(['disk-full', disk, remedies, { Fix: { action: 'prune-images', nodeId: node.ID } }]);
   }
-  if (isOutdated(EngineVersion)) {
-    const cause = `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
+  const unsupported = Labels[engineUnsupportedLabel];
+  if (unsupported || isOutdated(EngineVersion)) {
+    const cause = unsupported
+      ? `its container engine is ${unsupported}, which Shoal does not support`
+      : `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
+    const step = unsupported ? `move its volumes to other nodes, replace ${unsupported} with` : 'upgrade';
     const update = (availability: string) =>
       `"shoal node update --availability ${availability} ${reference}"`;
-    const Text = `run ${update('drain')}, upgrade the package docker-ce or docker.io on ${Host}, then run ${update(Spec.Availability)}`;
+    const Text = `run ${update('drain')}, ${step} the package docker-ce or docker.io on ${Host}, then run ${update(Spec.Availability)}`;
     found.push(['configuration', cause, [{ Text }], { topic: 'engine-version' }]);
   }
   return found;

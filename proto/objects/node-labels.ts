@@ -42,6 +42,9 @@ export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
 /** The agent label with the reason why the engine doesn't answer. It is set only during the outage. */
 export const engineUnavailableLabel = 'shoal.engine.unavailable';
 
+/** The agent label with the name of an engine that Shoal does not support, such as Podman. */
+export const engineUnsupportedLabel = 'shoal.engine.unsupported';
+
 /** The agent label that is set while the engine's disk is filling up. Its value names the directory and its disk usage. */
 export const engineDiskLabel = 'shoal.engine.disk';
 

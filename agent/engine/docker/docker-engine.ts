@@ -1,5 +1,5 @@
 /**
- * Implements the Engine interface for Docker Engine (API 1.41 or newer) and Podman's Docker-compatible socket. No other code uses
+ * Implements the Engine interface for Docker Engine (API 1.41 or newer). No other code uses
  * the engine's socket. Requests specify no API version, because engines drop old versions and every field used here has kept its
  * meaning since 1.41. No container state is cached.
  */
@@ -112,12 +112,16 @@ export class DockerEngine implements Engine {
         GenericResources?: GenericResource[] | null;
         FirewallBackend?: { Driver?: string } | null;
         SecurityOptions?: string[] | null;
+        /** Only Podman has this field. */
+        BuildahVersion?: string;
       }
     >('/info');
     const plugins = Object.entries(info.Plugins ?? {})
       .flatMap(([type, names]) => (names ?? []).map((name) => ({ type, name })))
       .sort((a, b) => (a.type === b.type ? (a.name < b.name ? -1 : 1) : a.type < b.type ? -1 : 1));
+    const isFromSnap = info.DockerRootDir?.startsWith('/var/snap/');
     return {
+      unsupported: info.BuildahVersion !== undefined ? 'Podman' : isFromSnap ? 'Docker from snap' : undefined,
       engineId: info.ID,
       hostname: info.Name,
       platform: { Architecture: info.Architecture, OS: info.OSType },

@@ -54,6 +54,17 @@ describe('Docker Engine: responses of other releases', () => {
     assert.deepEqual(statuses, []);
   });
 
+  for (const [name, fields] of [
+    ['Podman', { BuildahVersion: '1.43.0', DockerRootDir: '/var/lib/containers/storage' }],
+    ['Docker from snap', { DockerRootDir: '/var/snap/docker/common/var-lib-docker' }],
+    [undefined, { DockerRootDir: '/var/lib/docker' }],
+  ] as const) {
+    it(name ? `reports ${name} as not supported` : 'reports Docker Engine as supported', async () => {
+      const engine = await responding({ '/info': { ID: 'e1', NCPU: 2, MemTotal: 1, ...fields } });
+      assert.equal((await engine.describe()).unsupported, name);
+    });
+  }
+
   it('does not use the engine that DOCKER_HOST names', async () => {
     await responding({ '/info': { ID: 'other', NCPU: 2, MemTotal: 1 } });
     const { env } = process;

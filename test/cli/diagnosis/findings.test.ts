@@ -122,6 +122,10 @@ describe('shoal doctor', () => {
         /clock is 1m30s behind the leader’s → .*, on w1: timedatectl/,
       ],
       [
+        withLabel('shoal.engine.unsupported', 'Podman'),
+        /engine is Podman, which Shoal does not support → .*replace Podman with the package docker-ce/,
+      ],
+      [
         withLabel('shoal.engine.unavailable', 'ECONNREFUSED'),
         /engine does not answer: ECONNREFUSED → .*, on w1: systemctl/,
       ],
