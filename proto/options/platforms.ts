@@ -3,13 +3,19 @@ import type { Platform } from '../objects/objects.ts';
 
 const architectureNames: Record<string, string> = { x86_64: 'amd64', aarch64: 'arm64', armv7l: 'arm' };
 
-/** Empty fields of the requested platform match every value. */
+/** Whether an image for `requested` runs on `actual`. Empty fields of `requested` match every value, and 64-bit ARM also runs 32-bit ARM. */
 export function isPlatform(requested: Platform, actual: Platform): boolean {
   const fits = (one: string, other: string) => one === '' || one === other;
+  const [wanted, found] = [architecture(requested.Architecture), architecture(actual.Architecture)];
   return (
-    fits(architecture(requested.Architecture), architecture(actual.Architecture)) &&
+    (fits(wanted, found) || (wanted === 'arm' && found === 'arm64')) &&
     fits((requested.OS ?? '').toLowerCase(), (actual.OS ?? '').toLowerCase())
   );
+}
+
+/** Like isPlatform, for platforms as users write them. */
+export function runsOn(image: string, node: string): boolean {
+  return isPlatform(parsePlatform(image), parsePlatform(node));
 }
 
 export function architecture(name: string | undefined): string {

@@ -81,8 +81,22 @@ export class ComposePlugin {
 
   /** Like `project`, but leaves paths unresolved, which shows which paths are relative. */
   withPathsAsWritten(services: readonly string[]): Project {
-    return this.#config(this.#projectFlags(), ['--no-path-resolution', '--', ...services], this.#input)
-      .project;
+    const more = ['--no-path-resolution', '--', ...services];
+    try {
+      return this.#config(this.#projectFlags(), more, this.#input).project;
+    } catch (error) {
+      if (!isShoalError(error, 'invalid-argument')) throw error;
+    }
+    // With this flag, Compose looks for an env_file in its working directory instead of the project's directory.
+    const projectDirectory = this.directory();
+    const absolute = (paths: readonly string[] = []) =>
+      paths.map((one) => (one === '-' ? one : resolve(one)));
+    const file = absolute(this.#flags.file ?? this.#filesOfEnvironment());
+    const envFile = absolute(
+      this.#flags.envFile ?? process.env.COMPOSE_ENV_FILES?.split(',').filter(Boolean),
+    );
+    const flags = this.#projectFlags({ ...this.#flags, file, envFile, projectDirectory });
+    return this.#config(flags, more, this.#input, projectDirectory).project;
   }
 
   /** Returns the project with the services of all profiles, or undefined when a profile needs a missing file or variable. */
@@ -176,25 +190,26 @@ export class ComposePlugin {
     return Object.fromEntries(values.filter(([, isSet]) => isSet).map(([name, , value]) => [name, value]));
   }
 
-  #envFileFlags(): string[] {
-    return (this.#flags.envFile ?? []).map((path) => `--env-file=${path}`);
+  #envFileFlags({ envFile = [] } = this.#flags): string[] {
+    return envFile.map((path) => `--env-file=${path}`);
   }
 
-  #projectFlags(): string[] {
-    const { file = [], profile = [], projectName, projectDirectory } = this.#flags;
+  #projectFlags(flags = this.#flags): string[] {
+    const { file = [], profile = [], projectName, projectDirectory } = flags;
     return [
       ...file.map((path) => `--file=${path}`),
       ...profile.map((name) => `--profile=${name}`),
       ...(projectName ? [`--project-name=${projectName}`] : []),
       ...(projectDirectory ? [`--project-directory=${projectDirectory}`] : []),
-      ...this.#envFileFlags(),
+      ...this.#envFileFlags(flags),
     ];
   }
 
-  #config(flags: readonly string[], more: readonly string[], input: string) {
+  #config(flags: readonly string[], more: readonly string[], input: string, cwd?: string) {
     const { status, stdout, stderr, error } = run(
       [...this.#command, ...flags, 'config', '--format=json', ...more],
       input,
+      cwd,
     );
     const lines = messagesOf(stderr ?? '');
     if (status !== 0) {
@@ -222,8 +237,8 @@ function withSinglePlatform(project: Project, platform: string): Project | undef
   return { ...project, services };
 }
 
-function run([program, ...args]: readonly string[], input = '') {
-  return spawnSync(program!, args, { input, encoding: 'utf8', maxBuffer: 256 * 2 ** 20 });
+function run([program, ...args]: readonly string[], input = '', cwd?: string) {
+  return spawnSync(program!, args, { input, cwd, encoding: 'utf8', maxBuffer: 256 * 2 ** 20 });
 }
 
 /** Finds Compose as a plugin of the docker CLI or as a program on the PATH. Version 1 is unusable, because it prints no JSON. */

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import type { ImageRemoval, ListedImage } from '../../../proto/api/images.ts';
 import { clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
-import { platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
+import { platformName, platformsOfNodes, runsOn } from '../../../proto/options/platforms.ts';
 import { binarySize } from '../../../proto/syntax/quantity.ts';
 import { type Context, forEach, listCommand, removeCommand } from '../../client/command-context.ts';
 import { inspectImage, inspectPlatform, type LocalImage, pushableSizes } from '../../client/local-docker.ts';
@@ -69,6 +69,7 @@ async function forNodes(image: LocalImage, name: string, platforms: readonly str
     const other = await inspectPlatform(image, platform);
     if (other) return other;
   }
+  if (platforms.some((one) => runsOn(platformName(image.platform), one))) return image;
   printNote(
     `Warning: no node can run ${name}, which is for ${platformName(image.platform)}. Build or pull it with --platform ${platforms[0]}.`,
   );

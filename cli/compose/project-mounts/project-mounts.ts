@@ -3,6 +3,7 @@
  * nodes. Out: the project with configs, volumes and constraints, a note for each choice, and refusals. A service never starts with an empty volume while
  * its data may exist elsewhere. Pure.
  */
+import { isDockerSocket } from '../../../proto/options/docker-socket.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { maxHostPaths } from '../../../proto/volumes/host-paths.ts';
@@ -116,6 +117,17 @@ export function decideMounts(reported: Survey): ResolvedMounts {
     return pin ?? [];
   });
   return { project: withPins(project, pins), notes, refusals };
+}
+
+/** Under Compose, a program with the Docker socket sees all containers of the project. A global service still does, with one task on each node. */
+export function socketNotes({ services }: Project, sources: readonly Source[]): string[] {
+  return sources
+    .filter(({ path }) => isDockerSocket(path))
+    .flatMap(({ path, uses }) => {
+      const names = servicesOf(uses).filter((name) => !services[name]?.deploy?.mode?.startsWith('global'));
+      const note = `${shortList(names, 3)}: ${path} shows only the containers of the task's own node. To run a task on every node, set deploy.mode to global`;
+      return names.length > 0 ? [note] : [];
+    });
 }
 
 function requireFewFiles(decided: readonly Parent[]): void {

@@ -7,7 +7,12 @@ import { fullImageName } from '../../../proto/images/references.ts';
 import { imageOf, isPinnedFrom } from '../../../proto/images/resolution.ts';
 import type { ClusterNode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { normalizedPlatform, platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
+import {
+  normalizedPlatform,
+  platformName,
+  platformsOfNodes,
+  runsOn,
+} from '../../../proto/options/platforms.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Project, type ProjectService, serviceName } from './project.ts';
 
@@ -169,7 +174,7 @@ export function buildPlatformOf(
     );
   }
   for (const { key, allowed } of build.platforms) {
-    const left = possible.filter((name) => allowed.map(normalizedPlatform).includes(name));
+    const left = possible.filter((name) => allowed.some((text) => runsOn(text, name)));
     if (left.length === 0) {
       throw new ShoalError(
         'failed-precondition',
@@ -183,8 +188,12 @@ export function buildPlatformOf(
     .flatMap((spec) => spec.TaskTemplate.Placement?.Platforms ?? []);
   const chosen =
     [...deployed.map(platformName), native].find((name) => name && possible.includes(name)) ?? possible[0]!;
-  const spelled = build.platforms[0]?.allowed.find((text) => normalizedPlatform(text) === chosen);
-  return { platform: spelled ?? chosen, others: possible.filter((name) => name !== chosen) };
+  const allowed = build.platforms[0]?.allowed ?? [];
+  const platform =
+    allowed.find((text) => normalizedPlatform(text) === chosen) ??
+    allowed.find((text) => runsOn(text, chosen)) ??
+    chosen;
+  return { platform, others: possible.filter((name) => !runsOn(platform, name)) };
 }
 
 /** If no node suits the service yet, all nodes count as eligible. The service then waits, as it would with any image. */

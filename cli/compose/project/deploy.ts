@@ -114,7 +114,7 @@ function dependencyLabel(translation: Translation, name: string, service: Projec
 }
 
 /** Nodes report their architecture with the kernel's names. */
-const architectures: Readonly<Record<string, string>> = { amd64: 'x86_64', arm64: 'aarch64', arm: 'armv7l' };
+const architectures: Readonly<Record<string, string>> = { amd64: 'x86_64', arm64: 'aarch64' };
 
 function placementOf(
   translation: Translation,
@@ -133,7 +133,10 @@ function placementOf(
   const { placement = {} } = deploy ?? {};
   if (!architecture || architecture === 'linux')
     return Object.keys(placement).length > 0 ? placement : undefined;
-  const constraint = `node.platform.arch == ${architectures[architecture] ?? architecture}`;
+  // 32-bit ARM runs on armv7l and aarch64, and constraints have no "or". The image's platforms exclude the remaining architectures.
+  const comparison =
+    architecture === 'arm' ? '!= x86_64' : `== ${architectures[architecture] ?? architecture}`;
+  const constraint = `node.platform.arch ${comparison}`;
   // Put this constraint first, because the code in project-mounts/ expects its own constraint to be last.
   return { ...placement, constraints: [constraint, ...(placement.constraints ?? [])] };
 }

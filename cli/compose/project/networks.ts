@@ -67,8 +67,15 @@ function networkOf(translation: Translation, path: Path, network: ProjectNetwork
   };
 }
 
+const defaultBridgeOptions = [
+  /^enable_(icc|ip_masquerade)=(true|1)$/i,
+  /^(default_bridge|inhibit_ipv4)=(false|0)$/i,
+  /^gateway_mode_ipv[46]=nat$/,
+  /^host_binding_ipv4=0\.0\.0\.0$/,
+];
+
 function checkBridgeOption(translation: Translation, path: Path, option: string, value: string): void {
-  if (['enable_icc', 'enable_ip_masquerade'].includes(option) && value === 'true') return;
+  if (defaultBridgeOptions.some((pattern) => pattern.test(`${option}=${value}`))) return;
   if (option === 'name') {
     translation.warn(
       path,

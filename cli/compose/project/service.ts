@@ -58,6 +58,16 @@ const refusedKeys: Readonly<Record<string, string>> = {
     'remove it, and place the service on nodes whose engines have the userns-remap setting that it needs',
 };
 
+/** Values that an engine with its default settings uses anyway, as JSON. */
+const defaultValues: Readonly<Record<string, string>> = {
+  blkio_config: '{}',
+  cgroup: '"private"',
+  credential_spec: '{}',
+  runtime: '"runc"',
+  userns_mode: '"host"',
+};
+const defaultSecurityOption = /^((no-new-privileges|writable-cgroups)[:=]false|apparmor[:=]docker-default)$/;
+
 export function translateService(translation: Translation, name: string, service: ProjectService): Section {
   checkImage(translation, name, service);
   const passed = Object.entries(service).filter(([key, value]) => isPassedOn(translation, name, key, value));
@@ -75,7 +85,7 @@ export function translateService(translation: Translation, name: string, service
       mapValues(service.environment, (value) => value?.replaceAll('{{', '{{"{{"}}') ?? null),
     healthcheck: service.healthcheck?.disable ? { disable: true } : service.healthcheck,
     image: imageNameOf(translation.project.name, name, service),
-    security_opt: service.security_opt?.filter((option) => !/^no-new-privileges[:=]false$/.test(option)),
+    security_opt: service.security_opt?.filter((option) => !defaultSecurityOption.test(option)),
     tmpfs: service.tmpfs?.map((entry) => entry.replace(execOption, '')),
     // Restore limits of 0, which Compose omits from its output.
     ulimits:
@@ -89,6 +99,7 @@ export function translateService(translation: Translation, name: string, service
 
 function isPassedOn(translation: Translation, name: string, key: string, value: unknown): boolean {
   const path = ['services', name, key];
+  if (Object.hasOwn(defaultValues, key) && defaultValues[key] === JSON.stringify(value)) return false;
   if (Object.hasOwn(ignoredKeys, key)) translation.warn(path, `ignored: ${ignoredKeys[key]}`);
   else if (Object.hasOwn(refusedKeys, key))
     translation.refuse(path, `is not supported in a cluster: ${refusedKeys[key]}`);
@@ -97,7 +108,7 @@ function isPassedOn(translation: Translation, name: string, key: string, value: 
       path,
       "a task can't share a namespace with another container: run both programs in one container",
     );
-  } else return !consumedKeys.has(key) && !(key === 'runtime' && value === 'runc');
+  } else return !consumedKeys.has(key);
   return false;
 }
 

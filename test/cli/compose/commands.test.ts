@@ -204,6 +204,37 @@ describe('shoal compose', function () {
     );
   });
 
+  it('reads an env_file when it is called from another directory', async () => {
+    project = new ProjectFolder('far', {
+      'p/compose.yaml': { services: { web: { image: 'web:${TAG}', env_file: 'app.env' } } },
+      'p/app.env': 'A=1',
+      'p/sub/tags.env': 'TAG=7',
+    });
+    for (const [cwd, flags, env] of [
+      ['.', '-f p/compose.yaml --env-file p/sub/tags.env', {}],
+      ['.', '--project-directory p', { TAG: '7' }],
+      ['.', '-p far', { COMPOSE_FILE: 'p/compose.yaml', COMPOSE_ENV_FILES: 'p/sub/tags.env' }],
+      ['p/sub', '--env-file tags.env', {}],
+    ] as const) {
+      const words = `${flags} up --dry-run --format json`.split(' ');
+      const { stdout, stderr } = await shoalCompose(daemon.socket, join(project.path, cwd), words, env);
+      assert.match(stdout, /_web/, `${flags}: ${stderr}`);
+    }
+  });
+
+  it('says that the Docker socket shows one node, unless the service is global', async () => {
+    const watcher = { image: 'web', volumes: ['/var/run/docker.sock:/var/run/docker.sock'] };
+    project = new ProjectFolder('watch', {
+      'compose.yaml': { services: { watcher, everywhere: { ...watcher, deploy: { mode: 'global' } } } },
+    });
+    const { stderr } = await compose('up --dry-run');
+    assert.match(
+      stderr,
+      /watcher: \/var\/run\/docker\.sock shows only the containers of the task's own node/,
+    );
+    assert.doesNotMatch(stderr, /everywhere/);
+  });
+
   it('down -v removes only the volumes that Compose would remove, and only after confirmation', async () => {
     project = new ProjectFolder('data', {
       'compose.yaml': {

@@ -6,7 +6,10 @@ import { compileProject } from '../../../cli/compose/project/compile-project.ts'
 import type { Project } from '../../../cli/compose/project/project.ts';
 import { specsToDeploy } from '../../../cli/compose/project/redeploy.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { isPlatform } from '../../../proto/options/platforms.ts';
 import { exampleValues, expand } from '../../../proto/syntax/template.ts';
+import { makeNode } from '../../manager/orchestrator/world/objects.ts';
 import { planCorpus } from './corpus.ts';
 import { composeProgram, needsCompose } from './plugin.ts';
 
@@ -54,6 +57,45 @@ describe('the translation of a Compose project', () => {
     ]);
     assert.deepEqual(task('web').Networks?.[0]?.Aliases, ['web', 'shop-web-1']);
     assert.equal(spec('web').Labels['shoal.depends-on'], 'db-main');
+  });
+
+  it('places linux/arm/v7 on 32-bit and 64-bit ARM nodes', () => {
+    const { Placement } = compile({ web: { platform: 'linux/arm/v7' } }).task('web');
+    const accepts = (Architecture: string) => {
+      const node = makeNode('n', { Description: { Platform: { Architecture, OS: 'linux' } } });
+      return (
+        matchesConstraints(parseConstraints(Placement?.Constraints), node) &&
+        isPlatform({ Architecture: 'arm', OS: 'linux' }, node.Description.Platform)
+      );
+    };
+    assert.deepEqual(['armv7l', 'aarch64', 'x86_64', 's390x'].filter(accepts), ['armv7l', 'aarch64']);
+  });
+
+  it('accepts keys and network options that only ask for the default', () => {
+    const web = {
+      cgroup: 'private',
+      runtime: 'runc',
+      userns_mode: 'host',
+      blkio_config: {},
+      credential_spec: {},
+      use_api_socket: false,
+      security_opt: ['no-new-privileges:false', 'apparmor:docker-default', 'writable-cgroups=false'],
+    };
+    const options = {
+      enable_icc: 'true',
+      enable_ip_masquerade: '1',
+      host_binding_ipv4: '0.0.0.0',
+      default_bridge: 'false',
+      inhibit_ipv4: 'false',
+      gateway_mode_ipv4: 'nat',
+      gateway_mode_ipv6: 'nat',
+    };
+    const driver_opts = Object.fromEntries(
+      Object.entries(options).map(([option, value]) => [`com.docker.network.bridge.${option}`, value]),
+    );
+    const { warnings, services, networks } = compile({ web }, { networks: { default: { driver_opts } } });
+    const plain = compile({ web: {} });
+    assert.deepEqual([warnings, services, networks], [[], plain.services, plain.networks]);
   });
 
   it('shortens names that are too long, and keeps them distinct', () => {
@@ -159,7 +201,11 @@ describe('the translation of a Compose project', () => {
       built: { image: undefined, build: '.' },
       blank: { image: 'app:' },
       client: { network_mode: 'service:dns', pid: 'service:dns' },
-      dns: { networks: { lan: { ipv4_address: '10.9.0.2' } }, userns_mode: 'host', volumes_from: ['built'] },
+      dns: {
+        networks: { lan: { ipv4_address: '10.9.0.2' } },
+        userns_mode: 'keep-id',
+        volumes_from: ['built'],
+      },
       user: { dns: '10.9.0.2', pull_policy: 'never' },
     };
     const networks = {

@@ -15,6 +15,7 @@ import type { Project } from '../../../compose/project/project.ts';
 import {
   askedVolumes,
   decideMounts,
+  socketNotes,
   wantedPaths,
   wantedVolumes,
 } from '../../../compose/project-mounts/project-mounts.ts';
@@ -36,7 +37,8 @@ export async function resolveMounts(
   options: SourceOptions & { readonly stackName: string; readonly whole: Project },
 ): Promise<{ project: Project; notes: readonly string[]; known: readonly KnownVolume[] }> {
   const { stackName, directory, whole } = options;
-  const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
+  const mounted = sourcesOf(project, options);
+  const sources = mounted.filter((source) => !isSystemPath(source));
   const local = new Map<string, LocalPath>();
   for (const source of sources)
     local.set(source.path, await localPath(source.path, source.form === 'relative' || !isOutside(source)));
@@ -55,7 +57,11 @@ export async function resolveMounts(
   const survey = await withCluster(context, own, names);
   const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
-  return { ...resolved, known: survey.known ?? [] };
+  return {
+    ...resolved,
+    notes: [...resolved.notes, ...socketNotes(project, mounted)],
+    known: survey.known ?? [],
+  };
 }
 
 async function withCluster(context: Context, own: Survey, names: ProjectNames): Promise<Survey> {

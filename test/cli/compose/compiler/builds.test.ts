@@ -124,6 +124,12 @@ describe('the platform of a build', () => {
     assert.equal(choose(listed, [specOf('')], 'linux/amd64').platform, 'linux/arm64/v8');
   });
 
+  it('may be 32-bit ARM for 64-bit ARM nodes, unless the project also allows their own platform', () => {
+    const chosen = (...platforms: string[]) => choose({ build: { platforms } }, [specOf('')], 'linux/amd64');
+    assert.deepEqual(chosen('linux/arm/v7'), { platform: 'linux/arm/v7', others: [] });
+    assert.equal(chosen('linux/arm/v7', 'linux/arm64').platform, 'linux/arm64');
+  });
+
   it('is refused when the platform keys or the services’ constraints exclude all nodes', () => {
     assert.throws(
       () => choose({ build: { platforms: ['linux/arm64'] } }, [on('node.role==manager')], 'linux/amd64'),
