@@ -46,6 +46,8 @@ export interface AgentStatus {
   readonly pullWarning?: string | undefined;
   /** Set when the task failed before its program was executed. */
   readonly isStartFailure?: true;
+  /** Set while the container keeps running although it has failed its health check without ever passing it. */
+  readonly isUnhealthy?: true;
 }
 
 /** The managers' desired state of a task. `shutdown` stands for all states that stop the task. */
@@ -74,6 +76,7 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
     ...(status?.image_digests?.length ? { imageDigests: status.image_digests } : {}),
     ...(status?.pull_warning && { pullWarning: status.pull_warning }),
     ...(status?.is_start_failure && { isStartFailure: true }),
+    ...(status?.is_unhealthy && { isUnhealthy: true }),
   };
 }
 
@@ -94,6 +97,7 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   if (status.imageDigests !== undefined) wire.image_digests = [...status.imageDigests];
   if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
   if (status.isStartFailure) wire.is_start_failure = true;
+  if (status.isUnhealthy) wire.is_unhealthy = true;
   if (status.ports !== undefined && status.ports.length > 0) {
     wire.port_status = {
       ports: status.ports.map(({ protocol, targetPort, publishedPort }) => ({

@@ -38,8 +38,19 @@ export type Action =
 
 const rest: Action = { kind: 'rest' };
 
-/** Returns the next action for a task. The status messages are the same as in Docker's swarm mode. */
-export function nextAction(status: AgentStatus, desired: DesiredTask, container: ContainerView): Action {
+/**
+ * Returns the next action for a task. The status messages are the same as in Docker's swarm mode. `isOfProject` selects Compose's rule, under which a
+ * container that has never been healthy keeps running: it may be a database that skips its first import if it is started a second time.
+ */
+export function nextAction(
+  status: AgentStatus,
+  desired: DesiredTask,
+  found: ContainerView,
+  isOfProject = false,
+): Action {
+  const isKept =
+    isOfProject && status.state === 'starting' && typeof found === 'object' && found.health === 'unhealthy';
+  const container: ContainerView = isKept ? { ...found, health: 'starting' } : found;
   switch (desired) {
     case 'gone':
       return towardsGone(container);
@@ -140,15 +151,13 @@ function ended(container: ContainerState): Action {
 function reasonOf(container: ContainerState): string {
   const reasons: string[] = [];
   if (container.oomKilled) reasons.push('OOM: the container ran out of memory');
-  if (container.health === 'unhealthy') {
-    reasons.push(
-      container.healthOutput === ''
-        ? 'unhealthy container'
-        : `unhealthy container: ${container.healthOutput}`,
-    );
-  }
+  if (container.health === 'unhealthy') reasons.push(unhealthyReason(container));
   if (container.error !== '') reasons.push(container.error);
   if (container.endedWithEngine) reasons.push('the container engine or its host was stopped');
   const exit = container.exitCode === 0 ? 'exit' : 'non-zero exit';
   return [`task: ${exit} (${container.exitCode})`, ...reasons].join(': ');
+}
+
+export function unhealthyReason({ healthOutput }: ContainerState): string {
+  return healthOutput === '' ? 'unhealthy container' : `unhealthy container: ${healthOutput}`;
 }

@@ -8,6 +8,7 @@ import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
+import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
 import { containerOf, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
@@ -19,7 +20,13 @@ import {
   prepareContainer,
 } from './container-preparation.ts';
 import { HealthMonitor } from './health-monitor.ts';
-import { type Action, type ContainerView, type DesiredTask, nextAction } from './next-action.ts';
+import {
+  type Action,
+  type ContainerView,
+  type DesiredTask,
+  nextAction,
+  unhealthyReason,
+} from './next-action.ts';
 import { ProgressReporter } from './progress-reporter.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
 import { TaskStatus } from './task-status.ts';
@@ -211,7 +218,8 @@ export class TaskController {
         if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
         if (this.#isEndUnexplained()) await this.#explainEnd();
-        const action = nextAction(this.status, this.#desired, this.#view);
+        const isOfProject = projectServiceLabel in (this.#task.service_annotations?.labels ?? {});
+        const action = nextAction(this.status, this.#desired, this.#view, isOfProject);
         if (action.kind === 'rest' && !this.#isStale) break;
         await this.#execute(action);
       }
@@ -288,7 +296,9 @@ export class TaskController {
     const view = this.#view;
     // Poll after a pause. The engine already considers the container unhealthy, so it sends no event if the check really fails.
     if (typeof view === 'object' && view.health === 'paused') this.#health.inspectLater();
-    if (this.status.state !== 'starting' || typeof view !== 'object' || view.health !== 'starting') return;
+    if (this.status.state !== 'starting' || typeof view !== 'object') return;
+    if (view.health === 'unhealthy') this.#status.setUnhealthy(unhealthyReason(view));
+    if (view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
     this.#reportProgress(`waiting for the health check to pass${output}`);
     this.#health.watch(view, containerOf(this.#task).healthcheck);

@@ -30,6 +30,8 @@ export class TaskStatus {
   advance(state: AgentStatus['state'], message: string, err: string, isEngineUnavailable: boolean): void {
     if (taskStateRank[state] < taskStateRank[this.#current.state]) return;
     const keepsReason = isEngineUnavailable && !isTerminal(state) && this.#isWaiting();
+    const { isUnhealthy: _, ...kept } = this.#current;
+    this.#current = kept;
     this.update({ state, message, err: keepsReason ? err || this.#current.err : err });
   }
 
@@ -80,6 +82,13 @@ export class TaskStatus {
   setProblem(err: string): void {
     this.#errorKind = 'problem';
     this.update({ err });
+  }
+
+  /** Reports only the first failed health check, because a check whose output varies would cause a log entry each time. */
+  setUnhealthy(err: string): void {
+    if (this.#current.isUnhealthy && this.#current.err !== '') return;
+    this.#errorKind = 'problem';
+    this.update({ err, isUnhealthy: true });
   }
 
   clearWaiting(): void {

@@ -12,7 +12,7 @@ import type { Change } from '../model/change.ts';
 import { earlier, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
-import { rollOut } from './rolling-update.ts';
+import { concernsUpdate, rollOut } from './rolling-update.ts';
 import { type EventOf, serviceReconciler, slotsByNode } from './service-reconciler.ts';
 import { toleratedUntil } from './slot/partition-policy.ts';
 import {
@@ -26,7 +26,7 @@ import type { Slot } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const global = serviceReconciler('global', 'Global', {
-  keyForTask: ({ object }, service) => (isRollingOut(service) ? service.ID : slotKey(object)),
+  keyForTask: ({ object }, service) => (concernsUpdate(service, object) ? service.ID : slotKey(object)),
   keysForNode,
   reconcile(context, key) {
     const nodeId = key.split('@')[1];

@@ -17,11 +17,11 @@ import { beganAt, type Present } from '../model/stored-time.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
-import { mayHaveStarted } from '../model/volumes/last-use.ts';
+import { lastStartedTask, mayHaveStarted } from '../model/volumes/last-use.ts';
 import { tasksUsing } from '../model/volumes/users.ts';
 import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
-import { isAssigned, isOfIteration, isPaused, lastStartedTask } from './slot/slot.ts';
+import { isAssigned, isOfIteration, isPaused } from './slot/slot.ts';
 
 const defaultTaskHistory = 5;
 const keptRevisions = 10;

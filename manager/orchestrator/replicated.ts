@@ -13,7 +13,7 @@ import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
 import { relocate } from './relocation.ts';
-import { rollOut } from './rolling-update.ts';
+import { concernsUpdate, rollOut } from './rolling-update.ts';
 import { type EventOf, serviceReconciler } from './service-reconciler.ts';
 import { createTask, removeTask, type ServiceContext } from './slot/service-context.ts';
 import { type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
@@ -22,7 +22,7 @@ import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 export const replicated = serviceReconciler('replicated', 'Replicated', {
   keyForTask({ op, object: task }, service, view) {
     const concernsService =
-      isRollingOut(service) || (op === 'remove' && isActive(task)) || isMoving(task, view);
+      concernsUpdate(service, task) || (op === 'remove' && isActive(task)) || isMoving(task, view);
     return concernsService ? service.ID : slotKey(task);
   },
   keysForNode,

@@ -58,10 +58,15 @@ interface Settings {
   readonly isStartFirst: boolean;
 }
 
+/** Whether a change of `task` may let the service's update go on. */
+export function concernsUpdate(service: Service, task: Task): boolean {
+  return isRollingOut(service) || service.Private.PausedBy === task.ID;
+}
+
 /** Decides the next step of the service's update from the state of its slots. */
 export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): Reconciliation {
   const { service, view } = context;
-  if (isPaused(service)) return nothing;
+  if (isPaused(service)) return resume(context);
   // A start time in the future comes from a clock that was ahead. It must be corrected, or new tasks would not count as part of
   // this update.
   if (isRollingOut(service) && Date.parse(service.UpdateStatus?.StartedAt ?? '') > context.now) {
@@ -213,8 +218,9 @@ function failureToActOn(slots: readonly SlotProgress[], settings: Settings): Tas
   );
 }
 
-/** Whether a task ended by itself before it ran, or within the monitoring period afterwards. */
+/** Whether a task is unhealthy, or ended by itself before it ran or within the monitoring period afterwards. */
 function hasFailed(task: Task, settings: Settings): boolean {
+  if (task.Status.IsUnhealthy) return true;
   const { RunningSince, EndedAt } = task.Private;
   if (!endedByItself(task) || EndedAt === undefined) return false;
   return RunningSince === undefined || EndedAt - RunningSince <= settings.monitorMs;
@@ -224,33 +230,23 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
   const { service, view, now } = context;
   const { Err } = failed.Status;
   const cause = `due to failure or early termination of task ${failed.ID}${Err ? `: ${Err}` : ''}`;
+  const marked = { ...service, Private: { ...service.Private, PausedBy: failed.ID } };
   if (service.UpdateStatus?.State === 'rollback_started') {
-    return setStatus(service, 'rollback_paused', `rollback paused ${cause}`);
+    return setStatus(marked, 'rollback_paused', `rollback paused ${cause}`);
   }
-  if (settings.failureAction !== 'rollback') return setStatus(service, 'paused', `update paused ${cause}`);
+  const pause = (more = '') => setStatus(marked, 'paused', `update paused ${cause}${more}`);
+  if (settings.failureAction !== 'rollback') return pause();
   const { PreviousSpec, ...rest } = service;
   const { PreviousRevisionID, ...privateRest } = service.Private;
   if (!PreviousSpec || PreviousRevisionID === undefined || !view.get('revision', PreviousRevisionID)) {
-    return setStatus(service, 'paused', `update paused ${cause}; there is no previous spec to roll back to`);
+    return pause('; there is no previous spec to roll back to');
   }
   const missing = firstMissing(view, referencesOf(PreviousSpec));
-  if (missing) {
-    const what = `${missing.kind} ${missing.name}`;
-    return setStatus(
-      service,
-      'paused',
-      `update paused ${cause}; the previous spec needs ${what}, which was removed`,
-    );
-  }
+  if (missing) return pause(`; the previous spec needs ${missing.kind} ${missing.name}, which was removed`);
   const conflict =
     describePortConflict(view, PreviousSpec, service.ID) ??
     describeRouteConflict(view, PreviousSpec, service.ID);
-  if (conflict)
-    return setStatus(
-      service,
-      'paused',
-      `update paused ${cause}; it can't be rolled back, because ${conflict}`,
-    );
+  if (conflict) return pause(`; it can't be rolled back, because ${conflict}`);
   const rolledBack: Service = {
     ...rest,
     Spec: withCurrentCredentials(service, withCurrentReplicas(service, PreviousSpec)),
@@ -274,6 +270,17 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
     },
   };
   return { op: 'update', kind: 'service', object: rolledBack };
+}
+
+/** Resumes a paused update once the unhealthy task that paused it has passed its health check. */
+function resume({ view, service }: ServiceContext): Reconciliation {
+  const task = view.get('task', service.Private.PausedBy);
+  if (!task || !isServing(task) || !isAttempt(service, task)) return nothing;
+  const change =
+    service.UpdateStatus?.State === 'paused'
+      ? setStatus(service, 'updating', updatingMessage)
+      : setStatus(service, 'rollback_started', `rollback resumed, because task ${task.ID} is healthy`);
+  return { changes: [change] };
 }
 
 // ---------------------------------------------------------------- progress

@@ -1,5 +1,5 @@
 /**
- * The objects of the cluster, in the format of the Docker Engine API (1.41 to 1.52), so that `inspect` prints what is stored. As
+ * The objects of the cluster, in the format of the Docker Engine API (1.41 to 1.55), so that `inspect` prints what is stored. As
  * in that API, times are RFC 3339 strings, durations are nanoseconds, memory is in bytes, and CPU is in 10⁻⁹ cores. `Private` is
  * for managers only and never returned by the API. Stored objects are immutable: a change creates a new object.
  */

@@ -1,5 +1,5 @@
 /** A service as it is stored, with its revisions and the state of its update, schedule and autoscaling. */
-import type { NetworkId, RevisionId, ServiceId } from './ids.ts';
+import type { NetworkId, RevisionId, ServiceId, TaskId } from './ids.ts';
 import type { Meta, Version } from './meta.ts';
 import type { EndpointSpec, PortConfig, ServiceSpec } from './service-spec.ts';
 
@@ -35,6 +35,8 @@ export interface Service extends Meta<ServiceId> {
     PreviousRevisionID?: RevisionId;
     /** Who changed the service, when and how. Holds at most 20 records, oldest first. */
     History?: ServiceChangeRecord[];
+    /** The task whose failure last paused an update or a rollback. */
+    PausedBy?: TaskId;
     /** Present for a job with a schedule. */
     Cron?: CronState;
     /** Present for an autoscaled service. */

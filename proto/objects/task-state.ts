@@ -48,6 +48,14 @@ export function isTerminal(state: TaskState): boolean {
   return taskStateRank[state] > taskStateRank.running;
 }
 
+/** Whether the task's container runs. That includes a task that is still `starting` because its health check hasn't passed. */
+export function hasRunningContainer(task: {
+  readonly Status: { readonly State: TaskState; readonly ContainerStatus?: { readonly PID?: number } };
+}): boolean {
+  const { State, ContainerStatus } = task.Status;
+  return State === 'running' || (State === 'starting' && (ContainerStatus?.PID ?? 0) > 0);
+}
+
 interface SlotTask {
   readonly DesiredState: string;
   /** The API omits this field. */

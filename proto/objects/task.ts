@@ -27,6 +27,8 @@ export interface TaskStatus {
   PullWarning?: string;
   /** Set when the task failed before its program was executed, and so wrote nothing. The API does not return this field. */
   IsStartFailure?: true;
+  /** Set while a project's container keeps running although it has failed its health check without ever passing it. */
+  IsUnhealthy?: true;
   /** The volume that this pending task waits for during a move, restore or other operation. The scheduler sets this field. */
   AwaitedVolume?: string;
 }
@@ -79,6 +81,8 @@ export interface Task extends Meta<TaskId> {
     Home?: NodeId;
     /** The node on which the slot last wrote to a bind mount. The task runs there if it can. */
     PreferredNode?: NodeId;
+    /** The host name of a project's replica (manager/model/services/host-name.ts). */
+    Hostname?: string;
     /** The task of the same slot that this one replaces. */
     Replaces?: TaskId;
     /**

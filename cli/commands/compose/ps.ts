@@ -106,7 +106,7 @@ function columns(stack: StackState, isCut: boolean, nowMs: number): Column<Row>[
 /** A task becomes `running` only after its health check has passed. A check that only the image defines is not visible here. */
 function healthOf({ task, state }: Row): string {
   if (state !== 'running') return '';
-  if (task.Status.State === 'starting') return 'starting';
+  if (task.Status.State === 'starting') return task.Status.IsUnhealthy ? 'unhealthy' : 'starting';
   return (task.Spec.ContainerSpec.Healthcheck?.Test?.[0] ?? 'NONE') === 'NONE' ? '' : 'healthy';
 }
 

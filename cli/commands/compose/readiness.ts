@@ -1,8 +1,9 @@
 /** Decides whether `compose up` can stop waiting. In: the stack before the deploy and now. Out: each service's readiness. Pure. */
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { lostReason, type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
-import { hasExited, isRunning, type ServiceState, type StackState } from './stack-state.ts';
+import { hasExited, type ServiceState, type StackState } from './stack-state.ts';
 
 /** `started` is the goal of `up -d`, and `healthy` the goal of `up --wait`. */
 export type Goal = 'started' | 'healthy';
@@ -42,7 +43,10 @@ function serviceReadiness(
   const { service, progress } = state;
   if (optionLabel('cron') in service.Spec.Labels) return { kind: 'ready', text: 'runs on its schedule' };
   const isNew = (task: ListedTask) => !before?.tasks.some(({ ID }) => ID === task.ID);
-  const failure = failureOf(state, before, goal) ?? rejectionOf(state, isNew);
+  const failure =
+    (goal === 'healthy' ? unhealthyOf(state) : undefined) ??
+    failureOf(state, before, goal) ??
+    rejectionOf(state, isNew);
   if (failure !== undefined) return { kind: 'failed', text: failure };
   // A container that exits immediately and is restarted may never be seen in the running state.
   const ended = state.tasks.filter(
@@ -51,7 +55,7 @@ function serviceReadiness(
   const hasStarted = ({ task }: SlotProgress) =>
     task !== undefined &&
     lostReason(task, nodes) === undefined &&
-    (isRunning(task) || hasExited(task) || ended.some(({ Slot }) => Slot === task.Slot));
+    (hasRunningContainer(task) || hasExited(task) || ended.some(({ Slot }) => Slot === task.Slot));
   const missing = progress.slots.filter((slot) => !(goal === 'healthy' ? slot.isDone : hasStarted(slot)));
   if (missing.length > 0 || (goal === 'healthy' && progress.isRolling)) {
     // An update that waits for a dependency has no new task yet, so the reason comes from the update's status.
@@ -79,12 +83,21 @@ function failureOf(
   return goal === 'healthy' || status?.State.endsWith('paused') ? progress.failure : undefined;
 }
 
+/** As with Compose, only the exit code of a job counts, because its image may have a health check for a server. */
+function unhealthyOf({ name, service, progress, nodes }: ServiceState): string | undefined {
+  // An update that rolls back stops the container, and is reported when the rollback has ended.
+  const rollsBack = progress.isRolling && service.Spec.UpdateConfig?.FailureAction === 'rollback';
+  const task = progress.slots.find(({ task }) => task?.Status.IsUnhealthy && !lostReason(task, nodes))?.task;
+  if (!task || progress.isJob || rollsBack) return undefined;
+  return `${task.Status.Err}\nThe container keeps running, and gets no traffic until it is healthy. See \`shoal compose logs ${name}\`. If it only starts slowly, raise start_period in its healthcheck.`;
+}
+
 /** A rejected task never had a container, for example because its image can't be pulled. */
 function rejectionOf(
   { tasks, progress }: ServiceState,
   isNew: (task: ListedTask) => boolean,
 ): string | undefined {
-  const stuck = progress.slots.flatMap(({ task }) => (task && !isRunning(task) ? [task] : []));
+  const stuck = progress.slots.flatMap(({ task }) => (task && !hasRunningContainer(task) ? [task] : []));
   const rejected = tasks.find(
     (task) => task.Status.State === 'rejected' && isNew(task) && stuck.some(({ Slot }) => Slot === task.Slot),
   );

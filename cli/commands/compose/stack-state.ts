@@ -1,7 +1,7 @@
 /** Fetches the services of a project's stack with their tasks, and describes their state in Compose's terms. */
 
 import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
-import { currentTask, isTerminal } from '../../../proto/objects/task-state.ts';
+import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { projectServiceLabel } from '../../compose/project/project.ts';
@@ -66,13 +66,6 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
 
 export const containerStates = ['created', 'running', 'restarting', 'exited', 'unknown'] as const;
 
-/** Whether the task's container runs. That includes a task that is still `starting` because its health check hasn't passed. */
-export function isRunning({ Status }: ListedTask): boolean {
-  return (
-    Status.State === 'running' || (Status.State === 'starting' && (Status.ContainerStatus?.PID ?? 0) > 0)
-  );
-}
-
 export function hasExited(task: ListedTask | undefined): boolean {
   return task !== undefined && isTerminal(task.Status.State);
 }
@@ -109,7 +102,9 @@ export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
       const current = currentTask(all)!;
       const before = all[all.indexOf(current) - 1];
       // Prefer a task that still runs, even if it is stopping, because commands need a container.
-      const running = all.findLast((task) => isRunning(task) && lostReason(task, nodes) === undefined);
+      const running = all.findLast(
+        (task) => hasRunningContainer(task) && lostReason(task, nodes) === undefined,
+      );
       const waiting = lostReason(current, nodes) ? 'unknown' : hasExited(before) ? 'restarting' : 'created';
       const state = running ? 'running' : hasExited(current) ? 'exited' : waiting;
       return { index: typeof key === 'number' ? key : at + 1, task: running ?? current, state };

@@ -14,6 +14,7 @@ import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -100,7 +101,7 @@ function containerAnswer(view: View, task: Task) {
   const spec = view.get('revision', task.RevisionID)?.Spec;
   const { Image, Labels, TTY, Env, Command, Args, Hostname } = spec?.TaskTemplate.ContainerSpec ?? {};
   const { ContainerID = '', PID = 0, ExitCode = 0 } = task.Status.ContainerStatus ?? {};
-  const Running = task.Status.State === 'running';
+  const Running = hasRunningContainer(task);
   return {
     Id: ContainerID,
     Name: `/${spec?.Name ?? task.ServiceID}.${task.Slot ?? task.NodeID}.${task.ID}`,
@@ -130,7 +131,7 @@ function containerAnswer(view: View, task: Task) {
 function runningTask(cluster: ManagedCluster, input: string) {
   const task = lookupTask(cluster.store, input);
   const node = cluster.store.get('node', task.NodeID);
-  if (node === undefined || task.Status.State !== 'running')
+  if (node === undefined || !hasRunningContainer(task))
     throw new ShoalError('conflict', `task ${input} is not running: it is ${task.Status.State}`);
   return { id: task.ID, nodeId: node.ID, nodeName: nodeName(node) };
 }

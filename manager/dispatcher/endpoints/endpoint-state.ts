@@ -33,6 +33,7 @@ import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
+import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import type { View } from '../../model/view.ts';
 
 /** Ethernet's usual MTU of 1500 bytes, minus 50 bytes for the vxlan headers. */
@@ -40,7 +41,6 @@ const defaultMtu = 1450;
 /** 1500 bytes minus 60 for the WireGuard and IPv4 headers, and 70 for vxlan over IPv6. */
 const encryptedMtu = 1370;
 const mtuOption = 'com.docker.network.driver.mtu';
-const shortIdLength = 12;
 const optionPrefix = 'shoal.';
 
 /** Ids of the networks on which a node has an address. */
@@ -255,7 +255,8 @@ function containerNamesOf(view: View, service: Service, task: Task, node: Cluste
     Task: { ID: task.ID, Name: `${service.Spec.Name}.${Slot}.${task.ID}`, Slot },
   };
   const names = [task.Status.ContainerStatus?.ContainerID?.slice(0, shortIdLength) ?? ''];
-  const template = view.get('revision', task.RevisionID)?.Spec.TaskTemplate.ContainerSpec?.Hostname;
+  const spec = view.get('revision', task.RevisionID)?.Spec;
+  const template = spec && hostnameOf(task, spec);
   try {
     if (template) names.push(expand(template, values));
   } catch {

@@ -26,6 +26,7 @@ import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import { privilegesLabel } from '../../../proto/options/privileges.ts';
 import { dockerTime, wireGenericResource, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
+import { hostnameOf } from '../../model/services/host-name.ts';
 import { withCurrentCredentials } from '../../model/services/pull-credentials.ts';
 import { wireContainerSpec, wireDriver, wireDuration, wireInteger } from './container-spec.ts';
 import { type NetworkOf, wireAttachment, wireMeta, wirePredefined } from './object-messages.ts';
@@ -46,11 +47,14 @@ export interface TaskParts {
 export function wireTask(parts: TaskParts): WireTask {
   const { task, revision, service, cluster } = parts;
   const template = (service ? withCurrentCredentials(service, revision.Spec) : revision.Spec).TaskTemplate;
+  const Hostname = hostnameOf(task, revision.Spec);
   const logDriver = wireDriver(template.LogDriver ?? cluster?.Spec.TaskDefaults.LogDriver);
   return {
     id: task.ID,
     meta: wireMeta(task),
-    spec: wireTaskSpec(template),
+    spec: wireTaskSpec(
+      Hostname ? { ...template, ContainerSpec: { ...template.ContainerSpec, Hostname } } : template,
+    ),
     spec_version: { index: String(revision.Version.Index) },
     service_id: task.ServiceID,
     slot: wireInteger(task.Slot),
@@ -202,6 +206,7 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
     ...(status.ImageDigests && { image_digests: [...status.ImageDigests] }),
     ...(status.PullWarning && { pull_warning: status.PullWarning }),
     ...(status.IsStartFailure && { is_start_failure: true }),
+    ...(status.IsUnhealthy && { is_unhealthy: true }),
   };
 }
 
@@ -224,5 +229,6 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
     ...(status.image_digests?.length ? { ImageDigests: status.image_digests } : {}),
     ...(status.pull_warning && { PullWarning: status.pull_warning }),
     ...(status.is_start_failure && { IsStartFailure: true }),
+    ...(status.is_unhealthy && { IsUnhealthy: true }),
   };
 }

@@ -34,9 +34,9 @@ export function isAttempt(service: Service, task: Task): boolean {
   return Date.parse(task.CreatedAt) >= Date.parse(service.UpdateStatus?.StartedAt ?? '');
 }
 
-/** When a task first ran or ended (ms since the epoch); undefined before that. */
-export function settledAtMs(task: Task): number | undefined {
-  return task.Private.RunningSince ?? task.Private.EndedAt;
+/** When a task first ran, ended or became unhealthy (ms since the epoch); undefined before that. */
+export function settledAtMs({ Private, Status }: Task): number | undefined {
+  return Private.RunningSince ?? Private.EndedAt ?? (Status.IsUnhealthy && Date.parse(Status.Timestamp));
 }
 
 /** Explains what the current update or rollback waits for, in more detail than its stored message. `now` is in ms since the epoch. */

@@ -2,7 +2,7 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { isOlderStartFailure } from '../../../proto/objects/older-sentences.ts';
-import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
+import { compareTaskStates, currentTask, isTerminal } from '../../../proto/objects/task-state.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
@@ -21,10 +21,18 @@ export function mayHaveStarted({ Status, Private, NodeID }: Task): boolean {
   return Private.History?.some(({ Desired }) => Desired === 'running' || Desired === 'complete') ?? true;
 }
 
+/** Returns the slot's current task, considering only tasks whose program has been started. */
+export function lastStartedTask(tasks: readonly Task[]): Task | undefined {
+  return currentTask(
+    tasks.filter((task) => compareTaskStates(task.Status.State, 'starting') >= 0 && mayHaveStarted(task)),
+  );
+}
+
 /** Whether a task may have written to its volumes. Returns false while a later report could still show that the task never started. */
 export function hasStarted(view: View, task: Task): boolean {
   const isFinal = isTerminal(task.Status.State) || !view.get('node', task.NodeID);
-  return task.Private.RunningSince !== undefined || (isFinal && mayHaveStarted(task));
+  const hasRun = task.Private.RunningSince !== undefined || task.Status.IsUnhealthy === true;
+  return hasRun || (isFinal && mayHaveStarted(task));
 }
 
 /** Whether a task is assigned to a node and may still start, but has not started as far as the managers know. */

@@ -10,6 +10,7 @@ import { type Change, newMeta } from '../../model/change.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import { notRunningSince } from '../../model/services/failures.ts';
+import { slotHostname } from '../../model/services/host-name.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { claimsOfSlot, prefersLastNode, volumeNamed } from '../../model/volumes/claims.ts';
@@ -136,6 +137,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
     ...(service.JobStatus ? { JobIteration: service.JobStatus.JobIteration } : {}),
     Private: {
       ...dataNodesOf({ view, service: { ID: service.ID, Spec } }, place),
+      ...slotHostname(view, { ID: service.ID, Spec }, place),
       ...(isDelayed ? { StartAt: startAt } : {}),
       ...(replaces === undefined ? {} : { Replaces: replaces }),
       ...(takesOver === undefined ? {} : { TakesOver: takesOver }),

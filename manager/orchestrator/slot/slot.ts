@@ -3,9 +3,8 @@
  * of earlier tasks and at most one active task, or two during a replacement.
  */
 import type { Service, Task } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, currentTask, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { compareTaskStates, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
 import { slotKey } from '../../model/tables.ts';
-import { mayHaveStarted } from '../../model/volumes/last-use.ts';
 
 export interface Slot {
   /** The slot's key, in the format of slotKey in model/tables.ts. */
@@ -32,13 +31,6 @@ export function isServing(task: Task): boolean {
 /** Whether the task was, or may have been, sent to a node's agent. */
 export function isAssigned(task: Task): boolean {
   return compareTaskStates(task.Status.State, 'assigned') >= 0;
-}
-
-/** Returns the slot's current task, considering only tasks whose program has been started. */
-export function lastStartedTask(tasks: readonly Task[]): Task | undefined {
-  return currentTask(
-    tasks.filter((task) => compareTaskStates(task.Status.State, 'starting') >= 0 && mayHaveStarted(task)),
-  );
 }
 
 /** When a task was created, in ms since the epoch. */

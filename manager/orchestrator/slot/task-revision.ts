@@ -9,7 +9,8 @@ import { differenceTest } from '../../model/services/dirty-task.ts';
 import { firstMissing, referencesOf } from '../../model/services/object-references.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
-import { isPaused, lastStartedTask, type Slot } from './slot.ts';
+import { lastStartedTask } from '../../model/volumes/last-use.ts';
+import { isPaused, type Slot } from './slot.ts';
 
 export type TaskRevision = Pick<ServiceRevision, 'ID' | 'Spec'>;
 

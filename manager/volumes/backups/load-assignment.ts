@@ -7,6 +7,7 @@ import { expand } from '../../../proto/syntax/template.ts';
 import { wireFile } from '../../dispatcher/messages/object-messages.ts';
 import { wireTask } from '../../dispatcher/messages/task-messages.ts';
 import { newMeta } from '../../model/change.ts';
+import { slotHostname } from '../../model/services/host-name.ts';
 import type { View } from '../../model/view.ts';
 
 /** Returns the `assignment` of a `load-dump` request. Its volume names and its host name contain no templates. */
@@ -27,7 +28,7 @@ export function loadAssignment(
     Labels: {},
     Status: { Timestamp: service.UpdatedAt, State: 'assigned', Message: '' },
     DesiredState: 'running',
-    Private: {},
+    Private: slotHostname(view, service, { Slot }),
   };
   const { Name, Labels, TaskTemplate } = service.Spec;
   const { Secrets = [], Configs = [], Mounts = [], Hostname = '' } = TaskTemplate.ContainerSpec;

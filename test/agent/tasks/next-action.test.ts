@@ -155,6 +155,36 @@ describe('the next action of a task', () => {
     it(name, () => assert.deepEqual(nextAction(status(state), wanted, view), expected));
   }
 
+  const unhealthy = { health: 'unhealthy' } as const;
+  const ofProject: [string, TaskState, DesiredTask, ContainerView, Action][] = [
+    [
+      'keeps running if it has never been healthy',
+      'starting',
+      'running',
+      container(unhealthy),
+      { kind: 'rest' },
+    ],
+    ['is stopped if it was healthy before', 'running', 'running', container(unhealthy), { kind: 'stop' }],
+    [
+      'is stopped when the managers ask for that',
+      'starting',
+      'shutdown',
+      container(unhealthy),
+      { kind: 'stop' },
+    ],
+    [
+      'completes if it exits with 0',
+      'starting',
+      'running',
+      exited(0, unhealthy),
+      advance('complete', 'finished'),
+    ],
+  ];
+  for (const [name, state, wanted, view, expected] of ofProject) {
+    it(`a project's unhealthy container ${name}`, () =>
+      assert.deepEqual(nextAction(status(state), wanted, view, true), expected));
+  }
+
   it('never returns to an earlier state, and always ends with nothing left to do', () => {
     const view = fc.oneof(
       fc.constant<ContainerView>('absent'),

@@ -1,4 +1,4 @@
-/** Tests that five projects behave the same under `shoal compose up` on three hosts as under `docker compose up` on one host. */
+/** Tests that projects behave the same under `shoal compose up` on three hosts as under `docker compose up` on one host. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { formCluster } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
-import { type LabProject, projects } from './projects.ts';
+import { idle, type LabProject, projects } from './projects.ts';
 
 type Compose = (...words: string[]) => Promise<string>;
 type Name = keyof typeof projects;
@@ -20,9 +20,9 @@ describe('lab: shoal compose compared with docker compose', () => {
   const withCompose = new Map<Name, unknown>();
   const withShoal = new Map<Name, Promise<unknown>>();
   const folderOf = (side: 'compose' | 'client', name = '') => join('/var/lib', lab.name, side, name);
-  const flagsOf = (name: Name) => projects[name].flags ?? [];
+  const flagsOf = (name: string) => projects[name as Name]?.flags ?? [];
 
-  function docker(name: Name): Compose {
+  function docker(name: string): Compose {
     const options = {
       cwd: folderOf('compose', name),
       env: { DOCKER_HOST: `unix://${lab.host(1).dockerSocket}` },
@@ -34,7 +34,7 @@ describe('lab: shoal compose compared with docker compose', () => {
     };
   }
 
-  function shoal(name: Name): Compose {
+  function shoal(name: string): Compose {
     return async (...words) => {
       // Passes --no-resolve-image, because the images are in no registry.
       const all = [...flagsOf(name), ...words, ...(words[0] === 'up' ? ['--no-resolve-image'] : [])];
@@ -149,5 +149,82 @@ describe('lab: shoal compose compared with docker compose', () => {
         /queue/,
       );
     }
+  });
+
+  describe('a database with a slow first import, which keeps its data under its host name', () => {
+    const script = [
+      'mkdir -p /data/of-$$(hostname)',
+      'if mkdir /data/begun; then until [ -e /tmp/go ]; do sleep 0.1; done; mkdir /data/imported; fi',
+      'touch /tmp/ready; echo >>/data/starts',
+      'until rm /tmp/crash 2>/dev/null; do sleep 0.1; done; exit 1',
+    ].join('\n');
+    const db = {
+      ...idle,
+      command: ['sh', '-c', script],
+      restart: 'unless-stopped',
+      volumes: ['data:/data'],
+      healthcheck: { test: 'test -e /tmp/ready', interval: '500ms', retries: 2 },
+    };
+    const files = { 'compose.yaml': { services: { db, client: idle }, volumes: { data: {} } } };
+    const withDocker: Compose = (...words) => docker('slow-docker')(...words);
+    const compose = shoal('slow');
+    const inDb = (run: Compose, line: string) => run('exec', '-T', 'db', 'sh', '-c', line);
+    const health = async (run: Compose) => (await run('ps', '--format', '{{.Health}}', 'db')).trim();
+    const started = (run: Compose, count: number) =>
+      waitFor(
+        `start ${count}`,
+        90_000,
+        async () =>
+          (await health(run)) === 'healthy' && (await inDb(run, 'cat /data/starts')).length === count,
+      );
+    const data = async (run: Compose) => inDb(run, 'ls /data | sed s/$(hostname)/HOST/');
+    const complete = 'begun\nimported\nof-HOST\nstarts\n';
+
+    before(() => {
+      writeFiles(folderOf('compose', 'slow-docker'), files);
+      writeFiles(folderOf('client', 'slow'), files);
+    });
+
+    it('fails `up --wait` but keeps running, as under Compose, and is listed as a problem', async () => {
+      for (const run of [withDocker, compose]) {
+        await assert.rejects(run('up', '--wait'), /unhealthy/);
+        assert.equal(await health(run), 'unhealthy');
+      }
+      await assert.rejects(compose('exec', 'client', 'ping', '-c', '1', 'tasks.db.'), /bad address/);
+      await waitFor('the problem', 60_000, async () => {
+        const { stdout } = await lab
+          .host(1)
+          .shoal('doctor')
+          .catch((error) => error);
+        return /slow_db.*0 of 1 replicas run: unhealthy container/s.test(stdout);
+      });
+    });
+
+    it('completes its import, and keeps its host name after a crash, as under Compose', async () => {
+      await Promise.all(
+        [withDocker, compose].map(async (run) => {
+          await inDb(run, 'touch /tmp/go');
+          await started(run, 1);
+          await run('up', '--wait');
+          await run('exec', '-d', 'db', 'touch', '/tmp/crash');
+          await started(run, 2);
+          assert.equal(await data(run), complete);
+          await run('exec', '-T', 'client', 'ping', '-c', '1', (await inDb(run, 'hostname')).trim());
+        }),
+      );
+      await withDocker('down', '-v', '--timeout', '0');
+    });
+
+    it('keeps its host name through a move and a power cut', async () => {
+      const node = (await compose('ps', '--format', '{{.Node}}', 'db')).trim();
+      const target = lab.host(node === 'h2' ? 3 : 2);
+      await lab.host(1).shoal('volume', 'move', 'slow_data', target.name);
+      await started(compose, 3);
+      await target.powerOff();
+      await target.powerOn();
+      await target.startShoald();
+      await started(compose, 4);
+      assert.equal(await data(compose), complete);
+    });
   });
 });

@@ -11,7 +11,7 @@ export interface LabProject {
   readonly ports?: Readonly<Record<number, string>>;
 }
 
-const idle = { image: 'busybox:lab', init: true, command: 'sleep 1000000' };
+export const idle = { image: 'busybox:lab', init: true, command: 'sleep 1000000' };
 /** Prints only the projects' own variables, which start with APP_, because engines add other variables. */
 const environment = "env -0 | sort -z | tr '\\0\\n' '\\n|' | grep ^APP_";
 const reaches = (port: number, ...names: string[]) =>

@@ -1,8 +1,10 @@
 /** Asks the cluster which volumes a project's images declare. cli/compose/project/image-volumes.ts turns the answers into mounts. */
+
 import type { ListedImage } from '../../../../proto/api/images.ts';
 import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import { imageOf, withoutDigest } from '../../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
+import { hasRunningContainer } from '../../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
 import type { ApiClient } from '../../../client/api-client.ts';
@@ -19,7 +21,7 @@ import { printNote } from '../../../output/output.ts';
 import { printWarnings } from '../../service/service-edit.ts';
 import type { CompleteSpecs } from '../../stack/deploy.ts';
 import { findVolume, getVolumes } from '../../volume/volume-requests.ts';
-import { isRunning, type StackState } from '../stack-state.ts';
+import type { StackState } from '../stack-state.ts';
 
 /** `services` are the project's definitions of the services being deployed. */
 export function imageVolumeStep(
@@ -39,7 +41,7 @@ export function imageVolumeStep(
     return {
       spec,
       targets: targets.get(spec.Name) ?? [],
-      deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(isRunning) },
+      deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(hasRunningContainer) },
     };
   };
   return async (specs, credentials) => {
