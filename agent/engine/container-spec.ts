@@ -10,6 +10,7 @@ import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
 import type { PortConfig } from '../../proto/objects/objects.ts';
 import { type Privileges, privilegesLabel } from '../../proto/options/privileges.ts';
+import { optionLabel } from '../../proto/options/service-options.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -173,6 +174,8 @@ export function containerRequest(
     WorkingDir: spec.dir ?? '',
     Tty: spec.tty === true,
     OpenStdin: spec.open_stdin === true,
+    // The program of a one-off container must see the end of its client's input.
+    ...(optionLabel('oneOff') in (task.service_annotations?.labels ?? {}) && { StdinOnce: true }),
     ExposedPorts: Object.fromEntries(ports.map((port) => [portKey(port), {}])),
     StopTimeout: Math.ceil(stopGraceMs(task) / 1000),
     ...(spec.command?.length ? { Entrypoint: spec.command } : {}),

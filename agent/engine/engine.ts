@@ -7,7 +7,7 @@
  * message for a rejected request.
  */
 import type { Duplex } from 'node:stream';
-import type { ExecCommand } from '../../proto/engine/exec-command.ts';
+import type { ContainerStream, ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { GenericResource, Platform } from '../../proto/objects/objects.ts';
 import type { EngineHost, EngineVolumes } from './engine-volumes.ts';
 
@@ -161,6 +161,8 @@ export interface EngineNetworkRequest {
 
 /** Runs commands in running containers. */
 export interface EngineExecs {
+  /** Returns the same operations for a stream that is not a command. Absent if the engine has no real containers. */
+  forStream?(stream: ContainerStream): EngineExecs;
   /** Creates a command without starting it, and resolves with its id. Throws 'already-exists' when the container is not running. */
   create(containerId: string, request: ExecCommand): Promise<string>;
   /**

@@ -5,6 +5,7 @@
  */
 
 import type { Duplex } from 'node:stream';
+import type { ContainerStream } from '../../proto/engine/exec-command.ts';
 import type { ExecMake__Output as ExecMake } from '../../proto/generated/shoal/v1/ExecMake.ts';
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import { waitForDrain } from '../../proto/rpc/backpressure.ts';
@@ -74,6 +75,7 @@ async function runCommand(
 class RunningCommand {
   readonly #options: ExecRunnerOptions;
   readonly #connection: ExecStream;
+  #execs: EngineExecs;
   #execId = '';
   #isTerminal = false;
   #stream: Duplex | undefined;
@@ -81,6 +83,7 @@ class RunningCommand {
   constructor(options: ExecRunnerOptions, stream: ExecStream) {
     this.#options = options;
     this.#connection = stream;
+    this.#execs = options.execs;
   }
 
   /** Executes an instruction from the manager. On an error, it reports the error and closes the connection. */
@@ -118,11 +121,16 @@ class RunningCommand {
 
   async #create(make: ExecMake): Promise<void> {
     const found = this.#options.tasks().find(({ task }) => task.id === make.task_id);
-    if (found?.containerId === undefined)
+    const containerId = make.stream ? found?.createdId : found?.containerId;
+    if (containerId === undefined)
       throw new ShoalError('conflict', `task ${make.task_id} has no running container on this node`);
-    const { containerId } = found;
+    if (make.stream) {
+      const execs = this.#execs.forStream?.(make.stream as ContainerStream);
+      if (!execs) throw new ShoalError('not-supported', 'a simulated engine has no real containers');
+      this.#execs = execs;
+    }
     this.#isTerminal = make.tty === true;
-    this.#execId = await this.#options.execs.create(containerId, {
+    this.#execId = await this.#execs.create(containerId, {
       command: make.command ?? [],
       env: make.env ?? [],
       user: make.user ?? '',
@@ -138,7 +146,7 @@ class RunningCommand {
   }
 
   async #start(isDetached: boolean): Promise<void> {
-    const { execs } = this.#options;
+    const execs = this.#execs;
     if (isDetached) {
       await execs.startDetached(this.#execId);
       await this.#connection.send({ started: {} });
@@ -162,7 +170,7 @@ class RunningCommand {
       // The connection broke; the engine reports the command's state.
     }
     try {
-      const { isRunning, exitCode } = await this.#options.execs.inspect(this.#execId);
+      const { isRunning, exitCode } = await this.#execs.inspect(this.#execId);
       await this.#connection.send({ over: { is_running: isRunning, exit_code: exitCode } });
     } catch (error) {
       await this.#connection.send(failureReport(error));
@@ -179,7 +187,7 @@ class RunningCommand {
     if (height === 0 || width === 0) return;
     for (let attempt = 1; attempt <= resizeAttempts; attempt += 1) {
       try {
-        return await this.#options.execs.resize(this.#execId, height, width);
+        return await this.#execs.resize(this.#execId, height, width);
       } catch (error) {
         this.#options.log.debug(
           { reason: messageOf(error) },

@@ -136,9 +136,10 @@ export class Worker {
     }));
   }
 
-  /** Returns this node's tasks. A task's container id is set only once the container has been started. */
-  tasks(): { task: WireTask; containerId: string | undefined }[] {
-    return [...this.#tasks.values()].map(({ task, startedContainerId }) => ({
+  /** Returns this node's tasks, as TaskSource describes them. */
+  tasks(): { task: WireTask; containerId: string | undefined; createdId: string | undefined }[] {
+    return [...this.#tasks.values()].map(({ task, startedContainerId, containerId }) => ({
+      createdId: containerId,
       task,
       containerId: startedContainerId,
     }));

@@ -81,6 +81,21 @@ export async function* saveImage({ id }: LocalImage): AsyncGenerator<Buffer> {
   }
 }
 
+/** Runs `docker cp` with this process's streams against the API on `socket`. Resolves with its exit status. */
+export async function copyFiles(socket: string, words: readonly string[]): Promise<number> {
+  const env = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^DOCKER_(TLS|CONTEXT|API_VERSION)/.test(name)),
+  );
+  const child = spawn('docker', [`--host=unix://${socket}`, 'cp', ...words], { env, stdio: 'inherit' });
+  const [status] = await once(child, 'close').catch(() => {
+    throw new ShoalError(
+      'failed-precondition',
+      'copying files needs the program docker on this machine: install the package docker-ce-cli or docker-cli',
+    );
+  });
+  return status ?? 1;
+}
+
 /** Returns the sizes of the image's layers if the engine can push to this machine's 127.0.0.1, and otherwise undefined. Never rejects. */
 export async function pushableSizes(image: LocalImage): Promise<readonly number[] | undefined> {
   const [isLocal, sizes] = await Promise.all([isEngineLocal(), layerSizes(image)]).catch(() => []);

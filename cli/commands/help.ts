@@ -10,7 +10,7 @@ type Groups = Readonly<Record<string, string>>;
 
 const serviceFlags: Groups = {
   'Common options':
-    'name image args replicas mode env env-file publish route network mount secret config label force rollback dry-run detach quiet with-registry-auth no-resolve-image help',
+    'name image args replicas mode env env-file publish route network mount secret config label force rollback dry-run show-values detach quiet with-registry-auth no-resolve-image help',
   'Placement and resources':
     'constraint placement-pref replicas-max-per-node limit-* reserve-* memory-* generic-resource gpu rebalance',
   'Updates and rollbacks': 'update-* rollout-share rotate rollback-*',
@@ -38,10 +38,14 @@ const flagGroups: Readonly<Record<string, Groups>> = {
   'service update': serviceFlags,
   'swarm init': swarmFlags,
   'swarm update': swarmFlags,
-  'compose up': {
-    'Common options': 'detach wait wait-timeout dry-run format plan-version help',
+  'compose run': {
+    'Common options': 'env entrypoint user workdir no-tty no-deps remove-orphans help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
-    Services: 'scale remove-orphans force-recreate no-recreate no-deps',
+  },
+  'compose up': {
+    'Common options': 'detach wait wait-timeout dry-run show-values format plan-version help',
+    Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
+    Services: 'scale remove-orphans force-recreate no-recreate no-deps renew-anon-volumes yes',
     Logs: 'timestamps no-color no-log-prefix',
   },
 };
@@ -54,10 +58,17 @@ const commandGroups: Readonly<Record<string, Groups>> = {
     Monitoring: 'doctor dashboard notify audit info',
     'Other commands': 'version completion help',
   },
-  service: {
-    'Change services': 'create update scale rollback rebalance rm',
-    'Inspect services': 'ls ps logs why inspect history runs',
+  compose: {
+    'Deploy the project': 'up down build pull',
+    'Control its services': 'stop start restart kill',
+    'Work in containers': 'exec run cp',
+    'Inspect the project': 'ps logs top stats config ls',
     'Other commands': 'help',
+  },
+  service: {
+    'Change services': 'create update scale rollback stop start rebalance rm',
+    'Inspect services': 'ls ps logs why inspect history runs',
+    'Other commands': 'run help',
   },
   volume: {
     'Manage volumes': 'ls inspect rm',

@@ -8,7 +8,7 @@ import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
-import { isRollingOut } from '../../proto/objects/service.ts';
+import { isRollingOut, stoppedText } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isLive, isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -34,6 +34,7 @@ export interface ServiceProgress {
   /** Whether an update or a rollback is in progress. */
   readonly isRolling: boolean;
   readonly isJob: boolean;
+  readonly isStopped?: true;
   /** The rollback that is in progress or completed, with its reason. */
   readonly rollback: { readonly isOver: boolean; readonly message: string } | undefined;
 }
@@ -84,6 +85,7 @@ export function serviceProgress(
     failure: failureOf(service) ?? endFailure(slots),
     isRolling: isRollingOut(service),
     isJob: service.JobStatus !== undefined,
+    ...(service.IsStopped && { isStopped: true }),
     rollback: rollbackOf(service),
   };
 }
@@ -237,6 +239,7 @@ function rollbackOf(service: Service): ServiceProgress['rollback'] {
 }
 
 function failureOf(service: Service): string | undefined {
+  if (service.IsStopped) return stoppedText(service);
   const status = service.UpdateStatus;
   if (status?.State === 'paused') {
     const back = service.PreviousSpec ? `\nTo undo, run: shoal service rollback ${service.Spec.Name}` : '';

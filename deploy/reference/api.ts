@@ -23,6 +23,15 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /services/:id/remove/plan': 'Plans the removal of a service, and lists the `KeptVolumes`.',
     'POST /services/:id/rebalance': 'Moves tasks to less loaded nodes. `?dry-run=true` only lists the moves.',
     'GET /services/:id/runs': "Returns a job's schedule and runs.",
+    'POST /services/:id/stop': 'Stops a service, which then has `IsStopped`.',
+    'POST /services/:id/start': 'Starts a stopped service, and replicas that have exited.',
+    'POST /services/:id/next-image':
+      'Sets `NextImage` to `?step=build` or `pull` for the next `compose up`, or removes it.',
+    'POST /services/run':
+      'Creates a job for a one-off container from a `Service` or a `Spec`. Its task waits in the state `ready`.',
+    'POST /services/:id/lease': 'Keeps that job for another 30 s.',
+    'POST /tasks/:id/attach': "Creates an exec session for the program of that job's task.",
+    'POST /tasks/:id/start': 'Starts that task.',
     'GET /services/:id/why': 'Explains the state of a service.',
     'GET /tasks/:id/why': 'Explains the state of a task.',
     'POST /tasks/:id/restart': 'Starts a replica that has exited again.',

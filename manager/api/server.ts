@@ -59,9 +59,12 @@ import { importHandlers } from './extensions/imports.ts';
 import { maintenanceHandlers } from './extensions/maintenance.ts';
 import { networkEndpointHandlers } from './extensions/network-endpoints.ts';
 import { notificationHandlers } from './extensions/notifications/notifications.ts';
+import { oneOffHandlers } from './extensions/one-offs.ts';
 import { overviewHandlers } from './extensions/overview/overview.ts';
 import { routeListHandlers } from './extensions/route-list.ts';
+import { serviceStateHandlers } from './extensions/service-state.ts';
 import { stackHandlers } from './extensions/stacks.ts';
+import { taskContainerHandlers } from './extensions/task-containers.ts';
 import { networkTraceHandlers } from './extensions/trace/trace.ts';
 import { usageHandlers } from './extensions/usage.ts';
 import { type TcpService, userHandlers } from './extensions/users.ts';
@@ -206,6 +209,7 @@ export function createApp(
   app.use(importHandlers(host));
   app.use(volumeArchiveHandlers(host));
   app.use(blobUploadHandlers(host));
+  app.use(taskContainerHandlers(host));
   app.use(refuseAnnouncedSize);
   app.use(express.raw({ type: () => true, limit: maximumBodyBytes }));
   app.use(systemHandlers(host, engine));
@@ -217,6 +221,8 @@ export function createApp(
     // The log handlers come before those for services and tasks, because the paths have the same prefixes.
     logHandlers,
     serviceHandlers,
+    serviceStateHandlers,
+    oneOffHandlers,
     taskHandlers,
     execHandlers,
     whyHandlers,

@@ -265,6 +265,7 @@ function createRequest({ task, command }: Entry): NonNullable<ExecOrder['make']>
     stderr: command.stderr,
     detach_keys: command.detachKeys,
     privileged: command.privileged,
+    ...(command.stream && { stream: command.stream }),
   };
 }
 

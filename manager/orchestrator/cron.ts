@@ -84,7 +84,7 @@ function decide(context: ServiceContext, options: CronOptions): Reconciliation {
   ];
   const iteration = (service.JobStatus?.JobIteration.Index ?? 0) + 1;
   const run: CronRun =
-    running >= limit
+    running >= limit || service.IsStopped
       ? { ScheduledAt: dueAt, Outcome: 'skipped', EndedAt: now }
       : { ScheduledAt: dueAt, StartedAt: now, Iteration: iteration, Outcome: 'running' };
   const ended = options.overlap === 'replace' ? runs.map((one) => markReplaced(one, now)) : runs;

@@ -10,12 +10,14 @@
  * It does not choose nodes (except for global services, whose slots are nodes), does not communicate with them, and
  * has no state: everything is in the store, so that a new leader continues where the old one stopped.
  */
+
 import type { Reconciler } from '../model/reconciler-interface.ts';
 import { cron } from './cron.ts';
 import { evictor } from './eviction.ts';
 import { global } from './global.ts';
 import { globalJobs, replicatedJobs } from './jobs.ts';
 import { lostTasks } from './lost-tasks.ts';
+import { oneOffLeases } from './one-off-leases.ts';
 import { reaper } from './reaper.ts';
 import { replicated } from './replicated.ts';
 
@@ -30,6 +32,7 @@ export const reconcilers: readonly Reconciler[] = [
   replicatedJobs,
   globalJobs,
   cron,
+  oneOffLeases,
   evictor,
   reaper,
 ];

@@ -5,13 +5,15 @@
 
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceMode, Task } from '../../proto/objects/objects.ts';
+import { isLive } from '../../proto/objects/task-state.ts';
 import { addTo } from '../../proto/runtime/grouping.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
+import { inBatches, type Step } from './batching.ts';
 import { servicesToWake } from './dependency-wakeup.ts';
-import { makeContext, type ServiceContext } from './slot/service-context.ts';
+import { makeContext, type ServiceContext, stopTask } from './slot/service-context.ts';
 import type { Slot } from './slot/slot.ts';
 
 export type EventOf<Kind extends StoreEvent['kind']> = Extract<StoreEvent, { kind: Kind }>;
@@ -42,11 +44,23 @@ export function serviceReconciler(name: string, mode: keyof ServiceMode, rules: 
     distinct: (keys) => [...keys].filter((key) => serviceOf(key) === key || !keys.has(serviceOf(key))),
     reconcile(view, key, now, newId, steadySince) {
       const service = view.get('service', serviceOf(key));
-      return isOurs(service)
-        ? rules.reconcile(makeContext(view, service, now, newId, steadySince), key)
-        : nothing;
+      if (!isOurs(service)) return nothing;
+      const context = makeContext(view, service, now, newId, steadySince);
+      return service.IsStopped ? stopAll(context) : rules.reconcile(context, key);
     },
   };
+}
+
+function stopAll(context: ServiceContext): Reconciliation {
+  const tasks = context.view.find('task', 'service', context.service.ID).filter(isLive);
+  const steps = tasks.map(
+    ({ ID }): Step =>
+      (later) => {
+        const task = later.view.get('task', ID);
+        return task && isLive(task) ? [stopTask(later, task, 'a user has stopped the service')] : [];
+      },
+  );
+  return inBatches(context, nothing, steps.values());
 }
 
 function serviceOf(key: string): ServiceId {

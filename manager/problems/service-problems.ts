@@ -3,6 +3,7 @@
 import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
 import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
+import { isOneOff } from '../../proto/options/service-options.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { counted, plural } from '../../proto/syntax/wording.ts';
@@ -51,6 +52,7 @@ type Found = Details & { readonly kind: ProblemKind };
 
 /** `isListed` means that the previous list reported missing replicas for this service. Any missing replica then continues that problem. */
 export function serviceProblems(view: View, service: Service, now: number, isListed: boolean): Problem[] {
+  if (isExempt(service)) return [];
   const scene = sceneOf(view, service, now);
   const replicas =
     crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene, isListed);
@@ -64,10 +66,16 @@ export function serviceProblems(view: View, service: Service, now: number, isLis
 
 /** Whether the service has no problem with its tasks, and can't develop one merely because time passes. */
 export function isSettled(view: View, service: Service, now: number): boolean {
+  if (isExempt(service)) return true;
   const scene = sceneOf(view, service, now);
   const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
   if (isWaiting || isRollingOut(service) || scene.filled < scene.wanted) return false;
   return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service) ?? rolledBack(scene));
+}
+
+/** Nobody expects a stopped service to run, and the client of a one-off container reports its failure. */
+function isExempt(service: Service): boolean {
+  return service.IsStopped === true || isOneOff(service.Spec);
 }
 
 function sceneOf(view: View, service: Service, now: number): Scene {

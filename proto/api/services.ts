@@ -1,6 +1,6 @@
 /** Responses about services and tasks that are not part of Docker's API. */
 
-import type { CronRun } from '../objects/objects.ts';
+import type { ContainerSpec, CronRun } from '../objects/objects.ts';
 import type { DescribedUpdate, FieldChange } from '../objects/service.ts';
 import type { Problem } from './problems.ts';
 import type { ListedRoute } from './routes.ts';
@@ -119,3 +119,12 @@ export interface ActionPlan {
   /** Why the action would be refused at present. */
   readonly Refusal?: string;
 }
+
+/** How a one-off container differs from its service. The fields have the same meaning as in a ContainerSpec. `Env` is added to the service's. */
+export type OneOffOverrides = Pick<
+  ContainerSpec,
+  'Command' | 'Args' | 'Env' | 'User' | 'Dir' | 'TTY' | 'OpenStdin'
+>;
+
+/** The job of a one-off container is removed this long after its lease was last renewed. */
+export const oneOffLeaseMs = 30_000;

@@ -157,7 +157,7 @@ export class EngineClient {
   }
 
   /** Sends a POST request and resolves with its connection, which then carries plain bytes in both directions. */
-  async hijack(path: string, body: object): Promise<Duplex> {
+  async hijack(path: string, body?: object): Promise<Duplex> {
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
     const response = await this.stream({ method: 'POST', path, body, headers });
     const { socket } = response;

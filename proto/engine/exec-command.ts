@@ -2,6 +2,8 @@
  * A command for a container, as in Docker's POST /containers/{id}/exec. Managers forward it, agents run it.
  */
 export interface ExecCommand {
+  /** If set, no command runs, and `command` only names the purpose for the audit log. */
+  readonly stream?: ContainerStream | undefined;
   readonly command: readonly string[];
   /** Environment variables as NAME=VALUE. */
   readonly env: readonly string[];
@@ -15,3 +17,6 @@ export interface ExecCommand {
   readonly detachKeys: string;
   readonly privileged: boolean;
 }
+
+/** `attach` connects to the container's own program. `engine` is a connection to the engine's API, for a request about the container. */
+export type ContainerStream = 'attach' | 'engine';

@@ -168,7 +168,7 @@ async function lookUpAll(images: readonly string[], lookUp: LookUp): Promise<Map
 /** Only valid references are looked up. The manager refuses other text, which must not become part of a URL path. */
 const reference = /^\w[\w.:@-]*(\/\w[\w.:@-]*)*$/;
 
-async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
+export async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
   if (!reference.test(image) || isImageId(image)) return {};
   try {
     return { found: await lookUp(`/distribution/${image}/json`, image) };

@@ -14,8 +14,9 @@ export function isOlderVolumeWait(Err: string, volume: string): boolean {
   return Err.includes(`volume ${volume} is being `);
 }
 
-/** The fields whose values the role `view` must not see, and the fields that can contain a password at all. */
+/** The environment, the fields whose values the role `view` must not see, and the fields that can contain a password at all. */
 const olderSecretFields = {
+  variables: /\b(Env)\b.*/s,
   view: /\b(Env|LogDriver|Mounts|Networks(?=.*DriverOpts))\b.*/s,
   all: /\b(Env|LogDriver|Mounts|Networks|Command|Args|Healthcheck|Labels(?!\.shoal\.|\.com\.docker\.))\b.*/s,
 };

@@ -28,6 +28,10 @@ export interface Service extends Meta<ServiceId> {
   };
   UpdateStatus?: UpdateStatus;
   JobStatus?: { JobIteration: Version; LastExecution?: string };
+  /** Set while a user has stopped the service. It then has no tasks that run, whatever its spec says. Not part of Docker's API. */
+  IsStopped?: true;
+  /** Set by `compose build` or `compose pull`, so that the next `compose up` doesn't keep the running image. Not part of Docker's API. */
+  NextImage?: NextImage;
   Private: {
     /** The revision that tasks should have. */
     RevisionID: RevisionId;
@@ -127,4 +131,10 @@ export interface ServiceRevision extends Meta<RevisionId> {
 export function isRollingOut(service: Service): boolean {
   const state = service.UpdateStatus?.State;
   return state === 'updating' || state === 'rollback_started';
+}
+
+export type NextImage = 'build' | 'pull';
+
+export function stoppedText({ Spec }: Service): string {
+  return `the service is stopped. To start it, run: shoal service start ${Spec.Name}`;
 }

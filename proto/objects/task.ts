@@ -114,6 +114,8 @@ export interface Task extends Meta<TaskId> {
     Move?: { Reason: string };
     /** Set when the task has exited and a user has requested a new task in its slot, regardless of the restart policy. */
     IsRestartRequested?: true;
+    /** Set before `compose kill` ends the container. That end is not a failure, and the restart policy doesn't apply to it. */
+    IsKilled?: true;
     /** When the task's Status first reached running, in ms since the epoch. The store maintains this field. */
     RunningSince?: number;
     /** When the task's Status first became terminal, in ms since the epoch. The store maintains this field. */

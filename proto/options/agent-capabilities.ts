@@ -24,6 +24,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `verified-copies`: computes the digests by which a move compares a volume with its copy
  * - `repository-checks`: checks and repairs the repositories of backups
  * - `host-directories`: treats the directories that Compose projects use in place as volumes
+ * - `container-streams`: attaches to containers, and relays the managers' requests about them
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -40,6 +41,7 @@ export const agentCapabilities = [
   'verified-copies',
   'repository-checks',
   'host-directories',
+  'container-streams',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

@@ -104,6 +104,12 @@ const table = {
     'services that must meet a condition before tasks start: SERVICE[:CONDITION], separated by commas',
     null,
   ),
+  oneOff: optional(
+    '<kind>',
+    values.oneOf('single', 'shared'),
+    'marks the job of a one-off container, which is removed without a client; `run` sets it to shared for a service with several replicas',
+    null,
+  ),
   rotate: withDefault(
     '<how>',
     values.parseRotate,
@@ -460,4 +466,8 @@ export function certificateSecretNames(labels: Labels): string[] {
   return serviceOption(labels, 'route.certificate').flatMap((service) =>
     namesOfDependency(labels, { service }),
   );
+}
+
+export function isOneOff({ Labels }: { readonly Labels: Labels }): boolean {
+  return labelOf.oneOff in Labels;
 }

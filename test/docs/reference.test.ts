@@ -17,6 +17,7 @@ const dockerRequests = [
   'DELETE /(nodes|services|networks|secrets|configs)/:id',
   'POST /networks/(prune|:id/connect|:id/disconnect)',
   'GET /(containers|exec)/:id/json',
+  '(GET|PUT|POST) /containers/:id/(archive|top|kill)',
   'POST /(containers/:id/exec|exec/:id/start|exec/:id/resize)',
 ].map((pattern) => new RegExp(`^${pattern}$`));
 

@@ -1,7 +1,9 @@
 /** Runs commands in containers of a Docker Engine through its API. It keeps no state. */
+
 import type { Duplex } from 'node:stream';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
-import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
+import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
 
 export class DockerExecs implements EngineExecs {
@@ -9,6 +11,24 @@ export class DockerExecs implements EngineExecs {
 
   constructor(api: EngineClient) {
     this.#api = api;
+  }
+
+  /** A stream's id is its container's id. */
+  forStream(stream: ContainerStream): EngineExecs {
+    const api = this.#api;
+    const isAttach = stream === 'attach';
+    return {
+      create: async (id) => id,
+      start: (id) =>
+        isAttach ? api.hijack(`/containers/${id}/attach?stream=1&stdin=1&stdout=1&stderr=1`) : api.connect(),
+      startDetached: () =>
+        Promise.reject(new ShoalError('invalid-argument', 'only a command can be detached')),
+      resize: (id, h, w) => api.post(`/containers/${id}/resize`, undefined, { h, w }),
+      async inspect(id) {
+        const exit = isAttach ? await api.post<{ StatusCode: number }>(`/containers/${id}/wait`) : undefined;
+        return { isRunning: false, exitCode: exit?.StatusCode ?? 0 };
+      },
+    };
   }
 
   async create(containerId: string, request: ExecCommand): Promise<string> {

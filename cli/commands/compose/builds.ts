@@ -40,6 +40,8 @@ import type { StackState } from './stack-state.ts';
 export interface BuildFlags {
   readonly build?: boolean;
   readonly quietBuild?: boolean;
+  /** More flags for `docker compose build`. */
+  readonly buildWords?: readonly string[];
   readonly dryRun?: boolean;
   readonly planVersion?: string;
   readonly resolveImage?: boolean;
@@ -112,6 +114,13 @@ async function findSource(
   build: ProjectBuild,
 ): Promise<ImageSource> {
   const { flags, pulled } = request;
+  // The build is repeated from its cache, because `compose build` may have run on another machine.
+  if (
+    request.stack.services.some(
+      ({ name, service }) => service.NextImage === 'build' && build.services.includes(name),
+    )
+  )
+    return flags.build === false ? 'send' : 'build';
   const specs = specsOf(request, build);
   const facts = { buildFlag: flags.build, isPulled: specs.some(({ Name }) => pulled.has(Name)) };
   const source = chooseImageSource(build, facts);
@@ -194,7 +203,13 @@ async function runBuilds(
   const built = deliveries.filter(({ source }) => source === 'build');
   for (const platform of new Set(built.map((one) => one.platform))) {
     const builders = built.filter((one) => one.platform === platform).map(({ build }) => build.builder);
-    if (plugin.build(builders, platform, whole, flags.quietBuild === true)) continue;
+    if (
+      plugin.build(builders, platform, whole, [
+        ...(flags.quietBuild ? ['--quiet'] : []),
+        ...(flags.buildWords ?? []),
+      ])
+    )
+      continue;
     const lines = [`docker compose build failed for ${builders.join(', ')}, and no service was changed`];
     if (!(await hasBuildx())) {
       lines.push(

@@ -111,7 +111,7 @@ export class ComposePlugin {
   }
 
   /** Builds the images of `services` for `platform`, with Compose's output on standard error. Returns false when the build fails. */
-  build(services: readonly string[], platform: string, project: Project, isQuiet: boolean): boolean {
+  build(services: readonly string[], platform: string, project: Project, words: readonly string[]): boolean {
     const narrowed = withSinglePlatform(project, platform);
     const flags = narrowed
       ? [
@@ -121,14 +121,7 @@ export class ComposePlugin {
           ...this.#envFileFlags(),
         ]
       : this.#projectFlags();
-    const [program, ...args] = [
-      ...this.#command,
-      ...flags,
-      'build',
-      ...(isQuiet ? ['--quiet'] : []),
-      '--',
-      ...services,
-    ];
+    const [program, ...args] = [...this.#command, ...flags, 'build', ...words, '--', ...services];
     const env = {
       // Disable attestations, which the cluster never receives. Docker then reports the configuration's digest without a `docker save`.
       BUILDX_NO_DEFAULT_ATTESTATIONS: '1',
@@ -139,6 +132,12 @@ export class ComposePlugin {
     };
     const input = narrowed ? JSON.stringify(narrowed) : this.#input;
     return spawnSync(program!, args, { input, env, stdio: ['pipe', 2, 2] }).status === 0;
+  }
+
+  /** Runs `docker compose config` with this process's output, and returns its exit status. */
+  printConfig(words: readonly string[]): number {
+    const [program, ...args] = [...this.#command, ...this.#projectFlags(), 'config', ...words];
+    return spawnSync(program!, args, { input: this.#input, stdio: ['pipe', 1, 2] }).status ?? 1;
   }
 
   /** Returns the absolute project directory. Compose does not print it, so this method repeats Compose's rules. */

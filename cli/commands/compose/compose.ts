@@ -1,24 +1,18 @@
 /** shoal compose: runs a Docker Compose project as a stack. */
+
 import type { Command } from 'commander';
 import { type Context, collect } from '../../client/command-context.ts';
 import { addHints } from '../docker-command-hints.ts';
+import { addCp } from './cp.ts';
 import { addDown } from './down.ts';
 import { addExec } from './exec.ts';
+import { addLifecycleCommands } from './lifecycle.ts';
 import { addLogs } from './logs.ts';
+import { addBuildAndPull } from './next-images.ts';
 import { addPs } from './ps.ts';
+import { addReports } from './reports.ts';
+import { addRun } from './run.ts';
 import { addUp } from './up.ts';
-
-/** Compose's subcommands that Shoal lacks, and what to use instead. */
-const composeVerbs: Readonly<Record<string, string>> = {
-  build: '"shoal compose up --build" builds the images and deploys them',
-  config: '"shoal compose up --dry-run" shows what would be deployed',
-  ls: '"shoal stack ls" lists the projects',
-  pull: '"shoal compose up --pull always" deploys the current image of each tag',
-  restart: '"shoal compose up --force-recreate SERVICE" replaces the containers of a service',
-  run: '"shoal compose exec SERVICE COMMAND" runs a command in a running container',
-  start: '"shoal compose up" starts the services',
-  stop: '"shoal compose down" removes the services and keeps their volumes',
-};
 
 export function addComposeCommands(program: Command, context: Context): void {
   const compose = program
@@ -42,7 +36,11 @@ export function addComposeCommands(program: Command, context: Context): void {
   addPs(compose, context);
   addLogs(compose, context);
   addExec(compose, context);
-  addHints(compose, composeVerbs, (verb) => `"docker compose ${verb}" is for this machine's engine`);
+  addRun(compose, context);
+  addLifecycleCommands(compose, context);
+  addCp(compose, context);
+  addReports(compose, context);
+  addBuildAndPull(compose, context);
   addHints(
     compose,
     { rollback: '"shoal stack rollback --to NUMBER PROJECT" returns to an earlier deploy' },

@@ -4,6 +4,8 @@ import { createInterface } from 'node:readline/promises';
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { InspectedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
+import { stackLabel } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
@@ -18,9 +20,10 @@ import { print, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { sizeText } from '../../output/volume-text.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
+import { fetchServices } from '../service/service.ts';
 import { printWarnings } from '../service/service-edit.ts';
+import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
 import { stackPath } from '../stack/deploy.ts';
-import { liveTasks, waitUntilStopped } from '../stack/stopping-tasks.ts';
 import { findVolume, getOtherCopies, getVolumes, removeCopy, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
 import { fetchStack, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
@@ -81,6 +84,7 @@ async function down(
     for (const volume of volumes) print(`remove volume ${volumeText(volume)}`);
     return print('Nothing was changed.');
   }
+  if (names.length === 0 && !flags.removeOrphans) await requireNoRun(context, stack.name);
   if (volumes.length > 0) await confirm(volumes, flags);
   await removeServices(context, stack, removed, names);
   if (!project || !flags.volumes) return;
@@ -92,6 +96,50 @@ async function down(
     .map(({ Name }) => Name);
   for (const pin of pinsToRemove(project, names, gone, recorded))
     await context.client().delete(volumePath(pin));
+}
+
+/** Removing the stack would end a one-off container, which may be somebody's migration. */
+async function requireNoRun(context: Context, stack: string): Promise<void> {
+  const [job] = await fetchServices(context, [
+    `label=${stackLabel}=${stack}`,
+    `label=${optionLabel('oneOff')}`,
+  ]);
+  if (job)
+    throw new ShoalError(
+      'failed-precondition',
+      `the one-off container ${job.Spec.Name} is still running: wait for it, or add --remove-orphans to end it`,
+    );
+}
+
+/** For `up -V`: removes the services among `names` that have anonymous volumes, and those volumes. The deploy then creates both again. */
+export async function removeAnonymousVolumes(
+  context: Context,
+  stack: StackState,
+  project: Project,
+  names: readonly string[],
+  flags: DownFlags,
+): Promise<void> {
+  const named = stack.services.filter(({ name }) => names.includes(name));
+  const all = named.length === 0 ? [] : await findVolumes(context, project, names, named, () => {});
+  const isOf = ({ name }: ServiceState, { Name }: InspectedVolume) =>
+    isAnonymousVolumeOf(stack.name, name, Name);
+  const volumes = all.filter((volume) => named.some((service) => isOf(service, volume)));
+  if (volumes.length > 0)
+    printNote(
+      'The services with anonymous volumes are removed and created again, so their service history starts over.',
+    );
+  if (flags.dryRun)
+    for (const volume of volumes)
+      printNote(`Volume ${volumeText(volume)} will be removed, which the plan below does not show.`);
+  if (flags.dryRun || volumes.length === 0) return;
+  await confirm(volumes, flags);
+  await removeServices(
+    context,
+    stack,
+    named.filter((service) => volumes.some((volume) => isOf(service, volume))),
+    names,
+  );
+  for (const volume of volumes) await removeVolume(context, volume);
 }
 
 /** Removes a volume and its copies on other nodes, so that a later `up` doesn't reuse them. A copy on a down node is never used again. */
@@ -124,6 +172,7 @@ async function findVolumes(
   project: Project,
   names: readonly string[],
   services: readonly ServiceState[],
+  say = printNote,
 ): Promise<InspectedVolume[]> {
   const client = context.client();
   const inspect = async (some: readonly string[], size: boolean) =>
@@ -141,7 +190,7 @@ async function findVolumes(
   const all = [...recorded, ...(await inspect(others, false))].sort((a, b) => naturalOrder(a.Name, b.Name));
   const removed = new Map(services.map(({ service, name }) => [service.ID, name]));
   const { volumes, notes } = volumesToRemove({ project, names, removed }, all);
-  for (const note of notes) printNote(note);
+  for (const note of notes) say(note);
   return inspect(
     volumes.map(({ Name }) => Name),
     true,

@@ -1,10 +1,9 @@
 /** shoal compose exec: runs a command in a service's container on any node. */
 import { type Command, Option } from 'commander';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { type ExecFlags, execInTask } from '../service/task-exec.ts';
 import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
-import { fetchStack, parseIndex, replicaAt, replicasOf, servicesNamed } from './stack-state.ts';
+import { fetchStack, notRunning, parseIndex, replicaAt, replicasOf, servicesNamed } from './stack-state.ts';
 
 export function addExec(compose: Command, context: Context): void {
   compose
@@ -37,10 +36,7 @@ export function addExec(compose: Command, context: Context): void {
       const replicas = flags.index === undefined ? replicasOf(service) : [replicaAt(service, flags.index)];
       const running = replicas.find(({ state }) => state === 'running');
       if (!running) {
-        throw new ShoalError(
-          'conflict',
-          `service ${name} is not running: see \`shoal service why ${service.service.Spec.Name}\``,
-        );
+        throw notRunning(service);
       }
       const tty = flags.tty === true && process.stdin.isTTY === true && process.stdout.isTTY === true;
       await execInTask(context, running.task.ID, words, { ...flags, tty });

@@ -1,9 +1,11 @@
-/** Restarts the exited replicas of a service while its other replicas keep running. A forced update would replace all replicas. */
+/** Starts stopped services, and the exited replicas of a service while its other replicas keep running. A forced update would replace all replicas. */
+
 import { ignoring } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
+import { startService } from '../service/stop-start.ts';
 import { fetchStack, hasExited, needsNewRun, type StackState } from './stack-state.ts';
 
 const pollMs = 100;
@@ -17,7 +19,7 @@ interface ExitedReplica {
 
 function exitedReplicas({ services }: StackState, selected: readonly string[]): ExitedReplica[] {
   return services
-    .filter((state) => selected.includes(state.name) && !needsNewRun(state))
+    .filter((state) => selected.includes(state.name) && !state.service.IsStopped && !needsNewRun(state))
     .flatMap(({ name, service, progress }) =>
       progress.slots.flatMap(({ task }) =>
         task && hasExited(task)
@@ -27,7 +29,14 @@ function exitedReplicas({ services }: StackState, selected: readonly string[]): 
     );
 }
 
+function stoppedServices({ services }: StackState, selected: readonly string[]): string[] {
+  return services.flatMap(({ name, service }) =>
+    selected.includes(name) && service.IsStopped ? [service.Spec.Name] : [],
+  );
+}
+
 export function printExited(before: StackState, selected: readonly string[]): void {
+  for (const name of stoppedServices(before, selected)) printNote(`${name} is stopped, and will be started`);
   for (const { name } of exitedReplicas(before, selected))
     printNote(`${name} has exited, and will be started again`);
 }
@@ -37,8 +46,13 @@ export async function startExited(
   context: Context,
   before: StackState,
   selected: readonly string[],
+  say = print,
 ): Promise<void> {
   const { clock } = context;
+  for (const name of stoppedServices(before, selected)) {
+    say(`Starting service ${name}`);
+    await startService(context, name);
+  }
   const stillExited = async (replicas: readonly ExitedReplica[]) => {
     if (replicas.length === 0) return [];
     const { services } = await fetchStack(context, before.name);
@@ -47,7 +61,7 @@ export async function startExited(
   };
   let replicas = await stillExited(exitedReplicas(before, selected));
   for (const { name, task } of replicas) {
-    print(`Starting ${name} again`);
+    say(`Starting ${name} again`);
     // The task may have been removed meanwhile.
     await context.client().post(`/tasks/${task.ID}/restart`).catch(ignoring('not-found'));
   }

@@ -2,6 +2,7 @@
  * Prepares what `compose up` deploys. In: the command's flags. Out: a compiled stack whose built images are already in the
  * cluster. No service is changed here.
  */
+
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -36,14 +37,16 @@ export interface PreparedStack {
   /** `selected` lists the services being deployed, by their names in the compose file. Logs are shown for the subset `attached`. */
   readonly selected: readonly string[];
   readonly attached: readonly string[];
-  /** The selected services, with their original mounts from the project. */
-  readonly services: Project['services'];
+  /** The project with the selected services and their original mounts. */
+  readonly project: Project;
   readonly known: readonly KnownVolume[];
   /** Whether to resolve an already deployed tag again. */
   readonly pulls: boolean;
   readonly prune: boolean;
   /** Whether images were pushed to the cluster, or would be pushed without `--dry-run`. */
   readonly hasNewImages: boolean;
+  /** The spec of the service named `oneOff`, which the deploy leaves as it is. */
+  readonly oneOffSpec: ServiceSpec | undefined;
 }
 
 /** `named` are the services named on the command line. Prints warnings, and throws when the project can't be deployed. */
@@ -52,6 +55,7 @@ export async function prepareStack(
   projectFlags: ProjectFlags,
   named: readonly string[],
   flags: PreparationFlags,
+  oneOff?: string,
 ): Promise<PreparedStack> {
   const plugin = new ComposePlugin(projectFlags);
   const chosen = withFlags(plugin.project(named), named, flags);
@@ -81,11 +85,7 @@ export async function prepareStack(
   const isNamed = (name: string) => named.length === 0 || named.includes(name);
   const inCluster = (names: readonly string[]) => new Set(names.map((name) => serviceName(stackName, name)));
   const forced = inCluster(flags.forceRecreate ? selected.filter(isNamed) : []);
-  const pulled = inCluster(
-    selected.filter(
-      (name) => isPulled(flags.pull, project.services[name]?.pull_policy) || lacksImage(before, name),
-    ),
-  );
+  const pulled = inCluster(pulledServices(project, before, flags));
   const orphans = orphansOf(before, whole, flags);
   const deployedSpecs = [...deployed.values()].map(({ spec }) => spec);
   // With --no-recreate, an existing service also keeps its image.
@@ -93,28 +93,44 @@ export async function prepareStack(
   const builds = buildsOf(project, allServices, deployedSpecs).filter(({ services }) =>
     services.some(isChanged),
   );
-  const request = { plugin, whole: largest, stack: before, builds, specs: compiled.services, pulled, flags };
+  const request = {
+    plugin,
+    whole: largest,
+    stack: before,
+    builds,
+    specs: compiled.services,
+    pulled,
+    flags,
+  };
   const { specs, hasNewImages } = await withBuiltImages(context, request);
   if (hasNewImages && !flags.dryRun) {
     // Fetch the stack again. Services outside this deploy are sent back unchanged, and may have been updated during a long build.
     before = await fetchStack(context, stackName);
     deployed = await deployedServices(context, before);
   }
-  const services = specsToDeploy(specs, deployed, {
-    recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
-    keepsImage: (name) => pulled.size > 0 && !pulled.has(name),
-    removes: (name) => orphans.includes(name),
-  });
+  const oneOffSpec = specs.find(
+    ({ Name }) => oneOff !== undefined && Name === serviceName(stackName, oneOff),
+  );
+  const services = specsToDeploy(
+    specs.filter((spec) => spec !== oneOffSpec),
+    deployed,
+    {
+      recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
+      keepsImage: (name) => pulled.size > 0 && !pulled.has(name),
+      removes: (name) => orphans.includes(name),
+    },
+  );
   return {
     compiled: { ...compiled, services },
     before,
     selected,
-    services: chosen.services,
+    project: chosen,
     known,
     attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
     pulls: pulled.size > 0,
     prune: orphans.length > 0,
     hasNewImages,
+    oneOffSpec,
   };
 }
 
@@ -138,6 +154,14 @@ function withFlags(project: Project, named: readonly string[], flags: Preparatio
     };
   }
   return { ...project, services };
+}
+
+function pulledServices({ services }: Project, stack: StackState, { pull }: PreparationFlags): string[] {
+  const isMarked = (name: string) =>
+    stack.services.some((one) => one.name === name && one.service.NextImage === 'pull');
+  return Object.keys(services).filter(
+    (name) => isPulled(pull, services[name]!.pull_policy) || lacksImage(stack, name) || isMarked(name),
+  );
 }
 
 /** The time of the last pull is not stored, so a policy such as `daily` pulls every time. */
@@ -172,13 +196,13 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
   const networks = await context.client().get<{ Id: string; Name: string }[]>('/networks');
   const nameOf = (target: string) => networks.find(({ Id }) => Id === target)?.Name ?? target;
   return new Map(
-    stack.services.map(({ service: { Spec }, progress }) => {
+    stack.services.map(({ service: { Spec, IsStopped }, progress }) => {
       const Networks = (Spec.TaskTemplate.Networks ?? []).map((one) => ({
         ...one,
         Target: nameOf(one.Target),
       }));
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
-      return [Spec.Name, { spec, hasExited: needsNewRun({ progress }) }];
+      return [Spec.Name, { spec, hasExited: needsNewRun({ progress }) && (progress.isJob || !IsStopped) }];
     }),
   );
 }

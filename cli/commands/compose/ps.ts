@@ -9,15 +9,14 @@ import { type Column, type ListOptions, printLines, printList } from '../../outp
 import { portText } from '../../output/task-table.ts';
 import { ago, cut, shortImageName } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
-import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
+import type { ProjectFlags } from './compose-plugin.ts';
 import {
   containerStates,
-  fetchStack,
   type Replica,
   replicasOf,
   type ServiceState,
   type StackState,
-  servicesNamed,
+  selectServices,
 } from './stack-state.ts';
 
 interface PsFlags extends ListOptions {
@@ -41,8 +40,8 @@ export function addPs(compose: Command, context: Context): void {
     .option('--no-trunc', 'do not truncate output')
     .action(async (names: string[], flags: PsFlags) => {
       const states = statesOf(flags);
-      const stack = await fetchStack(context, stackNameOf(compose.opts<ProjectFlags>()));
-      const rows = servicesNamed(stack, names)
+      const { stack, named } = await selectServices(context, compose.opts<ProjectFlags>(), names);
+      const rows = named
         .flatMap((of) => replicasOf(of).map((replica) => ({ ...replica, of })))
         .filter(({ state }) => states.includes(state));
       if (flags.services) printLines([...new Set(rows.map(({ of }) => of.name))]);

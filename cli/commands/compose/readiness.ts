@@ -1,5 +1,5 @@
 /** Decides whether `compose up` can stop waiting. In: the stack before the deploy and now. Out: each service's readiness. Pure. */
-import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { lostReason, type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
@@ -20,6 +20,7 @@ export function readinessOf(
   before: StackState,
   names: readonly string[],
   goal: Goal,
+  alsoAwaited: readonly string[] = [],
 ): Readiness[] {
   const selected = stack.services.filter(({ name }) => names.includes(name));
   const awaited = selected.flatMap(({ service: { Spec } }) =>
@@ -29,7 +30,8 @@ export function readinessOf(
   );
   return selected.map((state) => {
     const earlier = before.services.find(({ service }) => service.ID === state.service.ID);
-    const ownGoal = awaited.includes(state.service.Spec.Name) ? 'healthy' : goal;
+    const ownGoal =
+      awaited.includes(state.service.Spec.Name) || alsoAwaited.includes(state.name) ? 'healthy' : goal;
     return { name: state.name, ...serviceReadiness(stack, state, earlier, ownGoal) };
   });
 }
@@ -41,21 +43,26 @@ function serviceReadiness(
   goal: Goal,
 ): Omit<Readiness, 'name'> {
   const { service, progress } = state;
+  if (service.IsStopped) return { kind: 'ready', text: 'stopped' };
   if (optionLabel('cron') in service.Spec.Labels) return { kind: 'ready', text: 'runs on its schedule' };
   const isNew = (task: ListedTask) => !before?.tasks.some(({ ID }) => ID === task.ID);
   const failure =
     (goal === 'healthy' ? unhealthyOf(state) : undefined) ??
     failureOf(state, before, goal) ??
-    rejectionOf(state, isNew);
+    rejectionOf(state, isNew) ??
+    startFailureOf(state, isNew);
   if (failure !== undefined) return { kind: 'failed', text: failure };
   // A container that exits immediately and is restarted may never be seen in the running state.
   const ended = state.tasks.filter(
-    (task) => isNew(task) && ['failed', 'complete'].includes(task.Status.State),
+    (task) =>
+      isNew(task) && ['failed', 'complete'].includes(task.Status.State) && !task.Status.IsStartFailure,
   );
   const hasStarted = ({ task }: SlotProgress) =>
     task !== undefined &&
     lostReason(task, nodes) === undefined &&
-    (hasRunningContainer(task) || hasExited(task) || ended.some(({ Slot }) => Slot === task.Slot));
+    (hasRunningContainer(task) ||
+      (hasExited(task) && !(isNew(task) && task.Status.IsStartFailure)) ||
+      ended.some(({ Slot }) => Slot === task.Slot));
   const missing = progress.slots.filter((slot) => !(goal === 'healthy' ? slot.isDone : hasStarted(slot)));
   if (missing.length > 0 || (goal === 'healthy' && progress.isRolling)) {
     // An update that waits for a dependency has no new task yet, so the reason comes from the update's status.
@@ -102,4 +109,18 @@ function rejectionOf(
     (task) => task.Status.State === 'rejected' && isNew(task) && stuck.some(({ Slot }) => Slot === task.Slot),
   );
   return rejected && (rejected.Status.Err ?? 'its node has rejected the task');
+}
+
+/** As with Compose, a program that can't be executed fails the command. If the restart policy tries again, the second failure counts. */
+function startFailureOf(
+  { tasks, progress }: ServiceState,
+  isNew: (task: ListedTask) => boolean,
+): string | undefined {
+  for (const { task } of progress.slots) {
+    if (!task || hasRunningContainer(task) || task.Status.State === 'complete') continue;
+    const isOfSlot = ({ Slot, NodeID }: ListedTask) => (Slot ?? NodeID) === (task.Slot ?? task.NodeID);
+    const failed = tasks.filter((one) => isOfSlot(one) && isNew(one) && one.Status.IsStartFailure);
+    if (failed.length > 1 || (failed[0]?.ID === task.ID && !isActive(task))) return failed[0]!.Status.Err;
+  }
+  return undefined;
 }

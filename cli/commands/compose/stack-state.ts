@@ -2,6 +2,7 @@
 
 import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import { currentTask, hasRunningContainer, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isOneOff } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { projectServiceLabel } from '../../compose/project/project.ts';
@@ -10,6 +11,7 @@ import type { ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
+import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
 
 export interface ServiceState {
   /** The service's name in the project. */
@@ -30,7 +32,7 @@ export interface StackState {
 export async function fetchStack(context: Context, name: string): Promise<StackState> {
   const client = context.client();
   const label = `label=${stackLabel}=${name}`;
-  const services = await fetchServices(context, [label]);
+  const services = (await fetchServices(context, [label])).filter(({ Spec }) => !isOneOff(Spec));
   // Fetch all tasks in one request, because a task may change between two requests.
   const all = await client.get<ListedTask[]>('/tasks', { filters: filterQuery([label]) });
   const [upToDate, nodes] = await Promise.all([
@@ -62,6 +64,22 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
     );
   }
   return stack.services.filter(({ name }) => names.length === 0 || names.includes(name));
+}
+
+/** Fetches the project's stack and the services that a command names. As with Compose, a service of the files need not be deployed. */
+export async function selectServices(context: Context, flags: ProjectFlags, names: readonly string[]) {
+  const given = givenName(flags);
+  const plugin = given === undefined ? new ComposePlugin(flags) : undefined;
+  const project = plugin?.project();
+  const stack = await fetchStack(context, given ?? project!.name);
+  const missing = names.filter((name) => !stack.services.some((one) => one.name === name));
+  const inFiles = (missing.length > 0 && plugin?.withAllProfiles()?.services) || {};
+  const wanted = names.filter((name) => !missing.includes(name) || !Object.hasOwn(inFiles, name));
+  return {
+    project,
+    stack,
+    named: wanted.length === 0 && names.length > 0 ? [] : servicesNamed(stack, wanted),
+  };
 }
 
 export const containerStates = ['created', 'running', 'restarting', 'exited', 'unknown'] as const;
@@ -96,7 +114,12 @@ export interface Replica {
 
 /** Returns one row for each replica, matching Compose's one container for each replica. */
 export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
-  return [...tasksBySlot(tasks, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
+  // A completed task of a job's earlier run is still active, and would hide the failure of the last run.
+  const lastRun = tasks.reduce((last, { JobIteration }) => Math.max(last, JobIteration?.Index ?? 0), 0);
+  const ofLastRun = tasks.filter(
+    (task) => (task.JobIteration?.Index ?? 0) === lastRun || hasRunningContainer(task),
+  );
+  return [...tasksBySlot(ofLastRun, (task) => indexOf(service, task) ?? task.NodeID ?? '')]
     .sort(([a], [b]) => naturalOrder(String(a), String(b)))
     .map(([key, all], at) => {
       const current = currentTask(all)!;
@@ -129,4 +152,11 @@ export function replicaAt(state: ServiceState, index: number): Replica {
     'not-found',
     `service ${state.name} has no replica ${index}: \`shoal compose ps --all\` lists its replicas`,
   );
+}
+
+export function notRunning({ name, service }: ServiceState): ShoalError {
+  const advice = service.IsStopped
+    ? `it is stopped. To start it, run: shoal compose start ${name}`
+    : `see \`shoal service why ${service.Spec.Name}\``;
+  return new ShoalError('conflict', `service ${name} is not running: ${advice}`);
 }

@@ -1,17 +1,24 @@
 /** shoal compose up: deploys a project as a stack, and waits for it or follows its logs. */
+
 import { type Command, Option } from 'commander';
+import type { ResolveImage } from '../../../proto/images/resolution.ts';
+import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { oneLine, printNote } from '../../output/output.ts';
+import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
+import { waitUntilStopped } from '../service/stopping-tasks.ts';
 import { deployStack, printPlan } from '../stack/deploy.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
+import { removeAnonymousVolumes } from './down.ts';
 import { printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
-import { type PreparationFlags, prepareStack } from './preparation.ts';
+import { markImages } from './next-images.ts';
+import { type PreparationFlags, type PreparedStack, prepareStack } from './preparation.ts';
 import { type Goal, readinessOf } from './readiness.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 
@@ -20,6 +27,8 @@ interface UpFlags extends PreparationFlags, DisplayFlags {
   readonly wait?: boolean;
   readonly waitTimeout?: string;
   readonly format?: string;
+  readonly renewAnonVolumes?: boolean;
+  readonly yes?: boolean;
   readonly resolveImage: boolean;
 }
 
@@ -31,10 +40,8 @@ export function addUp(compose: Command, context: Context): void {
     .option('-d, --detach', 'exit when the containers have started')
     .option('--wait', 'exit when the services are running and healthy')
     .option('--wait-timeout <seconds>', 'fail when -d or --wait has waited this long')
-    .option('--build', 'build the images with Docker on this machine, and send them to the cluster')
-    .option('--no-build', 'do not build an image, even if it is missing')
-    .option('--quiet-build', 'do not show the output of builds')
     .option('--dry-run', 'show the plan without building or applying it')
+    .option(...showValuesOption)
     .addOption(new Option('--format <format>', 'output format of --dry-run').choices(['json']))
     .addOption(
       new Option(
@@ -42,15 +49,39 @@ export function addUp(compose: Command, context: Context): void {
         'deploy only if the plan still has this version, which --dry-run prints',
       ).conflicts('dryRun'),
     )
-    .option('--remove-orphans', 'remove services that are no longer in the project')
     .addOption(
       new Option('--force-recreate', 'replace the containers even if nothing has changed').conflicts(
         'recreate',
       ),
     )
+    .addOption(
+      new Option(
+        '-V, --renew-anon-volumes',
+        'replace the containers, and remove the data in their anonymous volumes',
+      )
+        .conflicts(['recreate', 'planVersion'])
+        .implies({ forceRecreate: true }),
+    )
+    .option('-y, --yes', 'do not ask before -V removes volumes')
     .option('--no-recreate', 'do not change the containers of services that exist')
-    .option('--no-deps', 'do not deploy the dependencies of the named services')
     .option('--scale <service=replicas>', 'set the number of replicas of a service', collect)
+    .option('--timestamps', 'show timestamps in the logs');
+  // This flag is accepted and ignored, because it describes Shoal's default behaviour.
+  command.addOption(new Option('--quiet-pull').hideHelp());
+  refuseUnsupported(displayOptions(deployOptions(command)));
+  command.action((services: string[], flags: UpFlags) =>
+    up(context, compose.opts<ProjectFlags>(), services, flags),
+  );
+}
+
+/** Adds the flags that `up` and `run` share. */
+export function deployOptions(command: Command): Command {
+  return command
+    .option('--build', 'build the images with Docker on this machine, and send them to the cluster')
+    .option('--no-build', 'do not build an image, even if it is missing')
+    .option('--quiet-build', 'do not show the output of builds')
+    .option('--remove-orphans', 'remove services that are no longer in the project')
+    .option('--no-deps', 'do not deploy the dependencies of the named services')
     .addOption(
       new Option(
         '--pull <policy>',
@@ -61,14 +92,11 @@ export function addUp(compose: Command, context: Context): void {
         .conflicts('resolveImage'),
     )
     .option('--no-resolve-image', 'do not ask registries for the digests of images')
-    .option('--with-registry-auth', 'send registry authentication details to the nodes')
-    .option('--timestamps', 'show timestamps in the logs');
-  // These flags are accepted and ignored, because they describe Shoal's default behaviour.
-  for (const flag of ['--quiet-pull', '-y, --yes']) command.addOption(new Option(flag).hideHelp());
-  refuseUnsupported(displayOptions(command));
-  command.action((services: string[], flags: UpFlags) =>
-    up(context, compose.opts<ProjectFlags>(), services, flags),
-  );
+    .option('--with-registry-auth', 'send registry authentication details to the nodes');
+}
+
+export function resolutionOf({ pulls }: PreparedStack, { resolveImage }: PreparationFlags): ResolveImage {
+  return !resolveImage ? 'never' : pulls ? 'always' : 'changed';
 }
 
 function refuseUnsupported(command: Command): void {
@@ -85,10 +113,6 @@ function refuseUnsupported(command: Command): void {
   );
   refuse(['--always-recreate-deps'], 'name the dependencies too, and use --force-recreate');
   refuse(['--no-start'], 'use --dry-run, or --scale SERVICE=0');
-  refuse(
-    ['-V, --renew-anon-volumes'],
-    'run `shoal compose down SERVICE`, and remove its volumes with `shoal volume rm`',
-  );
   refuse(['-t, --timeout <seconds>'], 'set stop_grace_period in the compose file');
 }
 
@@ -104,16 +128,31 @@ async function up(
     throw new UsageError('--wait-timeout takes a number of seconds, and needs --wait or -d');
   }
   const prepared = await prepareStack(context, projectFlags, services, flags);
-  const { compiled, before, selected, attached, pulls, prune, hasNewImages } = prepared;
-  const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
-  const complete = imageVolumeStep(context, before, prepared, flags);
+  const { compiled, before, selected, attached, prune, hasNewImages } = prepared;
+  const resolveImage = resolutionOf(prepared, flags);
+  const complete = imageVolumeStep(context, before, prepared.project.services, prepared.known, flags);
   const request = { ...flags, prune, resolveImage, complete } as const;
+  if (flags.renewAnonVolumes)
+    await removeAnonymousVolumes(
+      context,
+      before,
+      prepared.project,
+      services.length > 0 ? services : selected,
+      flags,
+    );
   if (flags.dryRun) {
     printExited(before, selected);
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasNewImages ? null : howToApply);
   }
   const routes = await deployStack(context, before.name, compiled, { ...request, detach: true });
+  await markImages(
+    context,
+    before.services.filter(
+      ({ name, service }) => selected.includes(name) && service.NextImage && flags.recreate,
+    ),
+    undefined,
+  );
   await startExited(context, before, selected);
   const interrupt = new AbortController();
   const onInterrupt = () => {
@@ -124,17 +163,34 @@ async function up(
   process.once('SIGINT', onInterrupt);
   const waiting = { before, selected, routes, signal: interrupt.signal };
   try {
-    if (isDetached)
+    if (isDetached) {
       await waitUntil(context, flags.wait ? 'healthy' : 'started', waiting, Number(flags.waitTimeout ?? 0));
-    else await follow(context, waiting, attached, flags);
+      if (!interrupt.signal.aborted) await waitForRemoved(context, before);
+    } else await follow(context, waiting, attached, flags);
   } finally {
     process.off('SIGINT', onInterrupt);
   }
 }
 
+/** As with Compose, the command ends only when the containers of orphans and of surplus replicas have stopped. */
+async function waitForRemoved(context: Context, before: StackState): Promise<void> {
+  const tasksOf = ({ services }: StackState) => services.flatMap(({ tasks }) => tasks);
+  const kept = new Set(
+    tasksOf(await fetchStack(context, before.name)).flatMap(({ ID, DesiredState }) =>
+      DesiredState === 'remove' ? [] : [ID],
+    ),
+  );
+  await waitUntilStopped(
+    context,
+    tasksOf(before).filter((task) => hasRunningContainer(task) && !kept.has(task.ID)),
+  );
+}
+
 interface Waiting {
   readonly before: StackState;
   readonly selected: readonly string[];
+  /** Selected services that must become healthy or complete, whatever the goal is. */
+  readonly awaited?: readonly string[];
   /** The names of the new routes. */
   readonly routes: readonly string[];
   readonly signal: AbortSignal;
@@ -145,10 +201,10 @@ const pollMs = 250;
 const stableMs = 1000;
 
 /** Prints each change of a service's state, and then the new routes. A timeout of 0 means none. */
-async function waitUntil(
+export async function waitUntil(
   context: Context,
   goal: Goal,
-  { before, selected, routes, signal }: Waiting,
+  { before, selected, awaited, routes, signal }: Waiting,
   timeoutSeconds = 0,
 ): Promise<void> {
   const { clock } = context;
@@ -156,7 +212,7 @@ async function waitUntil(
   const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
   let waitingAtMs = startMs;
   while (!signal.aborted) {
-    const states = readinessOf(await fetchStack(context, before.name), before, selected, goal);
+    const states = readinessOf(await fetchStack(context, before.name), before, selected, goal, awaited);
     const linesOf = (kind: string) =>
       states.filter((one) => one.kind === kind).map(({ name, text }) => `service ${name}: ${text}`);
     const [failed, waiting] = [linesOf('failed'), linesOf('waiting')];

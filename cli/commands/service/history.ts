@@ -1,10 +1,14 @@
 /** shoal service history and shoal stack history, and the rollback to a revision. */
+
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
+import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
+import { lineWithoutVariables, updateLine } from '../../../proto/objects/spec-diff.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
+import { showValuesOption } from '../../output/plan-summary.ts';
 import { printWarnings, servicePath } from './service-edit.ts';
 
 const columns: readonly Column<HistoryEntry>[] = [
@@ -19,17 +23,32 @@ function numberOf({ Number: number, IsKept }: HistoryEntry): string {
   return number === 0 ? '-' : `${number}${IsKept ? '' : ' (not kept)'}`;
 }
 
+function withoutVariables(entry: HistoryEntry): HistoryEntry {
+  const { Updates, What } = entry;
+  if (!Updates) return { ...entry, What: olderRecordWithoutValues(What, 'variables') };
+  return { ...entry, What: Updates.map((update) => updateLine(update, lineWithoutVariables)).join('; ') };
+}
+
 /** Adds the `history` subcommand. `path` is the API path of the objects. */
 export function addHistory(noun: Command, context: Context, path: 'services' | 'stacks'): void {
   const what = path === 'services' ? 'service' : 'stack';
   listOptions(
     noun.command('history').description(`show the change history of a ${what}`).argument(`<${what}>`),
-  ).action(async (name: string, flags: ListOptions) => {
-    const entries = await context
-      .client()
-      .get<HistoryEntry[]>(`/${path}/${encodeURIComponent(name)}/history`);
-    printList(entries, columns, (row) => String(row.Number), flags);
-  });
+  )
+    .option(...showValuesOption)
+    .action(async (name: string, flags: ListOptions & { readonly showValues?: boolean }) => {
+      const entries = await context
+        .client()
+        .get<HistoryEntry[]>(`/${path}/${encodeURIComponent(name)}/history`);
+      // Output for programs stays complete.
+      const isComplete = flags.showValues || (flags.format !== undefined && flags.format !== 'table');
+      printList(
+        isComplete ? entries : entries.map(withoutVariables),
+        columns,
+        (row) => String(row.Number),
+        flags,
+      );
+    });
 }
 
 /** Rolls a service back to a stored revision, and returns the service's id. */

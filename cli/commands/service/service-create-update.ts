@@ -25,6 +25,7 @@ import {
 import { referenceFlags } from '../../flags/service-reference-flags.ts';
 import { parseChoice, parseNamed, parseWords } from '../../flags/value-parsers.ts';
 import { print, printNote } from '../../output/output.ts';
+import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
@@ -201,7 +202,8 @@ export function addUpdate(service: Command, context: Context): void {
     .option('--args <command>', 'service command arguments')
     .option('--force', 'force update even if no changes require it')
     .option('--rollback', 'roll back to the previous specification')
-    .option('--dry-run', 'show the changes, restarts and task moves without applying them');
+    .option('--dry-run', 'show the changes, restarts and task moves without applying them')
+    .option(...showValuesOption);
   for (const flag of listFlags) {
     command.option(`--${flag.name}-add ${flag.argument}`, `add or update ${flag.description}`, collect);
     const removed = flag.removes.replaceAll(' ', '-');
@@ -221,6 +223,7 @@ export function addUpdate(service: Command, context: Context): void {
         return images.length > 0 ? withResolvedImage(spec, flags, access) : spec;
       },
       isDryRun: flags.dryRun === true,
+      showValues: flags.showValues === true,
       query: flags.rollback ? { rollback: 'previous' } : {},
       headers: (spec) => access.headersOf(spec.TaskTemplate.ContainerSpec.Image),
     });
@@ -233,7 +236,7 @@ export function addUpdate(service: Command, context: Context): void {
 
 /** Refuses other flags together with `--rollback`, which restores the whole previous spec. */
 function requireAlone(command: Command, flags: ServiceFlags): void {
-  const allowed = ['rollback', 'detach', 'quiet', 'force', 'dryRun'];
+  const allowed = ['rollback', 'detach', 'quiet', 'force', 'dryRun', 'showValues'];
   const other = Object.keys(flags).find(
     (name) => !allowed.includes(name) && command.getOptionValueSource(name) === 'cli',
   );

@@ -3,6 +3,7 @@
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { stoppedText } from '../../../proto/objects/service.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { waitForService } from '../../output/convergence-progress.ts';
@@ -26,7 +27,9 @@ export async function waitForConvergence(
   flags: WaitFlags & { readonly rollback?: unknown },
 ): Promise<void> {
   if (flags.detach) return;
-  const { Spec } = await context.client().get<Service>(`/services/${serviceId}`);
+  const service = await context.client().get<Service>(`/services/${serviceId}`);
+  const { Spec } = service;
+  if (service.IsStopped) return printNote(`${Spec.Name}: ${stoppedText(service)}`);
   if ('shoal.cron' in Spec.Labels) {
     printNote(`The job runs on its schedule: see \`shoal service runs ${Spec.Name}\`.`);
     return;
@@ -44,6 +47,7 @@ export interface ServiceChange {
   readonly change: (spec: ServiceSpec) => ServiceSpec | Promise<ServiceSpec>;
   /** Print what the change would do instead of applying it. */
   readonly isDryRun?: boolean;
+  readonly showValues?: boolean;
   readonly query?: Record<string, string>;
   readonly headers?: (spec: ServiceSpec) => Record<string, string>;
 }
@@ -56,7 +60,7 @@ export function changeService(context: Context, name: string, change: ServiceCha
 async function changeOnce(
   context: Context,
   name: string,
-  { change, query = {}, headers = () => ({}), isDryRun = false }: ServiceChange,
+  { change, query = {}, headers = () => ({}), isDryRun = false, showValues }: ServiceChange,
 ): Promise<Service> {
   const client = context.client();
   const service = await client.get<Service>(servicePath(name));
@@ -69,7 +73,7 @@ async function changeOnce(
   );
   printWarnings(answer?.Warnings);
   if (isDryRun) {
-    printServices(answer.Services ?? []);
+    printServices(answer.Services ?? [], showValues);
     print('Nothing was changed.');
   } else if (spec.Labels?.[optionLabel('backup')] !== service.Spec.Labels[optionLabel('backup')])
     await warnOfUnsavedImageVolumes(client, [spec]);

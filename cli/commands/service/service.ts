@@ -32,9 +32,11 @@ import { removeAll } from '../removal.ts';
 import { addRebalance } from './drain-rebalance.ts';
 import { addHistory, rollBackTo } from './history.ts';
 import { addLogs } from './logs.ts';
+import { addRun } from './run.ts';
 import { addCreate, addUpdate } from './service-create-update.ts';
 import { changeService, servicePath, waitForConvergence } from './service-edit.ts';
 import { addRuns } from './service-runs.ts';
+import { addStopAndStart } from './stop-start.ts';
 import { addServiceWhy } from './why.ts';
 
 /** A service as the API lists it with status=true. */
@@ -48,6 +50,8 @@ export function addServiceCommands(program: Command, context: Context): void {
   addTasks(service, context);
   addInspect(service, context);
   addScale(service, context);
+  addStopAndStart(service, context);
+  addRun(service, context);
   addRollback(service, context);
   addLogs(service, context);
   addServiceWhy(service, context);
@@ -89,6 +93,7 @@ function modeText(mode: ServiceMode): string {
 function replicasOf(row: ListedService): string {
   const { RunningTasks = 0, DesiredTasks = 0, CompletedTasks = 0 } = row.ServiceStatus ?? {};
   const { ReplicatedJob, GlobalJob } = row.Spec.Mode;
+  if (row.IsStopped) return `${RunningTasks}/0 (stopped)`;
   if (ReplicatedJob || GlobalJob) {
     const total = ReplicatedJob ? (ReplicatedJob.TotalCompletions ?? 1) : DesiredTasks + CompletedTasks;
     return `${RunningTasks}/${DesiredTasks} (${CompletedTasks}/${total} completed)`;

@@ -1,4 +1,5 @@
 /** shoal task exec: runs a command in a running task on any node, as docker exec does in a container. */
+import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import type { Command } from 'commander';
 import { demultiplex } from '../../../proto/engine/stream-frames.ts';
@@ -64,7 +65,7 @@ export async function execInTask(
     await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
     return print(Id);
   }
-  await attach(client, Id, flags, keys);
+  await attach(client, Id, await startSession(client, Id, flags), flags, keys);
   process.exitCode = await exitCodeOf(client, Id);
 }
 
@@ -72,12 +73,7 @@ export async function execInTask(
 export function buildExecRequest(words: readonly string[], flags: ExecFlags): Record<string, unknown> {
   return {
     Cmd: words,
-    Env: [
-      ...(flags.envFile ?? []).flatMap(readEnvFile),
-      ...(flags.env ?? [])
-        .map((variable) => envEntry(variable, process.env))
-        .filter((entry) => entry.includes('=')),
-    ],
+    Env: variablesOf(flags),
     User: flags.user ?? '',
     WorkingDir: flags.workdir ?? '',
     Tty: flags.tty === true,
@@ -89,9 +85,23 @@ export function buildExecRequest(words: readonly string[], flags: ExecFlags): Re
   };
 }
 
+export function variablesOf({ envFile = [], env = [] }: ExecFlags): string[] {
+  const entries = env.map((variable) => envEntry(variable, process.env));
+  return [...envFile.flatMap(readEnvFile), ...entries.filter((entry) => entry.includes('='))];
+}
+
+export function startSession(client: ApiClient, id: string, flags: ExecFlags): Promise<Duplex> {
+  return client.upgrade(`/exec/${id}/start`, { Detach: false, Tty: flags.tty === true });
+}
+
 /** Connects this process's streams to the command until the command exits or the user detaches. */
-async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buffer): Promise<void> {
-  const connection = await client.upgrade(`/exec/${id}/start`, { Detach: false, Tty: flags.tty === true });
+export async function attach(
+  client: ApiClient,
+  id: string,
+  connection: Duplex,
+  flags: ExecFlags,
+  keys: Buffer,
+): Promise<void> {
   let isDetached = false;
   const detach = (): void => {
     isDetached = true;
@@ -124,11 +134,7 @@ async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buf
 function enterTerminal(client: ApiClient, id: string, isInteractive: boolean): () => void {
   const { stdin, stdout } = process;
   const isRaw = isInteractive && stdin.isTTY === true;
-  const resize = (): void => {
-    const query = { h: String(stdout.rows ?? 0), w: String(stdout.columns ?? 0) };
-    // Resizing fails when the command has just exited, so errors are ignored.
-    if (stdout.isTTY) void client.post(`/exec/${id}/resize`, undefined, query).catch(() => undefined);
-  };
+  const resize = () => sendSize(client, id);
   if (isRaw) stdin.setRawMode(true);
   stdout.on('resize', resize);
   resize();
@@ -138,8 +144,17 @@ function enterTerminal(client: ApiClient, id: string, isInteractive: boolean): (
   };
 }
 
+export function sendSize(client: ApiClient, id: string): void {
+  const { isTTY, rows = 0, columns = 0 } = process.stdout;
+  // Resizing fails when the command has just exited, so errors are ignored.
+  if (isTTY)
+    void client
+      .post(`/exec/${id}/resize`, undefined, { h: String(rows), w: String(columns) })
+      .catch(() => undefined);
+}
+
 /** The command's exit status; 0 while it still runs. */
-async function exitCodeOf(client: ApiClient, id: string): Promise<number> {
+export async function exitCodeOf(client: ApiClient, id: string): Promise<number> {
   const answer = await client.get<{ Running: boolean; ExitCode: number | null; Problem: string }>(
     `/exec/${id}/json`,
   );

@@ -28,8 +28,13 @@ interface RequestFlags {
   readonly resolveImage?: ResolveImage;
 }
 
-export type DeployFlags = RequestFlags & WaitFlags & { readonly planVersion?: string };
-export type PlanFlags = RequestFlags & { readonly format?: string };
+export type DeployFlags = RequestFlags &
+  WaitFlags & {
+    readonly planVersion?: string;
+    /** Print the changes on standard error, and nothing if there are none. */
+    readonly keepsStdoutFree?: boolean;
+  };
+export type PlanFlags = RequestFlags & { readonly format?: string; readonly showValues?: boolean };
 
 export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
@@ -48,7 +53,8 @@ export async function deployStack(
     .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
   printWarnings(done.Warnings);
   await warnOfUnsavedImageVolumes(context.client(), compiled.services);
-  report(done);
+  if (flags.keepsStdoutFree) printChanges(done, printNote);
+  else report(done);
   await waitForStack(context, name, done, flags);
   await printNewRoutes(context, routes, flags);
   return routes;
@@ -70,7 +76,7 @@ export async function printPlan(
   const others = (names: readonly ObjectName[]) => names.filter((one) => one.Kind !== 'service');
   for (const { Kind, Name } of others(plan.Created)) print(`create ${Kind} ${Name}`);
   for (const { Kind, Name } of others(plan.Updated)) print(`update ${Kind} ${Name}`);
-  printServices(plan.Services);
+  printServices(plan.Services, flags.showValues);
   for (const { Kind, Name } of plan.Unchanged) print(`leave ${Kind} ${Name}`);
   const advice = howToApply
     ? ` To apply exactly this plan, ${howToApply(`--plan-version ${plan.Version}`)}.`
@@ -127,12 +133,16 @@ export async function waitForStack(
   }
 }
 
-export function report(done: DeployAnswer): void {
+function printChanges(done: DeployAnswer, say: (line: string) => void): void {
   const printAll = (verb: string, names: readonly ObjectName[]): void => {
-    for (const { Kind, Name } of names) print(`${verb} ${Kind} ${Name}`);
+    for (const { Kind, Name } of names) say(`${verb} ${Kind} ${Name}`);
   };
   printAll('Creating', done.Created);
   printAll('Updating', done.Updated);
   printAll('Removing', done.Removed);
+}
+
+export function report(done: DeployAnswer): void {
+  printChanges(done, print);
   if (done.Created.length + done.Updated.length + done.Removed.length === 0) print('Nothing to change.');
 }

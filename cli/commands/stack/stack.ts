@@ -13,12 +13,14 @@ import {
   waitOptions,
 } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printExact, printList } from '../../output/output.ts';
+import { showValuesOption } from '../../output/plan-summary.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { addHistory } from '../service/history.ts';
 import { fetchServices, serviceColumns } from '../service/service.ts';
 import { printWarnings } from '../service/service-edit.ts';
+import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
 import { type ComposeFlags, compiler, compileStack, composeInput, composeOptions } from './compose-files.ts';
 import {
   type DeployFlags,
@@ -29,7 +31,6 @@ import {
   stackPath,
   waitForStack,
 } from './deploy.ts';
-import { liveTasks, waitUntilStopped } from './stopping-tasks.ts';
 
 interface ListedStack {
   Name: string;
@@ -148,6 +149,7 @@ function addPlan(stack: Command, context: Context): void {
     .argument('<stack>')
     .option('--prune', 'include the services that deploy --prune would remove');
   composeOptions(registryOptions(command))
+    .option(...showValuesOption)
     .option('--format <format>', 'output format: json')
     .action(async (name: string, flags: ComposeFlags & PlanFlags) =>
       printPlan(context, name, await compileStack(name, flags), flags),

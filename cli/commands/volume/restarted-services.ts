@@ -42,8 +42,8 @@ export async function waitForServices(
   }
 
   async function missingSlots(user: ListedVolumeUser) {
-    const { slots, isJob } = await readServiceProgress(client, user.ServiceID);
-    return (isJob ? [] : slots)
+    const { slots, isJob, isStopped } = await readServiceProgress(client, user.ServiceID);
+    return (isJob || isStopped ? [] : slots)
       .filter(({ isDone, task }) => task && !isDone && (user.Slot === undefined || task.Slot === user.Slot))
       .map((slot) => ({ service: user.Service, problem: slot.problem, isStarting: isStarting(user, slot) }));
   }

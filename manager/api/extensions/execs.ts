@@ -9,16 +9,17 @@ import { unescape as decodeParameter } from 'node:querystring';
 import { type Duplex, PassThrough } from 'node:stream';
 import { type Request, type RequestHandler, type Response, Router } from 'express';
 import type { WebSocket } from 'ws';
-import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
+import type { ContainerStream, ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { TaskExec } from '../../exec/task-exec.ts';
+import type { ExecTask, TaskExec } from '../../exec/task-exec.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { refuseConnection } from '../engine/hijack.ts';
@@ -45,7 +46,7 @@ export function parseExecId(path: string): string | undefined {
  * (`web.3.TASKID`) of a task on another node.
  */
 export function remoteTask(host: ApiHost, path: string): Task | undefined {
-  const name = /^\/containers\/([^/]+)\/(?:exec|json)$/.exec(path)?.[1];
+  const name = /^\/containers\/([^/]+)\/(?:exec|json|archive|top|kill)$/.exec(path)?.[1];
   const id = name === undefined ? undefined : /^(?:.+\.)?([0-9a-z]{25})$/.exec(decodeParameter(name))?.[1];
   const membership = host.membership();
   if (id === undefined || membership.kind !== 'manager') return undefined;
@@ -128,12 +129,42 @@ function containerAnswer(view: View, task: Task) {
   };
 }
 
-function runningTask(cluster: ManagedCluster, input: string) {
+function runningTask(cluster: ManagedCluster, input: string): ExecTask {
   const task = lookupTask(cluster.store, input);
-  const node = cluster.store.get('node', task.NodeID);
-  if (node === undefined || !hasRunningContainer(task))
-    throw new ShoalError('conflict', `task ${input} is not running: it is ${task.Status.State}`);
+  if (!hasRunningContainer(task)) throw notRunning(input, task);
+  return execTaskOf(cluster, task);
+}
+
+export function notRunning(input: string, { Status }: Task): ShoalError {
+  return new ShoalError('conflict', `task ${input} is not running: it is ${Status.State}`);
+}
+
+function execTaskOf({ store }: ManagedCluster, task: Task): ExecTask {
+  const node = store.get('node', task.NodeID);
+  if (!node) throw notRunning(task.ID, task);
   return { id: task.ID, nodeId: node.ID, nodeName: nodeName(node) };
+}
+
+/** Creates an exec session that carries `stream`. It needs the same rights as a command. `purpose` is for the audit log and for errors. */
+export function createStream(
+  cluster: ManagedCluster,
+  task: Task,
+  stream: ContainerStream,
+  purpose: string,
+): Promise<string> {
+  const target = execTaskOf(cluster, task);
+  if (
+    !hasCapability(cluster.store.get('node', target.nodeId)!.Description.Engine.Labels, 'container-streams')
+  ) {
+    throw new ShoalError(
+      'not-supported',
+      `${purpose} needs Shoal 0.4.0 on node ${target.nodeName}: upgrade that node, or use docker there`,
+    );
+  }
+  const tty =
+    stream === 'attach' &&
+    cluster.store.get('revision', task.RevisionID)?.Spec.TaskTemplate.ContainerSpec.TTY;
+  return cluster.commands.create(target, { ...readCommand({ Cmd: [purpose], Tty: tty }), stream });
 }
 
 /** A privileged command has more rights than the service's containers, so the cluster's settings must allow it. */
@@ -257,15 +288,16 @@ async function readBody(request: IncomingMessage, connection: Duplex, rest: Buff
 }
 
 /** Starts a command. Its output waits in `output` until the caller has sent the response's headers. */
-async function startAttached(commands: TaskExec, id: string, onEnd: (release: () => void) => void) {
-  const { tty } = commands.inspect(id).command;
+export async function startAttached(commands: TaskExec, id: string, onEnd: (release: () => void) => void) {
+  const { tty, stream } = commands.inspect(id).command;
+  const isFramed = !tty && stream !== 'engine';
   const output = new PassThrough();
   const write = async (bytes: Uint8Array): Promise<void> => {
     if (output.writable && !output.write(bytes)) await waitForDrain(output);
   };
   // Errors are sent in a separate frame, which Docker's clients understand. Terminal output has no frames, so it can't carry errors.
   const end = (error?: Error) =>
-    output.end(error && !tty ? frame(streamNumbers.system, Buffer.from(error.message)) : undefined);
+    output.end(error && isFramed ? frame(streamNumbers.system, Buffer.from(error.message)) : undefined);
   const handle = await commands.start(id, { write, end }, { detach: false });
   onEnd(() => {
     handle.close();

@@ -4,6 +4,7 @@ import { Router } from 'express';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { stoppedText } from '../../../proto/objects/service.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { listedRoutesOf } from '../../model/routes/route-listing.ts';
@@ -34,7 +35,7 @@ export function whyHandlers(host: ApiHost): Router {
     const answer: ServiceWhy = {
       ID: service.ID,
       Name: service.Spec.Name,
-      Reasons: serviceReasons(store, service, host.clock.now()),
+      Reasons: service.IsStopped ? [stoppedText(service)] : serviceReasons(store, service, host.clock.now()),
       Problems: problems().filter((problem) => problem.Object.ID === service.ID),
       ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),

@@ -175,7 +175,7 @@ export function buildServiceStatus(
     if (mayBeWanted && isActive(task)) wanted += 1;
   }
   const replicas = ReplicatedJob ? ReplicatedJob.MaxConcurrent : Replicated?.Replicas;
-  const DesiredTasks = Global || GlobalJob ? wanted : (replicas ?? 1);
+  const DesiredTasks = service.IsStopped ? 0 : Global || GlobalJob ? wanted : (replicas ?? 1);
   return { RunningTasks, DesiredTasks, CompletedTasks: completed?.size ?? 0 };
 }
 
@@ -195,13 +195,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     RevisionID,
     NetworksAttachments,
     AssignedGenericResources,
-    Status: {
-      BlockedAt: _blocked,
-      ImageDigests: _digests,
-      PullWarning: _warning,
-      IsStartFailure: _failure,
-      ...Status
-    },
+    Status: { BlockedAt: _blocked, ImageDigests: _digests, PullWarning: _warning, ...Status },
     Slot,
     JobIteration,
     ...shown

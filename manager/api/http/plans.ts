@@ -6,12 +6,12 @@ import type { ActionPlan, Plan, RemovalPlan, ServicePreview } from '../../../pro
 import type { NetworkId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { FieldChange } from '../../../proto/objects/service.ts';
+import { changeLine, fieldChanges, shortened } from '../../../proto/objects/spec-diff.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import type { Change } from '../../model/change.ts';
 import { withVersions } from '../../model/services/config-secret-versions.ts';
-import { changeLine, fieldChanges, shortened } from '../../model/services/spec-diff.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import { withIds } from '../../stack/references.ts';

@@ -2,9 +2,9 @@
 
 import { hiddenToken, type StoredUser } from '../../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
+import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { redactedDriver } from '../services/redaction.ts';
-import { valueDifferences } from '../services/spec-diff.ts';
 import { type Attributes, by, changed, isSame, type StoredKind, some, specDifferences } from './kind.ts';
 
 export const cluster: StoredKind<Cluster> = {

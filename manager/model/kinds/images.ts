@@ -1,7 +1,7 @@
 /** Declares how the store handles records of images that were pushed to the cluster. */
 import { clusterReference } from '../../../proto/images/cluster-images.ts';
 import type { Image } from '../../../proto/objects/objects.ts';
-import { valueDifferences } from '../services/spec-diff.ts';
+import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
 import { by, partOfStack, type StoredKind } from './kind.ts';
 
 export const image: StoredKind<Image> = {

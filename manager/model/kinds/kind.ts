@@ -10,7 +10,7 @@ import {
   type ServiceRevision,
   stackLabel,
 } from '../../../proto/objects/objects.ts';
-import { valueDifferences } from '../services/spec-diff.ts';
+import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
 
 export interface StoredKind<T> {
   /** The feature version that introduced the kind; see feature-version.ts. */

@@ -4,7 +4,7 @@ import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
-import { certificateSecretNames, dependencyNames } from '../../../proto/options/service-options.ts';
+import { certificateSecretNames, dependencyNames, isOneOff } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hasRoutes, routesOf } from '../../../proto/routes/route.ts';
 import {
@@ -71,17 +71,20 @@ export const service: StoredKind<Service> = {
     redacted: (object, role) => (role === 'view' ? redactedService(object) : object),
   },
   events: serviceEvent,
-  audit: (before, after) => auditedDifferences(before?.Spec, after.Spec),
+  audit: (before, after) =>
+    before && before.IsStopped !== after.IsStopped
+      ? [after.IsStopped ? 'stopped' : 'started']
+      : auditedDifferences(before?.Spec, after.Spec),
 };
 
-/** A change that affects only the autoscaler's state produces no event. */
+/** A change that affects only the autoscaler's state or a one-off container's lease produces no event. */
 function serviceEvent(before: Service, after: Service): Attributes | undefined {
   const imageOf = ({ Spec }: Service) => Spec.TaskTemplate.ContainerSpec?.Image;
   const isInternal =
     !isSame(before.Private.Autoscale, after.Private.Autoscale) &&
     isSame(before.Spec, after.Spec) &&
     isSame(before.UpdateStatus, after.UpdateStatus);
-  if (isInternal) return undefined;
+  if (isInternal || isOneOff(after.Spec)) return undefined;
   return {
     ...changed('image', imageOf(before), imageOf(after)),
     ...changed('replicas', before.Spec.Mode.Replicated?.Replicas, after.Spec.Mode.Replicated?.Replicas),

@@ -1,6 +1,6 @@
 /** Declares how the store handles volume records. */
 import type { RemovedVolume, Volume } from '../../../proto/objects/objects.ts';
-import { valueDifferences } from '../services/spec-diff.ts';
+import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
 import { by, partOfStack, type StoredKind, some } from './kind.ts';
 
 export const volume: StoredKind<Volume> = {

@@ -3,7 +3,7 @@ import type { Delivery, WebhookFormat } from '../../../proto/api/notifications.t
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { WebhookId } from '../../../proto/objects/ids.ts';
 import type { Meta } from '../../../proto/objects/meta.ts';
-import { valueDifferences } from '../services/spec-diff.ts';
+import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
 import { by, type StoredKind } from './kind.ts';
 
 export interface Webhook extends Meta<WebhookId> {

@@ -95,6 +95,7 @@ function unmetReason(
       const counts = (task: Task) =>
         isMet(task) && isStatusValid(view, task) && !isDirty(task) && willStay(task);
       if (tasks.some(counts)) return undefined;
+      if (service.IsStopped) return 'it is stopped';
       if (service.Spec.Mode.Replicated?.Replicas === 0) return 'it has 0 replicas';
       const what = condition === 'service_started' ? 'has started' : 'is running and healthy';
       const which = { start: 'tasks', update: 'updated tasks', move: 'tasks on nodes that are not drained' };

@@ -10,6 +10,7 @@ const longestText = 1_000;
 
 /** Whether a task ended by itself: it was not stopped, and its node was not lost. */
 export function endedByItself(task: Task): boolean {
+  if (task.Private.IsKilled) return false;
   const { State } = task.Status;
   return State === 'complete' || State === 'failed' || State === 'rejected';
 }

@@ -2,7 +2,7 @@
 import type { Driver, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { olderRecordWithoutValues } from '../../../proto/objects/older-sentences.ts';
 import type { FieldChange, ServiceChangeRecord } from '../../../proto/objects/service.ts';
-import { changeLine, fieldChanges, updateLine } from './spec-diff.ts';
+import { changeLine, fieldChanges, updateLine } from '../../../proto/objects/spec-diff.ts';
 
 const hidden = '(hidden)';
 

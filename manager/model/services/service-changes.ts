@@ -18,6 +18,7 @@ import type {
   UpdateStatus,
 } from '../../../proto/objects/objects.ts';
 import type { FieldChange } from '../../../proto/objects/service.ts';
+import { fieldChanges, shortened, updateLine } from '../../../proto/objects/spec-diff.ts';
 import { sameServiceSpec, sameValue, storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -27,7 +28,6 @@ import type { View } from '../view.ts';
 import { addedDigest, differenceTest } from './dirty-task.ts';
 import { withCurrentCredentials } from './pull-credentials.ts';
 import { keptAutoscale, withAutoscaledReplicas, withCurrentReplicas } from './replica-count.ts';
-import { fieldChanges, shortened, updateLine } from './spec-diff.ts';
 import { isAttempt } from './update-progress.ts';
 
 /** The author of a change, and a description if the specs don't show the reason. */

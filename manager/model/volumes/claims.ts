@@ -91,6 +91,8 @@ export function mayBeRecorded({ isLocal, scope }: VolumeMount): boolean {
 /** Whether a service runs one task at a time, or none. */
 export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
   const { Replicated, ReplicatedJob } = Mode;
+  // Otherwise the container would become the owner of volumes of which each replica has its own copy.
+  if (serviceOption(Labels, 'oneOff') === 'shared') return false;
   if (ReplicatedJob)
     return Math.min(ReplicatedJob.MaxConcurrent || 1, ReplicatedJob.TotalCompletions || 1) <= 1;
   const most = serviceOption(Labels, 'autoscale.max') ?? Replicated?.Replicas ?? 1;

@@ -4,6 +4,7 @@
  */
 
 import type { RestartPolicy, Task } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { endedByItself } from '../../model/services/failures.ts';
 import { endsAt } from '../../model/stored-time.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
@@ -18,6 +19,7 @@ const defaultDelayMs = 5_000;
  * count. Replacing a lost task is not an attempt.
  */
 export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], task: Task): boolean {
+  if (task.Private.IsKilled && isTerminal(task.Status.State)) return false;
   const policy = policyOf(context, task);
   const condition = policy.Condition || 'any';
   const { isForVolume, isPreemption } = task.Private.Eviction ?? {};

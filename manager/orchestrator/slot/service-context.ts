@@ -5,7 +5,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
+import { isOneOff, serviceOption } from '../../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../../model/change.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
@@ -50,7 +50,8 @@ export function makeContext(
   const hasDependencies = serviceOption(service.Spec.Labels, 'dependsOn').length > 0;
   let isWaiting: boolean | undefined;
   const awaitsDependencies = (task: Task | undefined) => {
-    if (!hasDependencies) return false;
+    // The client of a one-off container starts the task, once it is attached.
+    if (!hasDependencies) return isOneOff(service.Spec);
     if (!task || !isAssigned(task)) return true;
     // A job that runs again has to wait for dependencies that were changed together with it.
     const isUpdate = (service.JobStatus?.JobIteration.Index ?? 0) > 0;

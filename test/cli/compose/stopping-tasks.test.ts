@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { ApiClient } from '../../../cli/client/api-client.ts';
-import { waitUntilStopped } from '../../../cli/commands/stack/stopping-tasks.ts';
+import { waitUntilStopped } from '../../../cli/commands/service/stopping-tasks.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import { realClock } from '../../../cli/runtime.ts';
 

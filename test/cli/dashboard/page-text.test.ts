@@ -4,8 +4,8 @@ import { environmentEdit } from '../../../cli/dashboard/page/actions/environment
 import { changeLines } from '../../../cli/dashboard/page/data/change-text.ts';
 import { logParser } from '../../../cli/dashboard/page/data/log-lines.ts';
 import { cutOff, shellLine, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
-import { fieldChanges } from '../../../manager/model/services/spec-diff.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { fieldChanges } from '../../../proto/objects/spec-diff.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 
 describe('dashboard: texts of the page', () => {

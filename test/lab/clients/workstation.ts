@@ -2,6 +2,7 @@
  * A lab host that acts as a user's own machine. It has an engine, the docker CLI with Compose and buildx, `shoal` and ssh, but no
  * daemon.
  */
+
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { machine } from 'node:os';
@@ -11,6 +12,7 @@ import { composeProgram, dockerFolder } from '../../cli/compose/plugin.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { sshServerPackages } from '../images/real-images.ts';
 import { type Lab, type LabHost, labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
+import { Terminal } from './terminal.ts';
 
 const plugins = {
   'docker-compose': composeProgram,
@@ -46,13 +48,21 @@ export class Workstation {
 
   /** Runs a command in `folder`, which is below the home directory. The command inherits none of this machine's environment. */
   run(folder: string, ...command: string[]): Promise<Output> {
-    const environment = [`HOME=${this.home}`, `PATH=${pathOn(this.host)}`, 'NO_COLOR=1'];
-    const inside = ['env', '-i', '-C', join(this.home, folder), ...environment, ...command];
     // Avoids `LabHost.exec`, whose timeout is too short for a layer of several gigabytes.
     const options = { env: this.#lab.environment, maxBuffer: 64 * 2 ** 20, timeout: 900_000 };
-    const running = promisify(execFile)(this.#lab.scriptPath, ['exec', this.host.name, ...inside], options);
+    const running = promisify(execFile)(this.#lab.scriptPath, this.#inside(folder, command), options);
     running.child.stdin?.end();
     return running;
+  }
+
+  /** Like `run`, but in a terminal. */
+  terminal(folder: string, ...command: string[]): Terminal {
+    return new Terminal([this.#lab.scriptPath, ...this.#inside(folder, command)], this.#lab.environment);
+  }
+
+  #inside(folder: string, command: readonly string[]): string[] {
+    const environment = [`HOME=${this.home}`, `PATH=${pathOn(this.host)}`, 'NO_COLOR=1'];
+    return ['exec', this.host.name, 'env', '-i', '-C', join(this.home, folder), ...environment, ...command];
   }
 
   /** Starts OpenSSH's server on `server`, which accepts a new key of this workstation. Returns the value for `shoal -H`. */

@@ -1,6 +1,6 @@
 /** Tests that images built outside of the cluster reach its nodes without a registry, with both image stores. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ListedImage } from '../../../proto/api/images.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
@@ -33,6 +33,7 @@ describe('lab: builds without a registry', () => {
   let firstImage: string;
 
   const shoal = (...words: string[]) => laptop.run('shop', 'shoal', '-H', sshHost, ...words);
+  const notes = (...words: string[]) => laptop.run('notes', 'shoal', '-H', sshHost, ...words);
   const upWithBuild = () => shoal('compose', 'up', '--build', '--wait');
   const deployedImage = async (observer = lab.host(1)) =>
     (await serviceOf(observer, 'shop_web')).Spec.TaskTemplate.ContainerSpec.Image;
@@ -144,7 +145,6 @@ describe('lab: builds without a registry', () => {
       'services:\n  app: {build: ., init: true, volumes: ["data:/data"]}\nvolumes: {data: {}}\n';
     const Dockerfile = 'FROM busybox:lab\nCMD ["sh", "-c", "echo start >> /data/log; sleep 1d"]\n';
     writeFiles(join(laptop.home, 'notes'), { 'compose.yaml': compose, Dockerfile });
-    const notes = (...words: string[]) => laptop.run('notes', 'shoal', '-H', sshHost, ...words);
     await notes('compose', 'up', '--build', '-d');
     const owner = (
       await notes('volume', 'ls', '--format', '{{.Node}}', '-f', 'name=notes_data')
@@ -154,6 +154,20 @@ describe('lab: builds without a registry', () => {
       const { stdout } = await notes('compose', 'exec', '-T', 'app', 'cat', '/data/log');
       return stdout === 'start\nstart\n';
     });
+  });
+
+  it('`build` changes no container; `run` and the next `up` use its image', async () => {
+    const version = (...words: string[]) => notes('compose', ...words, 'app', 'sh', '-c', 'echo $VERSION');
+    appendFileSync(join(laptop.home, 'notes', 'Dockerfile'), 'ENV VERSION=2\n');
+    await notes('compose', 'build');
+    assert.equal((await version('run')).stdout, '2\n');
+    assert.equal((await version('exec', '-T')).stdout, '\n');
+    await notes('compose', 'up', '--wait');
+    assert.equal((await version('exec', '-T')).stdout, '2\n');
+    assert.equal((await serviceOf(lab.host(1), 'notes_app')).NextImage, undefined);
+    appendFileSync(join(laptop.home, 'notes', 'Dockerfile'), 'ENV VERSION=3\n');
+    assert.equal((await version('run', '--build')).stdout, '3\n');
+    assert.equal((await serviceOf(lab.host(1), 'notes_app')).NextImage, 'build');
     await notes('compose', 'down', '-v', '--yes');
   });
 

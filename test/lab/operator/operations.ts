@@ -63,6 +63,7 @@ const eachHost = (hosts: readonly (string | undefined)[]): Target[] =>
 const eachStore = ({ stores }: Model, isPossible: (store: Store) => unknown): Target[] =>
   stores.filter(isPossible).map(({ name }) => ({ store: name }));
 const eachImage = ({ isUp }: Model): Target[] => (isUp ? images.map((image) => ({ image })) : []);
+const whenAllRun = (model: Model) => once(model.stores.every((store) => runs(model, store)));
 const hasVolume = ({ data, volume }: Store) => data === 'present' && volume !== undefined;
 const hasSnapshot = ({ snapshots }: Store) => snapshots.length > 0;
 const drainable = (model: Model) => (model.drained ? [] : eachHost(liveHosts(model)));
@@ -256,6 +257,41 @@ const table = {
           `shoal service scale ${detach}${counts} ${projectName}_web=${webReplicas + 1 - replicas}`,
         );
       }
+    },
+  },
+  'stop and start': {
+    targets: whenAllRun,
+    run: (operator) => operator.run('shoal compose stop && shoal compose start --wait'),
+  },
+  'kill and up': {
+    targets: whenAllRun,
+    run: (operator) => operator.run('shoal compose kill').then(() => up(operator, operator.model)),
+  },
+  restart: {
+    targets: whenAllRun,
+    run: (operator) => operator.run('shoal compose restart && shoal compose start --wait'),
+  },
+  'build and up': {
+    targets: (model) => eachImage(model).filter(({ image }) => image === 'built'),
+    async run(operator, { stores }) {
+      const next = withSettings(operator.model, stores, ({ release }) => ({ release: release + 1 }));
+      operator.edit(next);
+      await operator.run('shoal compose build -q');
+      await up(operator, next);
+    },
+  },
+  'run and copy': {
+    targets: (model) => eachStore(model, (store) => runs(model, store)),
+    async run(operator, { store }) {
+      const { service } = operator.model.settings[store.name]!;
+      // Only `service run` shares the replica's anonymous volumes.
+      const run =
+        store.mount === 'image VOLUME'
+          ? `service run --entrypoint sh ${projectName}_`
+          : 'compose run --with-registry-auth --entrypoint sh ';
+      await operator.run(
+        `date +%N >~/note && shoal compose cp ~/note ${service}:/data/ && shoal ${run}${service} -c 'cat /data/note' | cmp - ~/note`,
+      );
     },
   },
   move: {

@@ -38,6 +38,11 @@ describe('lab: an operator’s routine operations', function () {
     await run.step({ operation: 'roll back' });
   });
 
+  it('one-off containers see the data of each kind of mount, and stopping the project loses no write', async () => {
+    for (const store of ['db', 'app', 'queue']) await run.step({ operation: 'run and copy', store });
+    await run.step({ operation: 'stop and start' });
+  });
+
   it('a database is restored from a dump while its node is off, and keeps the restored data when that node returns', async () => {
     await run.step({ operation: 'back up', store: 'db' });
     const host = hostOf('db');

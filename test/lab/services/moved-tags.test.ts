@@ -220,6 +220,13 @@ describe('lab: a tag that is pushed again', () => {
     assert.match(await compose('up', '--dry-run', '--pull', 'always', auth), /no node has .*db:latest yet/);
     assert.doesNotMatch(await compose('up', '-d', '--pull', 'always', auth), /not known/);
     assert.equal(await versions(), '1\n2\n');
+    assert.match(await compose('pull', auth), /db:latest is up to date/);
+    await publish(3);
+    await assert.rejects(compose('pull'), /add --with-registry-auth/);
+    assert.match(await compose('pull', auth), /the next `up` deploys .*@sha256:/);
+    assert.equal(await versions(), '1\n2\n2\n');
+    await compose('up', '-d', auth);
+    assert.equal(await versions(), '1\n2\n2\n3\n');
   });
 
   it('when the registry refuses to resolve the tag, the client warns and the service keeps its digest', async () => {

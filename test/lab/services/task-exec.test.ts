@@ -1,7 +1,8 @@
 /** Tests commands in tasks on other hosts: through any manager, with and without input or a terminal, and during a leader change. */
+
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { join } from 'node:path';
+import { Terminal } from '../clients/terminal.ts';
 import { formCluster, leaderHost, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 
@@ -100,13 +101,13 @@ describe('lab: commands in tasks', () => {
 
   it('get a terminal of the client’s size, and the usual detach keys work', async () => {
     await everywhere();
-    const terminal = new Terminal(lab.host(1), 'task', 'exec', '-it', 'web.h2', 'sh');
+    const terminal = shoalInTerminal(lab.host(1), 'task', 'exec', '-it', 'web.h2', 'sh');
     await terminal.until(/# /);
     terminal.type('stty size; tty\n');
     await terminal.until(/31 101[\s\S]*\/dev\/pts\/\d/);
     terminal.type('exit 5\n');
     assert.equal(await terminal.ended, 5);
-    const left = new Terminal(
+    const left = shoalInTerminal(
       lab.host(1),
       'task',
       'exec',
@@ -128,7 +129,7 @@ describe('lab: commands in tasks', () => {
     await everywhere();
     const leader = await leaderHost(lab, lab.host(1));
     const [from, on] = lab.hosts.filter((host) => host !== leader) as [LabHost, LabHost];
-    const terminal = new Terminal(from, 'task', 'exec', '-it', `web.${on.name}`, 'sh');
+    const terminal = shoalInTerminal(from, 'task', 'exec', '-it', `web.${on.name}`, 'sh');
     await terminal.until(/# /);
     await leader.powerOff();
     const next = await waitFor('another leader', 30_000, async () => {
@@ -152,50 +153,7 @@ describe('lab: commands in tasks', () => {
   });
 });
 
-/** Runs `shoal` in a terminal of 31 lines and 101 columns, created with Python's pty module. */
-class Terminal {
-  readonly ended: Promise<number | null>;
-  readonly #child;
-  #shown = '';
-
-  constructor(host: LabHost, ...args: string[]) {
-    const program = [
-      'import fcntl, os, pty, struct, sys, termios',
-      'pid, fd = pty.fork()',
-      'if pid == 0:',
-      '    fcntl.ioctl(0, termios.TIOCSWINSZ, struct.pack("HHHH", 31, 101, 0, 0))',
-      '    os.execvp(sys.argv[1], sys.argv[1:])',
-      'import threading',
-      'def keys():',
-      '    while True:',
-      '        read = os.read(0, 1024)',
-      '        if not read: return',
-      '        os.write(fd, read)',
-      'threading.Thread(target=keys, daemon=True).start()',
-      'try:',
-      '    while True:',
-      '        read = os.read(fd, 1024)',
-      '        if not read: break',
-      '        os.write(1, read)',
-      'except OSError: pass',
-      'os._exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))',
-    ].join('\n');
-    const env = { ...process.env, SHOAL_HOST: `unix://${host.shoalSocket}`, NO_COLOR: '1' };
-    this.#child = spawn('python3', ['-c', program, process.execPath, shoal, ...args], { env });
-    this.#child.stdout.on('data', (chunk: Buffer) => {
-      this.#shown += chunk;
-    });
-    this.ended = new Promise((resolve) => this.#child.once('exit', resolve));
-  }
-
-  type(keys: string): void {
-    this.#child.stdin.write(keys);
-  }
-
-  async until(pattern: RegExp): Promise<void> {
-    await waitFor(`${pattern} on the terminal`, 20_000, () => {
-      if (pattern.test(this.#shown)) return true;
-      throw new Error(JSON.stringify(this.#shown));
-    });
-  }
+function shoalInTerminal(host: LabHost, ...args: string[]): Terminal {
+  const env = { ...process.env, SHOAL_HOST: `unix://${host.shoalSocket}`, NO_COLOR: '1' };
+  return new Terminal([process.execPath, shoal, ...args], env);
 }

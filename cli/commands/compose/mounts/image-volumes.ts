@@ -27,7 +27,8 @@ import type { StackState } from '../stack-state.ts';
 export function imageVolumeStep(
   context: Context,
   before: StackState,
-  { services, known }: { readonly services: Project['services']; readonly known: readonly KnownVolume[] },
+  services: Project['services'],
+  known: readonly KnownVolume[],
   { dryRun, recreate }: { readonly dryRun?: boolean; readonly recreate: boolean },
 ): CompleteSpecs {
   const targets = new Map(

@@ -1,7 +1,7 @@
 /** Finds the fields that differ between two specs, and formats them as lines. Different notations of a value count as equal. */
-import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import type { DescribedUpdate, FieldChange } from '../../../proto/objects/service.ts';
-import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
+import type { ServiceSpec } from './objects.ts';
+import type { DescribedUpdate, FieldChange } from './service.ts';
+import { canonicalServiceSpec, sameValue } from './spec-normalization.ts';
 
 const longestValue = 120;
 const shownBefore = 20;
@@ -27,8 +27,23 @@ export function changeLine({ Field, From, To, Removed, Added = [], IsReordered }
   return `${Field}: ${From === undefined && To === undefined ? '(hidden)' : shortTexts(From, To).join(' → ')}`;
 }
 
-export function updateLine({ Summary, Changes }: DescribedUpdate): string {
-  return [Summary, Changes.map(changeLine).join('; ')].filter(Boolean).join(': ');
+/** Like changeLine, but shows only the names of environment variables, because output often ends up in the logs of a CI system. */
+export function lineWithoutVariables(change: FieldChange): string {
+  const { Field, From, To, Removed, Added, IsReordered } = change;
+  if (Field !== 'ContainerSpec.Env' || IsReordered) return changeLine(change);
+  const [before, after] = [Removed ?? From, Added ?? To].map((pairs) =>
+    isWordList(pairs) ? pairs.map((pair) => pair.split('=', 1)[0]!) : [],
+  );
+  const sign = (name: string) => (!before!.includes(name) ? '+' : after!.includes(name) ? '~' : '-');
+  return [
+    `${Field}:`,
+    ...[...new Set([...before!, ...after!])].map((name) => sign(name) + name),
+    '(values hidden)',
+  ].join(' ');
+}
+
+export function updateLine({ Summary, Changes }: DescribedUpdate, lineOf = changeLine): string {
+  return [Summary, Changes.map(lineOf).join('; ')].filter(Boolean).join(': ');
 }
 
 /** Limits the size of a change's values, because a service stores the changes of its last 20 updates. */

@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict';
-import { changeLine, fieldChanges, shortened } from '../../../../manager/model/services/spec-diff.ts';
-import type { Mount, ServiceSpec } from '../../../../proto/objects/objects.ts';
+import type { Mount, ServiceSpec } from '../../../proto/objects/objects.ts';
+import {
+  changeLine,
+  fieldChanges,
+  lineWithoutVariables,
+  shortened,
+} from '../../../proto/objects/spec-diff.ts';
 
 const spec = (container: Partial<ServiceSpec['TaskTemplate']['ContainerSpec']>): ServiceSpec => ({
   Name: 'db',
@@ -59,4 +64,15 @@ describe('the difference between two specs', () => {
     const [change] = fieldChanges(script('old'), script('new')).map(shortened);
     assert.match(changeLine(change!), /old.* → .*new/);
   });
+});
+
+describe('a difference without the values of variables', () => {
+  const Field = 'ContainerSpec.Env';
+  for (const [change, line] of [
+    [{ Field, Removed: ['A=1', 'B=x=y'], Added: ['B=2', 'C=3'] }, `${Field}: -A ~B +C (values hidden)`],
+    [{ Field, To: ['A=1'] }, `${Field}: +A (values hidden)`],
+    [{ Field, From: ['A=1'] }, `${Field}: -A (values hidden)`],
+    [{ Field: 'ContainerSpec.Image', From: 'a', To: 'b' }, 'ContainerSpec.Image: a → b'],
+  ] as const)
+    it(`is written as "${line}"`, () => assert.equal(lineWithoutVariables(change), line));
 });

@@ -1,4 +1,4 @@
-/** Waits until the containers of a stack's removed services have stopped. */
+/** Waits until the containers of removed or stopped services have stopped. */
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
@@ -33,6 +33,7 @@ async function isStopping(context: Context, { ID, NodeID }: ListedTask): Promise
   const client = context.client();
   try {
     if (isTerminal((await client.get<ListedTask>(`/tasks/${ID}`)).Status.State)) return false;
+    if (!NodeID) return false;
     const { Status, Description } = await client.get<ClusterNode>(`/nodes/${NodeID}`);
     if (Status.State !== 'down') return true;
     printNote(

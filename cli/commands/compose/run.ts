@@ -1,0 +1,89 @@
+/** shoal compose run: deploys a service's dependencies, and runs a one-off container from the service's current definition. */
+
+import type { Command } from 'commander';
+import { isClusterImage } from '../../../proto/images/cluster-images.ts';
+import { imageOf, resolveStackImages, withoutDigest } from '../../../proto/images/resolution.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import type { Context } from '../../client/command-context.ts';
+import { registryAccess } from '../../client/image-look-up.ts';
+import { isAnonymousVolumeOf } from '../../compose/project/project.ts';
+import { printNote } from '../../output/output.ts';
+import { type RunFlags, runCommand, runOneOff } from '../service/run.ts';
+import { printWarnings } from '../service/service-edit.ts';
+import { deployStack } from '../stack/deploy.ts';
+import type { ProjectFlags } from './compose-plugin.ts';
+import { startExited } from './exited-replicas.ts';
+import { imageVolumeStep } from './mounts/image-volumes.ts';
+import { markImages } from './next-images.ts';
+import { type PreparationFlags, prepareStack } from './preparation.ts';
+import { deployOptions, resolutionOf, waitUntil } from './up.ts';
+
+type Flags = RunFlags & Omit<PreparationFlags, 'recreate'>;
+
+export function addRun(compose: Command, context: Context): void {
+  deployOptions(runCommand(compose)).action(async (name: string, words: string[], given: Flags) => {
+    const flags = { ...given, recreate: true };
+    const prepared = await prepareStack(context, compose.opts<ProjectFlags>(), [name], flags, name);
+    const { compiled, before, prune, oneOffSpec } = prepared;
+    const selected = prepared.selected.filter((one) => one !== name);
+    const { [name]: _, ...services } = prepared.project.services;
+    const complete = imageVolumeStep(context, before, services, prepared.known, flags);
+    const resolveImage = resolutionOf(prepared, flags);
+    // Standard output belongs to the container, so that it can be redirected to a file.
+    await deployStack(context, before.name, compiled, {
+      ...flags,
+      prune,
+      resolveImage,
+      complete,
+      detach: true,
+      keepsStdoutFree: true,
+    });
+    await startExited(context, before, selected, printNote);
+    const dependencies = serviceOption(oneOffSpec!.Labels, 'dependsOn');
+    const waiting = { before, routes: [], signal: new AbortController().signal };
+    const awaited = dependencies
+      .filter(({ condition }) => condition !== 'service_started')
+      .map(({ service }) => service);
+    await waitUntil(context, 'started', { ...waiting, selected, awaited });
+
+    const access = registryAccess(
+      context.client(),
+      flags.withRegistryAuth === true,
+      [imageOf(oneOffSpec!)],
+      printNote,
+    );
+    const deployed = before.services.map(({ service }) => service.Spec);
+    const { specs, warnings } = await resolveStackImages([oneOffSpec!], deployed, resolveImage, access);
+    printWarnings(warnings);
+    // As with Compose, the next `up` deploys the new image. A migration would otherwise be followed by the old code.
+    const nameOf = (spec: ServiceSpec) => withoutDigest(imageOf(spec));
+    const outdated = before.services.filter(
+      ({ name, service: { Spec } }) =>
+        !selected.includes(name) &&
+        nameOf(Spec) === nameOf(specs[0]!) &&
+        imageOf(Spec) !== imageOf(specs[0]!),
+    );
+    if (prepared.hasNewImages || prepared.pulls)
+      await markImages(context, outdated, isClusterImage(imageOf(specs[0]!)) ? 'build' : 'pull');
+    const Spec = withNewAnonymousVolumes(specs[0]!, before.name, name);
+    await runOneOff(
+      context,
+      { Spec },
+      words,
+      flags,
+      flags.withRegistryAuth ? access.headersOf(imageOf(Spec)) : {},
+    );
+  });
+}
+
+/** As under Compose, the container doesn't share the anonymous volumes of the service's replicas. */
+function withNewAnonymousVolumes(spec: ServiceSpec, stack: string, name: string): ServiceSpec {
+  const { ContainerSpec } = spec.TaskTemplate;
+  const Mounts = (ContainerSpec.Mounts ?? []).map((mount) =>
+    isAnonymousVolumeOf(stack, name, mount.Source?.replace(/\{\{.*\}\}$/, '1') ?? '')
+      ? { Type: mount.Type, Target: mount.Target }
+      : mount,
+  );
+  return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec: { ...ContainerSpec, Mounts } } };
+}

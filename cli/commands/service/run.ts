@@ -1,0 +1,181 @@
+/** shoal service run: runs a one-off container of a service, attached to this process. `compose run` shares the flags and the run. */
+import { constants } from 'node:os';
+import { type Command, Option } from 'commander';
+import { type OneOffOverrides, oneOffLeaseMs } from '../../../proto/api/services.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { hasRunningContainer, isActive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { splitWords } from '../../../proto/syntax/command-line.ts';
+import { type Context, collect, filterQuery } from '../../client/command-context.ts';
+import { parseDetachKeys } from '../../client/detach-keys.ts';
+import { printNote } from '../../output/output.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+import { refuseFlags } from '../../usage-error.ts';
+import { attach, type ExecFlags, exitCodeOf, sendSize, startSession, variablesOf } from './task-exec.ts';
+
+export interface RunFlags extends ExecFlags {
+  readonly entrypoint?: string;
+}
+
+const pollMs = 100;
+const renewMs = oneOffLeaseMs / 6;
+/** How long the container may find no node. The scheduler may first have to hear from the nodes which volumes they have. */
+const placementMs = 15_000;
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+export function addRun(service: Command, context: Context): void {
+  runCommand(service).action((Service: string, words: string[], flags: RunFlags) =>
+    runOneOff(context, { Service }, words, flags),
+  );
+}
+
+export function runCommand(parent: Command): Command {
+  const command = parent
+    .command('run')
+    .description(
+      "run a one-off container with a service's image, settings and volumes, and remove it afterwards",
+    )
+    .argument('<service>')
+    .argument('[command...]', "the program and its arguments (default: the service's command)")
+    .passThroughOptions()
+    .option('--entrypoint <command>', 'override the entrypoint of the image')
+    .option(
+      '-e, --env <variable>',
+      'environment variable: NAME=VALUE, or NAME to take its value from this shell',
+      collect,
+    )
+    .option(
+      '-T, --no-tty',
+      'do not allocate a pseudo-TTY (by default, one is allocated if you use a terminal)',
+    )
+    .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])')
+    .option('-w, --workdir <folder>', 'working directory inside the container')
+    .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp());
+  // These flags are accepted, because they describe what happens anyway.
+  for (const flag of ['--rm', '-i, --interactive', '-t', '-q, --quiet', '--quiet-pull'])
+    command.addOption(new Option(flag).hideHelp());
+  refuseFlags(
+    command,
+    ['-d, --detach', '--name <name>'],
+    'is not supported, because the container ends with this command: run it in tmux, or add a service with deploy.mode replicated-job',
+  );
+  refuseFlags(
+    command,
+    ['-p, --publish <port>', '-P, --service-ports', '--use-aliases', '-v, --volume <mount>'],
+    'is not supported for a one-off container: add a service that has this setting',
+  );
+  return command;
+}
+
+/** Runs the container, and exits with its status. `source` is a deployed service, or a compiled spec with the credentials for its image. */
+export async function runOneOff(
+  context: Context,
+  source: { readonly Service: string } | { readonly Spec: ServiceSpec },
+  words: readonly string[],
+  flags: RunFlags,
+  headers: Record<string, string> = {},
+): Promise<void> {
+  const client = context.client();
+  const tty = flags.tty === true && process.stdin.isTTY === true && process.stdout.isTTY === true;
+  const Overrides: OneOffOverrides = {
+    // An empty list would mean the image's entrypoint. Engines read one empty word as no entrypoint.
+    ...(flags.entrypoint !== undefined && {
+      Command: flags.entrypoint ? splitWords(flags.entrypoint) : [''],
+    }),
+    ...(words.length > 0 && { Args: [...words] }),
+    ...(flags.user && { User: flags.user }),
+    ...(flags.workdir && { Dir: flags.workdir }),
+    Env: variablesOf(flags),
+    TTY: tty,
+    OpenStdin: true,
+  };
+  const { ID } = await client.post<{ ID: string }>('/services/run', { ...source, Overrides }, {}, headers);
+  const remove = () => client.delete(`/services/${ID}`);
+  // A second signal ends this process at once. The job is then removed when its lease expires.
+  const onSignal = (signal: (typeof signals)[number]) =>
+    void remove()
+      .catch(() => undefined)
+      .then(() => process.exit(128 + constants.signals[signal]));
+  for (const signal of signals) process.once(signal, onSignal);
+  // A failed renewal is repeated in time, for example after an election.
+  const renew = () => {
+    void client.post(`/services/${ID}/lease`).catch(() => undefined);
+    renewal = context.clock.after(renewMs, renew);
+  };
+  let renewal = context.clock.after(renewMs, renew);
+  try {
+    process.exitCode = await attachAndStart(context, await preparedTask(context, ID), tty);
+  } finally {
+    renewal.cancel();
+    await remove().catch((error: unknown) => {
+      // The container's result is more important than this error, and the managers remove the job by themselves.
+      if (isShoalError(error, 'not-found'))
+        printNote(
+          `The container was removed by another command, or because the managers did not hear from this client for ${oneOffLeaseMs / 1000} s.`,
+        );
+    });
+    for (const signal of signals) process.off(signal, onSignal);
+  }
+}
+
+/** Waits until the job's container exists. */
+async function preparedTask(context: Context, serviceId: string): Promise<ListedTask> {
+  const { clock } = context;
+  const startMs = clock.monotonicMs();
+  let shown = '';
+  for (; ; await delay(clock, pollMs)) {
+    const [task] = await context
+      .client()
+      .get<ListedTask[]>('/tasks', { filters: filterQuery([`service=${serviceId}`]) });
+    if (!task) continue;
+    const { State, Err = '' } = task.Status;
+    if (State === 'ready' && isActive(task)) return task;
+    const waitedMs = clock.monotonicMs() - startMs;
+    if (isTerminal(State) || !isActive(task) || (State === 'pending' && waitedMs > placementMs))
+      throw notStarted(task);
+    if (Err !== '' && Err !== shown && waitedMs > 2_000) {
+      printNote(Err);
+      shown = Err;
+    }
+  }
+}
+
+function notStarted({ Status }: ListedTask): ShoalError {
+  return new ShoalError('failed-precondition', `the container can't start: ${Status.Err || Status.Message}`);
+}
+
+async function attachAndStart(context: Context, { ID }: ListedTask, tty: boolean): Promise<number> {
+  const client = context.client();
+  const flags = { tty, interactive: true };
+  const { Id } = await client.post<{ Id: string }>(`/tasks/${ID}/attach`);
+  const connection = await startSession(client, Id, flags);
+  try {
+    await client.post(`/tasks/${ID}/start`);
+    const started = waitForStart(context, ID).then(() => tty && sendSize(client, Id));
+    // The engine doesn't end the stream of a container that the agent refuses to start.
+    started.catch(() => connection.destroy());
+    await attach(client, Id, connection, flags, parseDetachKeys(''));
+    await started;
+    return await exitCodeOf(client, Id);
+  } finally {
+    connection.destroy();
+  }
+}
+
+async function waitForStart(context: Context, id: string): Promise<void> {
+  for (; ; await delay(context.clock, pollMs)) {
+    const task = await context
+      .client()
+      .get<ListedTask>(`/tasks/${id}`)
+      .catch((error: unknown) => {
+        // The container may be running well while the managers elect a leader.
+        if (!isShoalError(error) || !error.retriable) throw error;
+      });
+    if (!task) continue;
+    const { State, IsStartFailure } = task.Status;
+    if (IsStartFailure || State === 'rejected') throw notStarted(task);
+    if (hasRunningContainer(task) || State === 'complete' || State === 'failed') return;
+    if (!isActive(task)) throw notStarted(task);
+  }
+}

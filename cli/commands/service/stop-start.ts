@@ -1,0 +1,77 @@
+/** shoal service stop and start. */
+import type { Command } from 'commander';
+import type { Service } from '../../../proto/objects/objects.ts';
+import { isLive, isTerminal } from '../../../proto/objects/task-state.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import {
+  type Context,
+  filterQuery,
+  forEach,
+  type WaitFlags,
+  waitOptions,
+} from '../../client/command-context.ts';
+import { print } from '../../output/output.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+import { servicePath, waitForConvergence } from './service-edit.ts';
+import { waitUntilStopped } from './stopping-tasks.ts';
+
+const pollMs = 100;
+const patienceMs = 10_000;
+
+export function addStopAndStart(service: Command, context: Context): void {
+  service
+    .command('stop')
+    .description('stop the tasks of services until the services are started again')
+    .argument('<service...>')
+    .action((names: string[]) =>
+      forEach(names, async (name) => {
+        await stopServices(context, [name]);
+        print(name);
+      }),
+    );
+  waitOptions(
+    service
+      .command('start')
+      .description('start stopped services, and replicas that have exited')
+      .argument('<service...>'),
+  ).action((names: string[], flags: WaitFlags) =>
+    forEach(names, async (name) => {
+      const { ID } = await startService(context, name);
+      print(name);
+      await waitForConvergence(context, ID, flags);
+    }),
+  );
+}
+
+function tasksOf(context: Context, names: readonly string[]): Promise<ListedTask[]> {
+  return context.client().get('/tasks', { filters: filterQuery(names.map((name) => `service=${name}`)) });
+}
+
+/** Returns when the services' containers have stopped. */
+export async function stopServices(context: Context, names: readonly string[]): Promise<void> {
+  for (const name of names) await context.client().post(`${servicePath(name)}/stop`);
+  const tasks = await tasksOf(context, names);
+  await waitUntilStopped(
+    context,
+    tasks.filter(({ Status }) => !isTerminal(Status.State)),
+  );
+}
+
+/** Returns when the service has a task again. Until then, a caller that waits for the service would take the stopped tasks as its final state. */
+export async function startService(context: Context, name: string): Promise<Service> {
+  const { clock } = context;
+  await context.client().post(`${servicePath(name)}/start`);
+  const service = await context.client().get<Service>(servicePath(name));
+  const endMs = clock.monotonicMs() + patienceMs;
+  const before = await tasksOf(context, [name]);
+  const hasTask = (tasks: readonly ListedTask[]) =>
+    tasks.some((task) => isLive(task) || !before.some(({ ID }) => ID === task.ID));
+  if (service.JobStatus || before.length === 0) return service;
+  for (
+    let tasks = before;
+    !hasTask(tasks) && clock.monotonicMs() < endMs;
+    tasks = await tasksOf(context, [name])
+  )
+    await delay(clock, pollMs);
+  return service;
+}

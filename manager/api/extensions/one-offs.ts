@@ -1,0 +1,128 @@
+/**
+ * Handlers for one-off containers. Not part of Docker's API. A client creates a job, attaches to its task while the task waits in the state
+ * `ready`, and only then starts the task, so that no output is lost. The client renews a lease until it removes the job.
+ */
+import { type Request, Router } from 'express';
+import * as z from 'zod';
+import type { OneOffOverrides } from '../../../proto/api/services.ts';
+import { registryOf } from '../../../proto/images/references.ts';
+import { imageOf } from '../../../proto/images/resolution.ts';
+import type { Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import { isOneOff } from '../../../proto/options/service-options.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { requireFeatureVersion } from '../../model/feature-version.ts';
+import { oneOffSpec } from '../../model/services/one-off.ts';
+import { createServiceChanges } from '../../model/services/service-changes.ts';
+import type { View } from '../../model/view.ts';
+import { withIds } from '../../stack/references.ts';
+import type { ApiHost } from '../api-host.ts';
+import { lookup } from '../http/lookup.ts';
+import {
+  authorOf,
+  commit,
+  idMaker,
+  jsonBody,
+  managedCluster,
+  pathParameter,
+  requireOwnStack,
+  unrestrictedCluster,
+} from '../http/request.ts';
+import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
+import { readServiceSpec } from '../validation/service-schema.ts';
+import { acceptServiceSpec } from '../validation/spec-validation.ts';
+import { createStream } from './execs.ts';
+
+const words = z.array(z.string());
+const runRequest = z.strictObject({
+  Service: z.string().optional(),
+  Spec: z.unknown().optional(),
+  Overrides: z
+    .strictObject({
+      Command: words,
+      Args: words,
+      Env: words,
+      User: z.string(),
+      Dir: z.string(),
+      TTY: z.boolean(),
+      OpenStdin: z.boolean(),
+    })
+    .partial()
+    .default({}),
+});
+
+export function oneOffHandlers(host: ApiHost): Router {
+  const router = Router();
+  router.post('/services/run', async (request, response) => {
+    response.status(201).json({ ID: (await createJob(host, request)).ID });
+  });
+  router.post('/services/:id/lease', async (request, response) => {
+    const { ID, Spec } = lookup(
+      (await managedCluster(host, request)).store,
+      'service',
+      pathParameter(request, 'id'),
+    );
+    requireOneOff(Spec);
+    const fields = { UpdatedAt: new Date(host.clock.now()).toISOString() };
+    // The caller's right to this service is already checked. A restricted commit would write an audit record every few seconds.
+    await commit(await unrestrictedCluster(host), [{ op: 'merge', kind: 'service', id: ID, fields }]);
+    response.json({});
+  });
+  router.post('/tasks/:id/attach', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response
+      .status(201)
+      .json({ Id: await createStream(cluster, waitingTask(cluster.store, request), 'attach', 'run') });
+  });
+  router.post('/tasks/:id/start', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const { ID } = waitingTask(cluster.store, request);
+    await commit(cluster, [{ op: 'merge', kind: 'task', id: ID, fields: { DesiredState: 'complete' } }]);
+    response.json({});
+  });
+  return router;
+}
+
+async function createJob(host: ApiHost, request: Request): Promise<Service> {
+  const { data: body, error } = runRequest.safeParse(jsonBody(request));
+  if (!body) throw new ShoalError('invalid-argument', z.prettifyError(error));
+  const cluster = await managedCluster(host, request);
+  const { store } = cluster;
+  requireFeatureVersion(store, 3, 'a one-off container');
+  const source =
+    body.Spec === undefined
+      ? lookup(store, 'service', body.Service ?? '').Spec
+      : withDataIds(store, readServiceSpec(body.Spec));
+  requireOwnStack(request, 'service', source);
+  const [deployed] = store.find('service', 'name', source.Name);
+  const newId = idMaker(host);
+  const job = oneOffSpec(store, source, deployed, body.Overrides as OneOffOverrides, newId().slice(0, 8));
+  // Nodes would send the stored credentials to any registry that the spec names.
+  const hasSameRegistry = deployed && registryOf(imageOf(deployed.Spec)) === registryOf(imageOf(job));
+  const credentials = registryAuthOf(request) || (hasSameRegistry ? storedCredentials(deployed.Spec) : '');
+  const spec = withCredentials(acceptServiceSpec(store, job), credentials);
+  const { service, changes } = createServiceChanges(spec, host.clock.now(), newId, {
+    by: authorOf(request, cluster),
+  });
+  await commit(cluster, changes);
+  return service;
+}
+
+/** A compiled spec refers to secrets and configs by name. */
+function withDataIds(view: View, spec: ServiceSpec): ServiceSpec {
+  return withIds(spec, (kind, name) => (kind === 'network' ? name : lookup(view, kind, name).ID));
+}
+
+function requireOneOff(spec: ServiceSpec): void {
+  if (!isOneOff(spec))
+    throw new ShoalError('invalid-argument', `service ${spec.Name} is not the job of a one-off container`);
+}
+
+function waitingTask(view: View, request: Request): Task {
+  const task = lookup(view, 'task', pathParameter(request, 'id'));
+  requireOneOff(lookup(view, 'service', task.ServiceID).Spec);
+  if (task.DesiredState === 'ready' && task.Status.State === 'ready') return task;
+  throw new ShoalError(
+    'conflict',
+    `task ${task.ID} is not waiting for its start: it is ${task.Status.State}`,
+  );
+}

@@ -1,0 +1,240 @@
+/** Tests run, cp, stop, start and the other daily commands of a project, from a machine outside of the cluster. The tests build on each other. */
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { writeFiles } from '../../cli/compose/project-folder.ts';
+import { Workstation, workstationMissing } from '../clients/workstation.ts';
+import { clientOf, formCluster } from '../cluster.ts';
+import { Lab, type LabHost, type Output, waitFor } from '../lab.ts';
+import { idle } from './projects.ts';
+
+const onWorker = { placement: { constraints: ['node.role == worker'] } };
+const app = {
+  ...idle,
+  restart: 'unless-stopped',
+  environment: { WORD: 'one' },
+  volumes: ['data:/data'],
+  secrets: ['key'],
+  ports: ['8080:80'],
+  depends_on: { db: { condition: 'service_healthy' } },
+  deploy: onWorker,
+};
+const db = { ...idle, healthcheck: { test: 'true', interval: '200ms' } };
+const project = (over = {}) => ({
+  'compose.yaml': {
+    services: { app: { ...app, ...over }, db },
+    volumes: { data: {} },
+    secrets: { key: { file: 'key' } },
+  },
+  key: 'quiet',
+});
+const copiedMb = Number(process.env.SHOAL_COPY_MB ?? 150);
+
+describe('lab: the daily commands of a Compose project', () => {
+  let lab: Lab;
+  let manager: LabHost;
+  let worker: LabHost;
+  let laptop: Workstation;
+  const hosts = { ssh: '', tcp: '' };
+
+  const shell = async (script: string, host = hosts.tcp) =>
+    (await laptop.run('shop', 'env', `SHOAL_HOST=${host}`, 'sh', '-ec', script)).stdout;
+  const compose = (words: string, host?: string) => shell(`shoal compose ${words}`, host);
+  const run = 'run --no-resolve-image';
+  const states = () => compose("ps -a --format '{{.Service}} {{.State}} {{.ExitCode}}'");
+  const oneOffs = async () =>
+    (await worker.engine('ps', '-a', '--format', '{{.Names}}')).stdout.match(/-run-/g)?.length ?? 0;
+  const noneIsLeft = (timeoutMs: number) =>
+    waitFor('no one-off container', timeoutMs, async () => {
+      const services = await clientOf(manager).get<unknown[]>('/services');
+      return services.length === 2 && (await oneOffs()) === 0;
+    });
+
+  before(async function () {
+    if (workstationMissing()) return this.skip();
+    lab = await Lab.up(3, 'shoal-daily');
+    [manager, worker] = lab.hosts as [LabHost, LabHost];
+    laptop = await Workstation.on(lab, lab.host(3));
+    writeFiles(join(laptop.home, 'shop'), project());
+    [hosts.ssh] = await Promise.all([
+      laptop.authorizeAt(manager),
+      formCluster({ hosts: [manager, worker] }, 1, { flags: ['--host', 'tcp://0.0.0.0:2376'] }),
+    ]);
+    hosts.tcp = await laptop.enrolAt(manager, 'ci', '--role', 'deploy', '--stack', 'shop');
+  });
+
+  after(() => lab?.down());
+
+  it('`run` before the first `up` starts only the dependencies, and the service later finds what it wrote', async () => {
+    assert.equal(
+      await compose(
+        `${run} app sh -c 'ping -c 1 db >/dev/null && echo $WORD | tee /data/word; cat /run/secrets/key'`,
+      ),
+      'one\nquiet',
+    );
+    assert.equal(await states(), 'db running 0\n');
+    assert.equal(
+      await compose('up -d --no-resolve-image >/dev/null; shoal compose exec -T app cat /data/word'),
+      'one\n',
+    );
+  });
+
+  it('`run` uses the changed file and leaves the running service alone, and `service run` uses the deployed service', async () => {
+    const before = await compose('ps -q');
+    writeFiles(join(laptop.home, 'shop'), project({ environment: { WORD: 'two' } }));
+    assert.equal(
+      await compose(`${run} -e MORE=3 -w /data app sh -c 'echo $WORD $MORE; cat word'`),
+      'two 3\none\n',
+    );
+    assert.equal(
+      await shell("shoal service run -u 5 shop_app sh -c 'echo $WORD; id -u; cat /data/word'"),
+      'one\n5\none\n',
+    );
+    assert.equal(await compose('ps -q'), before);
+    writeFiles(join(laptop.home, 'shop'), project());
+  });
+
+  for (const kind of ['ssh', 'tcp'] as const) {
+    it(`over ${kind}, \`run\` has a terminal, passes binary data in both directions, and returns the exit code`, async () => {
+      const terminal = laptop.terminal(
+        'shop',
+        'shoal',
+        '-H',
+        hosts[kind],
+        'compose',
+        ...run.split(' '),
+        'app',
+        'sh',
+      );
+      await terminal.until(/# /);
+      terminal.type('until [ "$(stty size)" = "31 101" ]; do sleep 0.1; done; echo sized$((1 + 1))\n');
+      await terminal.until(/sized2/);
+      terminal.type('exit 7\n');
+      assert.equal(await terminal.ended, 7);
+      await shell(
+        `head -c 3000000 /dev/urandom >in; shoal compose ${run} app cat <in >out; cmp in out`,
+        hosts[kind],
+      );
+      await assert.rejects(compose(`${run} app sh -c 'echo no table >&2; exit 3'`, hosts[kind]), {
+        code: 3,
+        stdout: '',
+        stderr: /no table\n$/,
+      });
+      await noneIsLeft(20_000);
+    });
+
+    it(`over ${kind}, \`cp\` copies ${copiedMb} MB in both directions, and no daemon grows by 100 MB`, async () => {
+      const pids = [manager, worker].flatMap((host) => host.shoaldPids());
+      const peaksMb = () =>
+        pids.map(
+          (pid) => Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) / 1024,
+        );
+      // This resets the peak to the current size.
+      for (const pid of pids) writeFileSync(`/proc/${pid}/clear_refs`, '5');
+      const before = peaksMb();
+      await shell(
+        `mkdir -p tree; echo small >tree/small; truncate -s ${copiedMb}M tree/large; echo end >>tree/large
+        shoal compose cp tree app:/data/; shoal compose cp app:/data/tree back; diff -r tree back
+        rm -r back; shoal compose exec -T app rm -r /data/tree`,
+        hosts[kind],
+      );
+      for (const [at, peak] of peaksMb().entries())
+        assert.ok(peak - before[at]! < 100, `${before[at]} MB, then ${peak} MB`);
+    });
+  }
+
+  it('`run` and `cp` say what is missing', async () => {
+    await assert.rejects(shell('shoal service run -u none shop_app true'), /can't start: .*user none/);
+    await assert.rejects(compose('cp app:/none .'), /\/none/);
+  });
+
+  it('a client that is interrupted or killed leaves no container behind, and a run outlasts its first lease', async () => {
+    const start = (signal: string) =>
+      shell(`shoal service run shop_app sh -c 'echo up; sleep 1000' >${signal} &
+        until [ -s ${signal} ]; do sleep 0.1; done; kill -${signal} $!; wait $! || echo $?`);
+    const long = shell(
+      "shoal service run shop_app sh -c 'until rm /data/go 2>/dev/null; do sleep 0.2; done; echo done'",
+    );
+    await waitFor('the long run', 30_000, async () => (await oneOffs()) === 1);
+    await assert.rejects(compose('down'), /shop_app-run-\w+ is still running/);
+    assert.equal(await start('TERM'), '143\n');
+    assert.equal(await start('KILL'), '137\n');
+    await waitFor('only the long run', 90_000, async () => (await oneOffs()) === 1);
+    await compose('exec -T app touch /data/go');
+    assert.equal(await long, 'done\n');
+    await noneIsLeft(20_000);
+  });
+
+  it("a user can't reach the containers of another stack", async () => {
+    await manager.shoal(
+      'service',
+      'create',
+      '-q',
+      '--init',
+      '--name',
+      'other',
+      'busybox:lab',
+      'sleep',
+      '1000',
+    );
+    const task = (await manager.shoal('service', 'ps', '-q', 'other')).stdout.trim();
+    const docker = `docker -H ${hosts.tcp} --tlsverify --tlscacert ~/.shoal/ca.pem --tlscert ~/.shoal/cert.pem --tlskey ~/.shoal/key.pem`;
+    for (const script of [
+      'shoal service run other true',
+      'shoal service stop other',
+      `${docker} top ${task}`,
+      `${docker} kill ${task}`,
+      `${docker} cp ${task}:/etc/passwd .`,
+      `${docker} cp key ${task}:/key`,
+    ])
+      await assert.rejects(
+        shell(script),
+        ({ stderr }: Output) => /user ci/.test(stderr) || assert.fail(`${script}: ${stderr}`),
+      );
+    await manager.shoal('service', 'rm', 'other');
+  });
+
+  it('`top`, `stats`, `ls` and `config` describe the project', async () => {
+    assert.match(await compose('top app'), /^SERVICE +# +UID +PID .*\napp +1 .*sleep 1000000/s);
+    assert.equal(await compose("ls --format '{{.Name}} {{.Status}}'"), 'shop running(2)\n');
+    assert.equal(await compose('config --services | sort'), 'app\ndb\n');
+    await waitFor('figures', 60_000, async () =>
+      /shop_app +[\d.]+% +\d/.test(await compose('stats --no-stream app')),
+    );
+  });
+
+  it('`stop` stops dependents first and is no problem, and `start` also starts the dependencies', async () => {
+    assert.equal(await compose('stop'), 'Stopping service shop_app\nStopping service shop_db\n');
+    assert.equal(await states(), 'app exited 143\ndb exited 143\n');
+    assert.equal(await compose("ls -a --format '{{.Status}}'"), 'exited(2)\n');
+    assert.doesNotMatch(JSON.stringify(await clientOf(manager).get('/swarm/problems')), /shop_(app|db)/);
+    assert.equal(await shell('shoal compose cp app:/data/word . ; cat word'), 'one\n');
+    await assert.rejects(compose('cp word app:/'), /it is stopped.*shoal compose start app/);
+    assert.match(await shell('shoal service why shop_app'), /^shop_app: the service is stopped/);
+    await shell('shoal service update --label-add a=b shop_app');
+    await compose('start app');
+    assert.equal(await states(), 'app running 0\ndb running 0\n');
+  });
+
+  it('`restart` replaces a container, `kill` keeps it stopped, and `up` starts it again', async () => {
+    const before = await compose('ps -q app');
+    await compose('restart app');
+    assert.notEqual(await compose('ps -q app'), before);
+    await compose('kill -s CONT app');
+    assert.equal(await states(), 'app running 0\ndb running 0\n');
+    await compose('kill app');
+    assert.equal(await states(), 'app exited 137\ndb running 0\n');
+    assert.match(await compose('up --wait --no-resolve-image'), /Starting service shop_app/);
+    assert.equal(await states(), 'app running 0\ndb running 0\n');
+  });
+
+  it('`up -V` gives a service new anonymous volumes, and keeps its named volumes', async () => {
+    writeFiles(join(laptop.home, 'shop'), project({ volumes: ['data:/data', '/cache'] }));
+    await compose('up -d --no-resolve-image; shoal compose exec -T app touch /cache/old');
+    assert.equal(await compose(`${run} app ls /cache`), '');
+    await assert.rejects(compose('up -d --no-resolve-image -V app'), /add --yes/);
+    assert.equal(await compose('exec -T app ls /cache'), 'old\n');
+    await compose('up -d --no-resolve-image -V --yes app');
+    assert.equal(await compose('exec -T app sh -c "ls /cache; cat /data/word"'), 'one\n');
+  });
+});
