@@ -57,7 +57,9 @@ export const fileStages: readonly string[] = Object.keys(stages);
  */
 export function selectJobs(paths: readonly string[], selection: Selection): Job[] {
   const { only } = selection;
-  const asked = paths.filter((path) => only.length === 0 || only.some((part) => path.includes(part)));
+  const asked = paths.filter((path) =>
+    only.length === 0 ? !listed(path)?.isCampaign : only.some((part) => path.includes(part)),
+  );
   return Object.entries(stages)
     .filter(([name]) => selection.stages.length === 0 || selection.stages.includes(name))
     .flatMap(([stage, { includes, isInShortRun, ...settings }]) =>

@@ -7,6 +7,8 @@ export interface TestFile {
   readonly feature?: string;
   /** `npm test` without `--all` leaves out this unit test. */
   readonly isLong?: true;
+  /** The file is too long for CI, and runs only when `--only` names it. */
+  readonly isCampaign?: true;
   /** The file generates heavy load and checks every request, so no other file may run at the same time. */
   readonly needsQuiet?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
@@ -64,7 +66,10 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/benches/tiny-benches': { seconds: 6 },
   'lab/comparison/comparison': { seconds: 181 },
   'lab/compose/builds': { seconds: 92 },
-  'lab/compose/compose': { seconds: 129 },
+  'lab/compose/compose': { seconds: 150 },
+  'lab/compose/daily-commands': { seconds: 190 },
+  'lab/compose/life': { seconds: 200, isCampaign: true },
+  'lab/compose/real-databases': { seconds: 140, isCampaign: true },
   'lab/dashboard/dashboard': { seconds: 70 },
   'lab/debian/debian-13': { seconds: 277, needsQuiet: true },
   'lab/debian/doctor-firewalls': { seconds: 176 },

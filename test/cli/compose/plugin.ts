@@ -8,6 +8,8 @@ const unpacked = resolve(import.meta.dirname, '../../../../deploy/engine');
 export const dockerFolder = join(unpacked, 'usr/bin');
 export const composeFolder = process.env.SHOAL_COMPOSE_BIN ?? join(unpacked, 'compose/usr/bin');
 export const composeProgram = join(composeFolder, 'docker-compose');
+/** This folder has the docker CLI 29 and Compose 5, once deploy/conda-programs.sh has run. */
+export const condaDockerFolder = resolve(unpacked, '../../node_modules/.cache/shoal-conda-docker/bin');
 
 /** Skips the tests of a `describe` on a machine without the plugin. */
 export function needsCompose(): void {

@@ -1,0 +1,38 @@
+/** The observations in which Shoal differs from Docker Compose. */
+
+/** The keys are titles of observations. `reason` is a phrase of the sentence in docs/compose.md that explains the difference. */
+export const knownDifferences: Readonly<Record<string, readonly [withShoal: string, reason: string]>> = {
+  'a file outside of volumes after a crash': ['exit 1', 'files outside of volumes are lost'],
+  'the name of a container that is not healthy yet': [
+    'exit 1',
+    'reachable only after its health check has passed',
+  ],
+  'a healthy container becomes unhealthy': ['sick exited', 'If it becomes unhealthy later, it is stopped'],
+  '`up` after a mounted file has changed': ['start app, stop app', 'a changed file restarts its services'],
+  'an anonymous volume after `down` and `up`': ['b', 'outlives updates and `down`'],
+  '`down -v` without a terminal': ['exit 2, volume: true', '`down -v` asks'],
+  'a stopped service with `always` after a reboot': ['eager exited 0', 'also through updates and reboots'],
+  '`cp` into a stopped container': ['exit 1', 'copies into running containers only'],
+  '`run` without --rm': ['app exited 0', 'is removed when the command ends'],
+  '`logs` after a container was replaced': ['out of web, out of web', 'includes the replaced containers'],
+  'the columns of `ps`': [
+    'NAME, IMAGE, SERVICE, NODE, CREATED, STATUS, PORTS',
+    'shows tasks, with their names and nodes',
+  ],
+  'the names in `ps`': [
+    'reports_db.1, reports_web.1, reports_web.2',
+    'shows tasks, with their names and nodes',
+  ],
+  'the columns of `ls`': ['NAME, STATUS', 'has no column for the files'],
+  '`cp` without a service': ['exit 2', 'Wrong usage exits with 2'],
+  '`stop --timeout`': ['exit 2', 'have no `--timeout`'],
+  '`run -d`': ['exit 2', 'has no `--detach`'],
+  '`restart` follows `depends_on` with `restart: true`': [
+    'interrupt polite, start polite',
+    '`restart: true` in `depends_on` is ignored',
+  ],
+  '`up` follows `depends_on` with `restart: true`': [
+    'interrupt polite, start polite',
+    '`restart: true` in `depends_on` is ignored',
+  ],
+};
