@@ -119,7 +119,7 @@ describe('lab: reasons, plans, order and history of services', () => {
       const dry = (await host.shoal('service', 'update', '--dry-run', '--env-add', 'A=1', 'app_web')).stdout;
       assert.match(
         dry,
-        /ContainerSpec\.Env: .*A=1[\s\S]*restarts app_web\.1: h\d → h\d[\s\S]*leaves 0 tasks/,
+        /ContainerSpec\.Env: \+A \(values hidden\)[\s\S]*restarts app_web\.1: h\d → h\d[\s\S]*leaves 0 tasks/,
       );
       const memory = ['--reserve-memory', '900g'];
       const big = (await host.shoal('service', 'update', '--dry-run', ...memory, 'app_web')).stdout;
@@ -136,7 +136,8 @@ describe('lab: reasons, plans, order and history of services', () => {
       await host.docker('service', 'create', '--detach', '--name', 'web', '--env', 'V=1', ...idle);
       await host.docker('service', 'update', '--detach', '--env-add', 'V=2', 'web');
       await host.shoal('service', 'update', '--detach', '--env-add', 'V=3', 'web');
-      const { stdout } = await host.shoal('service', 'history', 'web');
+      assert.doesNotMatch((await host.shoal('service', 'history', 'web')).stdout, /V=/);
+      const { stdout } = await host.shoal('service', 'history', '--show-values', 'web');
       assert.match(
         stdout,
         /3 .*local socket of node h1 .*ContainerSpec\.Env: -V=2 \+V=3\n2 .*\+V=2\n1 .*created/,
