@@ -65,6 +65,8 @@ describe('api: standalone containers on cluster networks', () => {
       );
       return;
     }
+    if (path === '/_ping') return void response.setHeader('Api-Version', '1.54').end();
+    if (request.method === 'GET') return void response.end('{}');
     made.push({ path, body: JSON.parse(text) as Created });
     response.statusCode = status;
     response.end(JSON.stringify(status === 201 ? { Id: 'c1', Warnings: [] } : { message: 'no such image' }));
@@ -106,6 +108,15 @@ describe('api: standalone containers on cluster networks', () => {
     });
     const sent = made.map(({ body }) => JSON.stringify(body).match(/02(:\w\w){5}/g));
     assert.deepEqual(sent, [[MacAddress, MacAddress], [MacAddress]]);
+  });
+
+  it("are connected with the engine's newest API version, because versions before 1.54 drop the MAC address", async () => {
+    const attach = api.host.attachContainer;
+    api.host.attachContainer = (_network, ...rest) => attach('front', ...rest);
+    await api.post('/networks/create', { Name: 'front', Driver: 'overlay', Attachable: true });
+    await api.post('/v1.41/networks/front/connect', { Container: 'c1' });
+    assert.equal(made.at(-1)?.path, '/networks/front.id1/connect');
+    assert.match(JSON.stringify(made.at(-1)?.body), /"MacAddress":"02:42:0a:01:00:09"/);
   });
 
   it('can refer to a cluster network by the name or id that the network has in the engine', async () => {
