@@ -13,7 +13,7 @@ export const allowLabel = 'shoal.allow-privileges';
 export const grants = ['privileged', 'devices', 'security-opt', 'ipc', 'pid'] as const;
 export type Grant = (typeof grants)[number];
 
-const options = [
+export const privilegeOptions = [
   'privileged',
   'devices',
   'securityOpt',
@@ -25,7 +25,7 @@ const options = [
 
 /** The privileges in a service's labels; undefined when there are none. */
 export function privilegesOf(labels: Labels): Privileges | undefined {
-  if (!options.some((option) => labels[optionLabel(option)] !== undefined)) return undefined;
+  if (!privilegeOptions.some((option) => labels[optionLabel(option)] !== undefined)) return undefined;
   const devices = serviceOption(labels, 'devices');
   const securityOpt = serviceOption(labels, 'securityOpt');
   const ipc = serviceOption(labels, 'ipc');

@@ -6,22 +6,14 @@ import type { OneOffOverrides } from '../../../proto/api/services.ts';
 import type { Mount, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { currentTask, hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { privilegeOptions } from '../../../proto/options/privilege-grants.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf, writableBinds } from '../../../proto/options/volume-mounts.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { View } from '../view.ts';
 import { isSingle } from '../volumes/claims.ts';
 
-const keptOptions = [
-  'privileged',
-  'devices',
-  'securityOpt',
-  'ipc',
-  'pid',
-  'shmSize',
-  'gpu',
-  'dockerSocket',
-] as const;
+const keptOptions = [...privilegeOptions, 'dockerSocket'] as const;
 /** Other labels are left out, because proxies such as Traefik read them and would send the container requests. */
 const keptLabels = new Set([stackLabel, projectServiceLabel, ...keptOptions.map(optionLabel)]);
 const maximumNameLength = 63;
