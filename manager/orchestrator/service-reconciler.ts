@@ -46,13 +46,15 @@ export function serviceReconciler(name: string, mode: keyof ServiceMode, rules: 
       const service = view.get('service', serviceOf(key));
       if (!isOurs(service)) return nothing;
       const context = makeContext(view, service, now, newId, steadySince);
-      return service.IsStopped ? stopAll(context) : rules.reconcile(context, key);
+      return service.IsStopped ? stopAll(context, key) : rules.reconcile(context, key);
     },
   };
 }
 
-function stopAll(context: ServiceContext): Reconciliation {
-  const tasks = context.view.find('task', 'service', context.service.ID).filter(isLive);
+function stopAll(context: ServiceContext, key: string): Reconciliation {
+  const tasks = context.view
+    .find('task', key === context.service.ID ? 'service' : 'slot', key)
+    .filter(isLive);
   const steps = tasks.map(
     ({ ID }): Step =>
       (later) => {
