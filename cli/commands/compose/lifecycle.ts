@@ -57,7 +57,7 @@ export function addLifecycleCommands(compose: Command, context: Context): void {
       'restart',
       "replace the containers of services, following each service's update_config",
       (stack, named) => restart(context, stack, named),
-    ).option('--no-deps', 'has no effect, because only the named services are restarted'),
+    ).option('--no-deps', 'do not restart the services that depend on these, which is also the default'),
   );
   add<{ signal: string }>('kill', 'send a signal to the containers of services', (_, named, { signal }) =>
     kill(context, named, signal),

@@ -53,7 +53,7 @@ export function runCommand(parent: Command): Command {
     .option('-w, --workdir <folder>', 'working directory inside the container')
     .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp());
   // These flags are accepted, because they describe what happens anyway.
-  for (const flag of ['--rm', '-i, --interactive', '-t', '-q, --quiet', '--quiet-pull'])
+  for (const flag of ['--rm', '-i, --interactive', '-t', '--quiet-pull'])
     command.addOption(new Option(flag).hideHelp());
   refuseFlags(
     command,
