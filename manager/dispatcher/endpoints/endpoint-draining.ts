@@ -3,7 +3,7 @@
  * nodes' confirmations. Out: `onDrained`, after a timeout or shortly after the last confirmation. The short delay lets connections in progress arrive.
  * Only then is the task's agent told to stop the task.
  */
-import type { NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
+import type { NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 
@@ -58,13 +58,13 @@ export class EndpointDrains {
     return this.#byTask.has(taskId);
   }
 
-  /** Records that the store's state at `revision` is being sent to the node. `isIncluded` returns whether the update includes a service. */
-  notified(nodeId: NodeId, revision: number, isIncluded: (serviceId: ServiceId) => boolean): void {
-    for (const [taskId, { task, pending }] of this.#byTask) {
-      if (!pending.has(nodeId) || pending.get(nodeId) !== undefined) continue;
-      // A node that never received the service sends no connections to it, so that node doesn't need to confirm.
-      if (isIncluded(task.ServiceID)) pending.set(nodeId, revision);
-      else this.#settle(taskId, nodeId);
+  /**
+   * Records that the node's updates up to `revision` contain every drain that has begun. That update may be older than a drain, because a removed
+   * service leaves the nodes before its tasks are told to stop.
+   */
+  notified(nodeId: NodeId, revision: number): void {
+    for (const { pending } of this.#byTask.values()) {
+      if (pending.has(nodeId) && pending.get(nodeId) === undefined) pending.set(nodeId, revision);
     }
   }
 

@@ -268,15 +268,12 @@ export class EndpointPublisher {
     const { store } = this.#options;
     const update = this.#updates.updateFor(watcher);
     const index = store.index;
-    const sentServices = new Set([
-      ...(update?.services ?? []).map(({ id }) => id),
-      ...(update?.removed_services ?? []),
-    ]);
-    this.#drains.notified(watcher.nodeId, index, (id) => sentServices.has(id));
+    if (update !== undefined) watcher.sent = index;
+    this.#drains.notified(watcher.nodeId, watcher.sent);
+    this.#drains.confirmed(watcher.nodeId, watcher.confirmed);
     const atMs = watcher.changedAtMs;
     watcher.changedAtMs = undefined;
     if (update === undefined) return undefined;
-    watcher.sent = index;
     const isMeasured = !update.complete && watcher.unconfirmed.length < maxUnconfirmed;
     if (atMs !== undefined && isMeasured) watcher.unconfirmed.push({ revision: index, atMs });
     return watcher.sink.send({

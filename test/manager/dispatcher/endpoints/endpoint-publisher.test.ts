@@ -383,6 +383,31 @@ describe('draining an endpoint', () => {
     assert.ok(!bed.isWithheld('t1'));
   });
 
+  it('waits for the nodes when a renamed service replaces the task’s service, which nodes learn in one update', async () => {
+    const bed = new Harness();
+    const watchers = [await bed.watcher('n1'), await bed.watcher('n2')];
+    const old = bed.store.get('service', asId<ServiceId>('service1'))!;
+    const Spec = { ...old.Spec, Name: 'renamed' };
+    const Endpoint = { ...old.Endpoint, VirtualIPs: [] };
+    bed.commit(
+      { op: 'create', kind: 'service', object: { ...old, ID: asId('service2'), Spec, Endpoint } },
+      { op: 'remove', kind: 'service', id: old.ID },
+    );
+    await bed.pass(gatheredMs);
+    const { services, removed_services } = watchers[0]!.sink.messages.at(-1)!;
+    assert.deepEqual([services?.map(({ id }) => id), removed_services], [['service2'], ['service1']]);
+    await watchers[0]!.confirm();
+    // The reaper stops the task in a later entry, which causes no further update.
+    await bed.stopTask('t1');
+    await bed.pass(settleMs);
+    assert.ok(bed.isWithheld('t1'));
+    await watchers[1]!.confirm();
+    assert.ok(!bed.isWithheld('t1'));
+    await bed.stopTask('t2');
+    await bed.pass(settleMs);
+    assert.ok(!bed.isWithheld('t2'), 'all nodes have confirmed the removal already');
+  });
+
   it('has a time limit for nodes that do not respond', async () => {
     // The node must not be marked as down, because that would end the wait.
     const { clock } = new TestBed();
@@ -391,7 +416,7 @@ describe('draining an endpoint', () => {
     const drains = new EndpointDrains({ clock, log: silentLog, onDrained });
     const [one, two] = [asId<NodeId>('n1'), asId<NodeId>('n2')];
     drains.begin(overlayTask('t1', 'n1', '10.1.0.11'), [one, two]);
-    for (const node of [one, two]) drains.notified(node, 7, () => true);
+    for (const node of [one, two]) drains.notified(node, 7);
     drains.confirmed(one, 7);
     await clock.run(drainTimeoutMs - 1);
     assert.deepEqual([drained, drains.isWithheld(asId('t1'))], [[], true]);
