@@ -52,6 +52,8 @@ export interface ContainerState {
   readonly health: Health;
   /** The truncated output of the last failed health check. Empty when no check has failed. */
   readonly healthOutput: string;
+  /** How many of the engine's checks have failed in a row, and how many make the container unhealthy. Absent when none has failed. */
+  readonly failedChecks?: { readonly count: number; readonly limit: number } | undefined;
   /** The container's health check. Absent before the container starts, and when it has no health check. */
   readonly healthCheck?: ContainerHealthCheck;
   /** Set when the container's image or request declares a TCP port. */

@@ -5,6 +5,7 @@
 import type { LimitFunction } from 'p-limit';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
+import { routeLabel } from '../../proto/routes/route.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
@@ -218,8 +219,12 @@ export class TaskController {
         if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
         if (this.#isEndUnexplained()) await this.#explainEnd();
-        const isOfProject = projectServiceLabel in (this.#task.service_annotations?.labels ?? {});
-        const action = nextAction(this.status, this.#desired, this.#view, isOfProject);
+        const action = nextAction(
+          this.status,
+          this.#desired,
+          this.#view,
+          this.#hasLabel(projectServiceLabel),
+        );
         if (action.kind === 'rest' && !this.#isStale) break;
         await this.#execute(action);
       }
@@ -298,10 +303,15 @@ export class TaskController {
     if (typeof view === 'object' && view.health === 'paused') this.#health.inspectLater();
     if (this.status.state !== 'starting' || typeof view !== 'object') return;
     if (view.health === 'unhealthy') this.#status.setUnhealthy(unhealthyReason(view));
-    if (view.health !== 'starting') return;
+    else if (view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
-    this.#reportProgress(`waiting for the health check to pass${output}`);
-    this.#health.watch(view, containerOf(this.#task).healthcheck);
+    if (view.health === 'starting') this.#reportProgress(`waiting for the health check to pass${output}`);
+    const isAwaited = this.#hasLabel(projectServiceLabel) && this.#hasLabel(routeLabel);
+    this.#health.watch(view, containerOf(this.#task).healthcheck, isAwaited);
+  }
+
+  #hasLabel(serviceLabel: string): boolean {
+    return serviceLabel in (this.#task.service_annotations?.labels ?? {});
   }
 
   async #create(prepared: PreparedContainer, signal: AbortSignal): Promise<void> {

@@ -201,6 +201,69 @@ describe('agent: the life cycle of a task', () => {
     });
   });
 
+  describe('the health check of a project’s service with a route', () => {
+    const routed = { 'shoal.route': 'shop.example.com=80' };
+    const ofProject = { 'com.docker.compose.service': 'web' };
+    const begin = async (program: string, labels: Record<string, string> = { ...routed, ...ofProject }) => {
+      const node = await startNode({ knowsStartInterval: true });
+      const healthcheck = { test: ['CMD', program] };
+      const container = { image: 'web:1', labels: { 'shoal.simulated.health': 'starting' }, healthcheck };
+      const service_annotations = { name: 'web', labels };
+      node.managers.assign(wireTask('t1', 'web:1', { spec: { container }, service_annotations }));
+      await node.untilState('t1', 'STARTING');
+      const { id } = await only(node);
+      const stateAfter = async (ms: number) => {
+        await node.clock.run(ms);
+        return node.managers.last('t1')!.state;
+      };
+      const fail = (count: number) => node.engine.setHealth(id, 'unhealthy', 'refused', { count, limit: 3 });
+      return { node, id, stateAfter, fail };
+    };
+
+    it('is run by the agent within a second, and no more after it has passed', async () => {
+      const { node, stateAfter } = await begin('echo');
+      assert.equal(await stateAfter(1_000), 'RUNNING');
+      assert.equal(await stateAfter(60_000), 'RUNNING');
+      assert.equal(node.engine.execs.count, 1);
+    });
+
+    it('is left to the engine for a stack’s service, and for a service without a route', async () => {
+      for (const labels of [routed, ofProject]) {
+        const { node, stateAfter } = await begin('echo', labels);
+        assert.deepEqual([await stateAfter(10_000), node.engine.execs.count], ['STARTING', 0]);
+      }
+    });
+
+    it('never fails the task, and runs less often after a minute', async () => {
+      const { node, stateAfter } = await begin('missing');
+      await stateAfter(60_000);
+      const { count } = node.engine.execs;
+      assert.ok(count >= 55, `${count} checks`);
+      assert.equal(await stateAfter(3_600_000), 'STARTING');
+      assert.ok(node.engine.execs.count - count < 100, `${node.engine.execs.count} checks`);
+    });
+
+    it('overrules the engine’s earlier failures, but not its later failures', async () => {
+      const { stateAfter, fail } = await begin('echo');
+      await stateAfter(100);
+      fail(5);
+      assert.equal(await stateAfter(1_000), 'RUNNING');
+      fail(8);
+      assert.equal(await stateAfter(10_000), 'RUNNING');
+      fail(9);
+      assert.equal(await stateAfter(10_000), 'FAILED');
+    });
+
+    it('has no effect once the engine’s check has passed', async () => {
+      const { node, id, stateAfter, fail } = await begin('echo');
+      await stateAfter(1_000);
+      node.engine.setHealth(id, 'healthy');
+      await stateAfter(1_000);
+      fail(3);
+      assert.equal(await stateAfter(10_000), 'FAILED');
+    });
+  });
+
   it('reports that a container ran out of memory', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));

@@ -56,6 +56,10 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
   const { State } = answer;
   const lastCheck = State.Health?.Log?.at(-1);
   const healthCheck = healthCheckOf(answer.Config);
+  const failedChecks = {
+    count: State.Health?.FailingStreak ?? 0,
+    limit: answer.Config.Healthcheck?.Retries || defaultRetries,
+  };
   return {
     id: answer.Id,
     name: answer.Name.replace(/^\//, ''),
@@ -66,11 +70,12 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
     exitCode: State.ExitCode,
     oomKilled: State.OOMKilled === true,
     error: State.Error ?? '',
-    health: healthOf(answer),
+    health: healthOf(answer, failedChecks.count >= failedChecks.limit),
     healthOutput:
       lastCheck === undefined || lastCheck.ExitCode === 0
         ? ''
         : lastCheck.Output.trim().slice(-healthOutputLength),
+    ...(failedChecks.count > 0 && { failedChecks }),
     ...(healthCheck && { healthCheck }),
     ...(Object.keys(answer.Config.ExposedPorts ?? {}).some((port) => port.endsWith('/tcp')) && {
       exposesPorts: true,
@@ -80,11 +85,11 @@ export function parseContainerState(answer: InspectAnswer): ContainerState {
   };
 }
 
-function healthOf({ State, Config }: InspectAnswer): ContainerState['health'] {
-  const { Status, FailingStreak = 0 } = State.Health ?? {};
+function healthOf({ State }: InspectAnswer, hasFailed: boolean): ContainerState['health'] {
+  const { Status } = State.Health ?? {};
   if (Status !== 'unhealthy') return Status === 'starting' || Status === 'healthy' ? Status : 'none';
   // The status alone is not enough: the engine also reports "unhealthy" after an exit, and after a pause until a check passes.
-  if (FailingStreak >= (Config.Healthcheck?.Retries || defaultRetries)) return 'unhealthy';
+  if (hasFailed) return 'unhealthy';
   return phaseOfStatus[State.Status] === 'running' ? 'paused' : 'ended';
 }
 

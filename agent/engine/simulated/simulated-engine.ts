@@ -342,9 +342,19 @@ export class SimulatedEngine implements Engine {
   }
 
   /** Sets the result of the container's health check. */
-  setHealth(containerId: string, health: Health, output = ''): void {
+  setHealth(
+    containerId: string,
+    health: Health,
+    output = '',
+    failedChecks?: ContainerState['failedChecks'],
+  ): void {
     const container = this.container(containerId);
-    container.state = { ...container.state, health, healthOutput: output };
+    container.state = {
+      ...container.state,
+      health,
+      healthOutput: output,
+      ...(failedChecks && { failedChecks }),
+    };
     this.emit({ kind: 'container', containerId: container.state.id, action: 'health_status' });
   }
 
