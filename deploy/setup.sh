@@ -81,8 +81,9 @@ need_modules() {
 
 need_node
 client_packages="/usr/lib/python3/dist-packages/docker/__init__.py:python3-docker"
-# nft with all libraries that it loads
+# nft and HAProxy, with all libraries that they load
 nft_packages="nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6"
+haproxy_packages="haproxy libc6 libcrypt1 libjemalloc2 liblua5.4-0 libopentracing-c-wrapper0t64 libopentracing1 libpcre2-8-0 libssl3t64 libstdc++6 libgcc-s1 zlib1g libzstd1"
 engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:runc nft:nftables iptables:iptables ip:iproute2 conntrack:conntrack busybox:busybox-static curl:curl"
 
 # shellcheck disable=SC2086
@@ -92,6 +93,7 @@ need_test_programs() {
   deploy/debian-packages.sh deploy/engine/compose forky docker-compose || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
   deploy/debian-packages.sh deploy/engine/rsync bookworm rsync || say "The tests that need it report what they skip."
+  deploy/debian-packages.sh deploy/engine/haproxy forky $haproxy_packages || say "The tests that need it report what they skip."
   for suite in trixie forky; do
     deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."
   done

@@ -2,7 +2,8 @@
  * Builds the commands that change a running HAProxy. Pure. In: HAProxy's listings of its current state, and the desired state.
  * Out: the commands for the difference, ordered so that no request fails.
  */
-import { certificateLine, files, keyFile, serverSettings } from './haproxy-config.ts';
+import { certificateLine, keyFile, serverSettings } from './haproxy-config.ts';
+import { files } from './haproxy-files.ts';
 import type { Backend } from './route-table.ts';
 import type { CertificateEntry } from './served-state.ts';
 
@@ -61,16 +62,19 @@ export function parseProcesses(listing: string) {
 export function serverCommands(actual: ActualServers, backends: readonly Backend[]) {
   const commands: Command[] = [];
   const wanted = new Set<string>();
-  for (const { name, servers } of backends) {
+  for (const { name, servers, definition } of backends) {
     for (const [server, weight] of servers) {
       const id = `${name}/${server}`;
       const found = actual.get(id);
       wanted.add(id);
       if (found === undefined)
-        commands.push({
-          text: `add server ${name}/${serverSettings(server, weight)}`,
-          success: /New server registered/,
-        });
+        commands.push(
+          {
+            text: `add server ${name}/${serverSettings(server, weight, definition)}`,
+            success: /New server registered/,
+          },
+          { text: `enable health ${id}` },
+        );
       else if (found.weight !== weight) commands.push({ text: `set weight ${id} ${weight}` });
       if (!found?.isEnabled) commands.push({ text: `enable server ${id}` });
     }
@@ -82,10 +86,10 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
   return { commands, disabled };
 }
 
-/** Command lines are limited to half of HAProxy's buffer. */
+/** Command lines are limited to half of the buffer of 16 kB that a worker of 0.3.0 has. */
 const longestLine = 8_000;
 
-/** Joins server commands into a few lines, because a new task of a service with 1,000 routes needs 2,000 commands. */
+/** Joins server commands into a few lines, because a new task of a service with 1,000 routes needs 3,000 commands. */
 export function inBatches(commands: readonly Command[]): Command[] {
   const lines: string[] = [];
   for (const { text } of commands) {

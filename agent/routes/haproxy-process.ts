@@ -12,7 +12,7 @@ import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { keepInMemory, removeFromMemory } from '../tasks/secret-files.ts';
 import { type Command, parseProcesses } from './haproxy-commands.ts';
-import { files } from './haproxy-config.ts';
+import { files } from './haproxy-files.ts';
 import { CannotServe, otherNodes } from './host-checks.ts';
 
 const responseTimeoutMs = 4_000;

@@ -7,6 +7,7 @@ import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json
 import { type ClockAndLog, delay } from '../../proto/runtime/runtime.ts';
 import type { DesiredService } from '../network/desired-state.ts';
 import {
+  type ActualServers,
   certificateCommands,
   inBatches,
   mapCommands,
@@ -14,15 +15,8 @@ import {
   parseServers,
   serverCommands,
 } from './haproxy-commands.ts';
-import {
-  configFiles,
-  files,
-  fingerprintOf,
-  type HostSettings,
-  liveMaps,
-  type ProxyPlan,
-  planProxy,
-} from './haproxy-config.ts';
+import { configFiles, fingerprintOf, type ProxyPlan, planProxy } from './haproxy-config.ts';
+import { files, type HostSettings, liveMaps } from './haproxy-files.ts';
 import { HaproxyProcess, type Worker } from './haproxy-process.ts';
 import {
   CannotServe,
@@ -33,7 +27,13 @@ import {
   programOnPort,
 } from './host-checks.ts';
 import { addCounters, type Counters, parseCounters } from './route-counters.ts';
-import { addressOfServer, type Backend, type RouteProblem, taskAddressesOf } from './route-table.ts';
+import {
+  addressOfServer,
+  type Backend,
+  type RouteProblem,
+  taskAddressesOf,
+  withServers,
+} from './route-table.ts';
 import { certificateProblem, type ServedState } from './served-state.ts';
 
 /** How long a stopping task waits for its requests in progress. An open websocket always delays the stop by this whole time. */
@@ -45,6 +45,8 @@ export interface HaproxySyncOptions extends ClockAndLog {
   readonly haproxy: HaproxyOptions;
   /** A directory in memory that only HAProxy uses. */
   readonly folder: string;
+  /** Whether a task has accepted a connection at this ADDRESS:PORT. */
+  readonly isAccepted: (server: string) => boolean;
 }
 
 export class HaproxySync {
@@ -93,18 +95,24 @@ export class HaproxySync {
 
   /** Applies the desired state. Without `served`, it only updates the servers of a running HAProxy. Throws CannotServe. */
   async apply(
-    backends: readonly Backend[],
+    all: readonly Backend[],
     served: ServedState | undefined,
     services: readonly DesiredService[],
   ): Promise<void> {
     const worker = await this.look();
+    const actual = parseServers(worker ? await this.#process.ask('show servers state') : '');
+    const inUse = new Set([...actual].flatMap(([id, { isEnabled }]) => (isEnabled ? id.split('/')[1]! : [])));
+    // A new task gets requests once it listens. Until then they go to other tasks, or wait.
+    const backends = worker
+      ? withServers(all, (server) => inUse.has(server) || this.#options.isAccepted(server))
+      : all;
     // Servers are changed first, so that tasks are drained even if the later steps are slow or fail.
-    const hasServers = worker !== undefined && (await this.#changeServers(backends));
+    const hasServers = worker !== undefined && (await this.#changeServers(backends, actual));
     if (served === undefined) return;
-    const hasRest =
-      worker !== undefined && (await this.#changeRest(planProxy(backends, served, this.#refused)));
+    const plan = planProxy(backends, served, this.#refused);
+    const hasRest = worker !== undefined && (await this.#changeRest(plan));
     const host = await this.#examineHost();
-    if (hasServers && hasRest && worker.fingerprint === fingerprintOf(backends, host)) return;
+    if (hasServers && hasRest && worker.fingerprint === fingerprintOf(plan, host)) return;
     if (worker === undefined)
       await checkPorts(host, services, (port) => programOnPort(port, this.#options.clock));
     try {
@@ -208,9 +216,8 @@ export class HaproxySync {
   }
 
   /** Returns false when the change needs a reload. */
-  async #changeServers(backends: readonly Backend[]): Promise<boolean> {
+  async #changeServers(backends: readonly Backend[], actual: ActualServers): Promise<boolean> {
     const present = new Set((await this.#process.ask('show backend')).split('\n'));
-    const actual = parseServers(await this.#process.ask('show servers state'));
     const { commands, disabled } = serverCommands(
       actual,
       backends.filter(({ name }) => present.has(name)),

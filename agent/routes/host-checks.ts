@@ -7,7 +7,7 @@ import { runProgram } from '../../proto/runtime/run-program.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { DesiredService } from '../network/desired-state.ts';
 import { lacksAddress } from '../network/proxy/port-reservations.ts';
-import type { HostSettings, Listeners } from './haproxy-config.ts';
+import type { HostSettings, Listeners } from './haproxy-files.ts';
 import { conflictRemedy, type RouteProblem } from './route-table.ts';
 
 const maxThreads = 8;
@@ -54,9 +54,10 @@ export async function examineHost(
     throw new CannotServe('HAProxy is not installed', 'apt-get install haproxy', { cause: 'not-installed' });
   if (process.getuid?.() !== 0)
     throw new CannotServe("shoald does not run as root, so it can't start HAProxy", 'run shoald as root');
-  const { stdout } = await runProgram([program.path, '-v'], { clock });
+  const { stdout } = await runProgram([program.path, '-vv'], { clock });
   const [, major = '0', minor = '0'] = /version (\d+)\.(\d+)/.exec(stdout) ?? [];
-  if (Number(major) * 100 + Number(minor) < 206) {
+  const version = Number(major) * 100 + Number(minor);
+  if (version < 206) {
     const found =
       major === '0' ? `${program.path} does not report its version` : `HAProxy ${major}.${minor} is too old`;
     throw new CannotServe(
@@ -72,7 +73,8 @@ export async function examineHost(
   }
   const { httpPort, httpsPort } = options;
   return {
-    ...{ folder, httpPort, httpsPort, addresses, programStamp: program.stamp },
+    ...{ folder, httpPort, httpsPort, addresses, programStamp: program.stamp, version },
+    hasLua: stdout.includes('+LUA'),
     user: { uid: Number(uid), gid: Number(gid) },
     threads: Math.min(availableParallelism(), maxThreads),
   };

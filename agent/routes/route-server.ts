@@ -66,8 +66,9 @@ export class RouteServer {
   constructor(options: RouteServerOptions) {
     this.#options = options;
     this.#file = new ServedFile(options);
-    this.#haproxy = new HaproxySync({ ...options, folder: haproxyFolder(options.runDir) });
-    this.#probes = new TaskProbes(options.clock);
+    this.#probes = new TaskProbes(options.clock, () => void this.#sync());
+    const isAccepted = (server: string) => this.#probes.isAccepted(server);
+    this.#haproxy = new HaproxySync({ ...options, folder: haproxyFolder(options.runDir), isAccepted });
     this.#steps = new StepQueue(options.clock);
     this.stream = new RoutesWatch(this, options);
   }
@@ -131,6 +132,7 @@ export class RouteServer {
   /** Stops managing HAProxy, but leaves it running. */
   async stop(): Promise<void> {
     await this.#steps.stop();
+    this.#probe();
     await this.#save();
   }
 
@@ -164,14 +166,20 @@ export class RouteServer {
     const steps = this.#steps;
     if (steps.isStopped) return;
     steps.cancelTimer();
+    this.#probe();
     await step().catch((error: unknown) => this.#onFailure(error));
     this.#report();
+    this.#probe();
     if (steps.isStopped || !this.#isInUse) return;
-    // The next step reports the result of the probes.
-    if (this.#haproxy.isServing) void this.#probes.probe(this.#routes.table.backends);
     steps.setTimer(this.#failure ? retryMs : checkMs, () => {
       void (this.#failure ? this.#sync() : steps.add(() => this.#run(() => this.#check())));
     });
+  }
+
+  /** The next step reports the result of the probes. */
+  #probe(): void {
+    const isActive = this.#haproxy.isServing && !this.#steps.isStopped;
+    this.#probes.follow(isActive ? this.#routes.table.backends : []);
   }
 
   async #apply(): Promise<void> {

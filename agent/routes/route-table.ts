@@ -1,6 +1,8 @@
 /** Computes which tasks serve each route. Pure. In: the data plane's desired state. Out: HAProxy's backends and servers. */
 import type { RouteCause } from '../../proto/objects/node.ts';
-import { routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
+import { passwordsId } from '../../proto/routes/passwords.ts';
+import { formatRoutes, type Route, routeLabel, routeName, routesOf } from '../../proto/routes/route.ts';
 import { formatAddress, parseAddress } from '../../proto/syntax/ip-address.ts';
 import {
   type DesiredDataPlane,
@@ -28,11 +30,19 @@ export function conflictRemedy(update_flags: string) {
 }
 
 export interface Backend {
-  /** The backend's name in HAProxy. */
+  /**
+   * The backend's name in HAProxy. A route keeps it when it passes to another service. It changes with the options, so that a task never gets requests
+   * under the rules of an earlier route.
+   */
   readonly name: string;
   /** The route as HOST[/PATH]. */
   readonly route: string;
   readonly service: string;
+  readonly definition: Route;
+  /** Identifies the route's list of passwords, if it has one. */
+  readonly passwordsId: string | undefined;
+  /** How long requests wait while no task accepts connections. */
+  readonly waitMs: number;
   /** ADDRESS:PORT → weight, for each task that gets requests. The key is also the server's name in HAProxy. */
   readonly servers: ReadonlyMap<string, number>;
 }
@@ -78,15 +88,22 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
   const byRoute = new Map<string, Backend>();
   const problems: RouteProblem[] = [];
   for (const service of routedServices(desired).sort((a, b) => (a.id < b.id ? -1 : 1))) {
-    for (const { host, path, port } of routesOf(service.options)) {
-      const route = routeName({ host, path });
+    const waitMs = serviceOption(service.options, 'route.wait');
+    for (const definition of routesOf(service.options)) {
+      const { host, port, redirect, passwords } = definition;
+      const route = routeName(definition);
       const owner = byRoute.get(route)?.service;
       if (owner === undefined) {
-        const servers = serversOf(service.endpoints, ingressId, (one) => one.routePorts?.[route] ?? port);
+        const endpoints = redirect ? [] : service.endpoints;
+        const servers = serversOf(endpoints, ingressId, (one) => one.routePorts?.[route] ?? port);
+        const list = passwords && passwordsId(service.stack, passwords);
         byRoute.set(route, {
-          name: digestOf(`${service.id} ${route}`),
+          name: digestOf(`${formatRoutes([{ ...definition, port: 0 }])} ${list}`),
           route,
           service: service.name,
+          definition,
+          passwordsId: list,
+          waitMs: redirect ? 0 : waitMs,
           servers,
         });
       } else if (owner !== service.name) {
@@ -130,4 +147,12 @@ function serversOf(
     servers.set(`${formatAddress(address)}:${port}`, Math.max(1, Math.round((endpoint.weight ?? 1) * scale)));
   }
   return servers;
+}
+
+/** Keeps the servers for which `isKept` is true. */
+export function withServers(backends: readonly Backend[], isKept: (server: string) => boolean): Backend[] {
+  return backends.map((backend) => ({
+    ...backend,
+    servers: new Map([...backend.servers].filter(([server]) => isKept(server))),
+  }));
 }

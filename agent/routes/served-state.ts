@@ -4,6 +4,7 @@
  */
 import type { RouteCertificate } from '../../proto/generated/shoal/v1/RouteCertificate.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
+import { parsePasswords } from '../../proto/routes/passwords.ts';
 import { parseHostName } from '../../proto/routes/route.ts';
 import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
 import { digestOf } from './digest.ts';
@@ -33,6 +34,8 @@ export interface ServedState {
   /** The ACME challenges, as pairs of token and key authorization. */
   readonly challenges: readonly (readonly [string, string])[];
   readonly trustedProxies: readonly string[];
+  /** Lists of USER:HASH by their id. Absent in files that 0.3.0 saved. */
+  readonly passwords?: Readonly<Record<string, readonly string[]>>;
 }
 
 export function withRoutesUpdate(before: ServedState | undefined, update: RoutesUpdate): ServedState {
@@ -50,6 +53,12 @@ export function withRoutesUpdate(before: ServedState | undefined, update: Routes
       const subnet = parseSubnet(text);
       return subnet ? formatSubnet(subnet) : [];
     }),
+    passwords: Object.fromEntries(
+      (update.passwords ?? []).flatMap(({ id = '', users = [] }) => {
+        const entries = parsePasswords(users.join('\n'));
+        return 'fault' in entries ? [] : [[id, entries]];
+      }),
+    ),
   };
 }
 

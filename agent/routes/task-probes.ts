@@ -1,96 +1,157 @@
 /**
- * Finds routes with a wrong port. In: the backends. Out: a problem for each port on which a service's tasks refuse connections. Once a task has accepted
- * a connection, its backend is not probed again while that task serves requests.
+ * Finds out when new tasks listen, and what they speak. In: the backends. Out: the servers that have accepted a connection, and a problem for each route
+ * whose port or protocol is wrong. A task is not probed again once it has answered.
  */
 import { connect } from 'node:net';
-import { type Clock, within } from '../../proto/runtime/runtime.ts';
+import { connect as connectTls } from 'node:tls';
+import { formatRoutes, type RouteProtocol } from '../../proto/routes/route.ts';
+import { healthPath } from '../../proto/routes/settings.ts';
+import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { Backend, RouteProblem } from './route-table.ts';
 
-const tasksPerPort = 3;
-const mostAtOnce = 30;
 const timeoutMs = 2_000;
-const shortestIntervalMs = 500;
-/** A single refused connection is not reported, because a program needs a moment to open its port. */
-const leastRefusals = 2;
+const intervalMs = 200;
+/** A program that has not opened its port after this many attempts is asked less often. */
+const quickAttempts = 300;
+const slowIntervalMs = 1_000;
+/** A few refused connections are not reported, because a program needs a moment to open its port. */
+const leastRefusals = 8;
+
+interface Probe {
+  isAccepted: boolean;
+  refusals: number;
+  /** A route's protocol → the protocol that the task speaks in its place. */
+  readonly instead: Map<RouteProtocol, RouteProtocol | undefined>;
+}
 
 export class TaskProbes {
   readonly #clock: Clock;
-  /** Probe results by ADDRESS:PORT. */
-  readonly #results = new Map<string, { readonly isAccepted: boolean; readonly refusals: number }>();
-  #isProbing = false;
-  #nextAtMs = 0;
+  readonly #onAccepted: () => void;
+  /** Probes by ADDRESS:PORT. */
+  readonly #probes = new Map<string, Probe>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, onAccepted: () => void) {
     this.#clock = clock;
+    this.#onAccepted = onAccepted;
   }
 
-  async probe(backends: readonly Backend[]): Promise<void> {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs < this.#nextAtMs) return;
-    this.#nextAtMs = nowMs + shortestIntervalMs;
-    if (this.#isProbing) return;
-    this.#isProbing = true;
+  isAccepted(server: string): boolean {
+    return this.#probes.get(server)?.isAccepted === true;
+  }
+
+  /** Starts to probe the new servers of `backends`, and stops for all others. */
+  follow(backends: readonly Backend[]): void {
     const present = new Set(backends.flatMap(({ servers }) => [...servers.keys()]));
-    for (const server of this.#results.keys()) if (!present.has(server)) this.#results.delete(server);
-    const refusalsOf = (server: string) => this.#results.get(server)?.refusals ?? 0;
-    const due = this.#doubtful(backends).flatMap(({ tried }) => tried);
-    due.sort((a, b) => refusalsOf(a) - refusalsOf(b));
-    await Promise.all(
-      due.slice(0, mostAtOnce).map(async (server) => {
-        const result = await connectTo(server, this.#clock);
-        this.#results.set(server, {
-          isAccepted: result === 'accepted',
-          refusals: result === 'refused' ? refusalsOf(server) + 1 : 0,
-        });
-      }),
-    );
-    this.#isProbing = false;
-  }
-
-  problems(backends: readonly Backend[]): RouteProblem[] {
-    return this.#doubtful(backends)
-      .filter(({ tried }) =>
-        tried.every((server) => (this.#results.get(server)?.refusals ?? 0) >= leastRefusals),
-      )
-      .map(({ backend: { route, service }, tried }) => {
-        const { port } = splitHostPort(tried[0]!);
-        return {
-          message: `the tasks of ${service} refuse connections on port ${port}`,
-          remedy: `let the program listen on 0.0.0.0:${port}, or correct the port: shoal service update --route-add ${route}=PORT ${service}`,
-          host: route.split('/')[0]!,
-          service,
-        };
-      });
-  }
-
-  /** Returns the backends in which no task has accepted a connection. Backends with the same tasks and port are listed once. */
-  #doubtful(backends: readonly Backend[]) {
-    const byServer = new Map<string, { readonly backend: Backend; readonly tried: string[] }>();
-    for (const backend of backends) {
-      const servers = [...backend.servers.keys()];
-      const [first] = servers;
-      if (
-        first === undefined ||
-        byServer.has(first) ||
-        servers.some((one) => this.#results.get(one)?.isAccepted)
-      )
-        continue;
-      byServer.set(first, { backend, tried: servers.slice(0, tasksPerPort) });
+    for (const server of this.#probes.keys()) if (!present.has(server)) this.#probes.delete(server);
+    for (const server of present) if (!this.#probes.has(server)) void this.#awaitPort(server);
+    for (const { servers, definition } of backends) {
+      const [server = ''] = servers.keys();
+      const [probe, { host, protocol = 'http' }] = [this.#probes.get(server), definition];
+      if (!probe?.isAccepted || probe.instead.has(protocol)) continue;
+      probe.instead.set(protocol, undefined);
+      void this.#otherProtocol(server, host, protocol).then((other) => probe.instead.set(protocol, other));
     }
-    return [...byServer.values()];
+  }
+
+  /** Routes with the same tasks, port and protocol are reported once. */
+  problems(backends: readonly Backend[]): RouteProblem[] {
+    const problems = new Map<string, RouteProblem>();
+    for (const { servers, service, definition } of backends) {
+      const [first] = servers.keys();
+      if (first === undefined) continue;
+      const { port } = splitHostPort(first);
+      const { host, protocol = 'http' } = definition;
+      const other = this.#probes.get(first)?.instead.get(protocol);
+      const update = (route: string) =>
+        `shoal service update --route-add ${route.includes(' ') ? `'${route}'` : route} ${service}`;
+      const add = (message: string, remedy: string) =>
+        problems.has(message) || problems.set(message, { message, remedy, host, service });
+      if ([...servers.keys()].every((server) => (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals))
+        add(
+          `the tasks of ${service} refuse connections on port ${port}`,
+          `let the program listen on 0.0.0.0:${port}, or correct the port: ${update(formatRoutes([definition]).replace(/=\d+/, '=PORT'))}`,
+        );
+      else if (other)
+        add(
+          `the tasks of ${service} speak ${protocols[other].name} on port ${port}, but the route sends ${protocols[protocol].name}`,
+          update(formatRoutes([{ ...definition, protocol: other }])),
+        );
+    }
+    return [...problems.values()];
+  }
+
+  async #awaitPort(server: string): Promise<void> {
+    const probe: Probe = { isAccepted: false, refusals: 0, instead: new Map() };
+    this.#probes.set(server, probe);
+    for (let attempt = 0; this.#probes.get(server) === probe; attempt++) {
+      const result = await exchange(server, this.#clock, {});
+      probe.refusals = result === 'refused' ? probe.refusals + 1 : 0;
+      probe.isAccepted = result instanceof Buffer;
+      if (probe.isAccepted) return this.#onAccepted();
+      await delay(this.#clock, attempt < quickAttempts ? intervalMs : slowIntervalMs);
+    }
+  }
+
+  /** Silence proves nothing, because a program may be slow. So a protocol is wrong only if the task answers in another one. */
+  async #otherProtocol(
+    server: string,
+    host: string,
+    expected: RouteProtocol,
+  ): Promise<RouteProtocol | undefined> {
+    for (const protocol of new Set([expected, 'https', 'grpc', 'http'] as const)) {
+      const { greeting, answer } = protocols[protocol];
+      const result = await exchange(server, this.#clock, greeting(host));
+      if (result instanceof Buffer && answer.test(result.toString('latin1')))
+        return protocol === expected ? undefined : protocol;
+    }
+    return undefined;
   }
 }
 
-/** Resolves with undefined when the task is unreachable, because its port may then be either open or closed. */
-async function connectTo(server: string, clock: Clock): Promise<'accepted' | 'refused' | undefined> {
+interface Greeting {
+  readonly text?: string;
+  readonly servername?: string;
+}
+
+const protocols: Record<RouteProtocol, { name: string; greeting(host: string): Greeting; answer: RegExp }> = {
+  http: {
+    name: 'plain HTTP',
+    greeting: (host) => ({
+      text: `GET ${healthPath} HTTP/1.1\r\nHost: ${host}\r\nUser-Agent: shoal\r\nConnection: close\r\n\r\n`,
+    }),
+    // Many TLS servers answer plain HTTP with 400.
+    answer: /^HTTP\/1\.\d (?!400)/,
+  },
+  https: { name: 'TLS', greeting: (servername) => ({ servername }), answer: /^$/ },
+  grpc: {
+    name: 'gRPC (HTTP/2)',
+    greeting: () => ({ text: 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0' }),
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: the header of a SETTINGS frame
+    answer: /^\0..\x04/s,
+  },
+};
+
+/** Resolves with the first bytes of the answer, which are empty for a greeting without text. Resolves with undefined when there is no answer. */
+async function exchange(
+  server: string,
+  clock: Clock,
+  { text, servername }: Greeting,
+): Promise<Buffer | 'refused' | undefined> {
   const { host, port } = splitHostPort(server);
-  const socket = connect({ host, port: Number(port) }).unref();
-  const result = new Promise<'accepted' | 'refused' | undefined>((resolve) => {
-    socket.on('connect', () => resolve('accepted'));
+  const address = { host, port: Number(port) };
+  const socket = servername
+    ? connectTls({ ...address, servername, rejectUnauthorized: false })
+    : connect(address);
+  const result = new Promise<Buffer | 'refused' | undefined>((resolve) => {
+    socket.on(servername ? 'secureConnect' : 'connect', () =>
+      text ? socket.write(text) : resolve(Buffer.alloc(0)),
+    );
+    socket.on('data', resolve).on('close', () => resolve(undefined));
     socket.on('error', ({ code }: NodeJS.ErrnoException) =>
       resolve(code === 'ECONNREFUSED' ? 'refused' : undefined),
     );
   });
+  socket.unref();
   return within(clock, timeoutMs, result).finally(() => socket.destroy());
 }

@@ -6,6 +6,7 @@ import {
   formatRoutes,
   parseRoute,
   parseRouteName,
+  quotedRoute,
   type Route,
   type RouteFault,
   routeLabel,
@@ -61,7 +62,7 @@ function parseAll<T extends object>(
   const texts = values.flatMap((value) => (routeTexts(value).length > 0 ? routeTexts(value) : ['']));
   return texts.map((text) => {
     const parsed = parse(text);
-    if ('fault' in parsed) throw new UsageError(`${flag} ${JSON.stringify(text)} ${parsed.fault}`);
+    if ('fault' in parsed) throw new UsageError(`${flag} ${quotedRoute(text)} ${parsed.fault}`);
     return parsed;
   });
 }

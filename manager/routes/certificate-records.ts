@@ -28,7 +28,7 @@ export const certificateRecords: Reconciler = {
     if (event.kind === 'certificate') return [event.object.ID];
     if (event.kind === 'cluster') return event.object.Spec === event.previous?.Spec ? [] : this.allKeys(view);
     if (event.kind === 'secret')
-      return view.find('service', 'certificateSecret', event.object.Spec.Name).flatMap(hostsOf);
+      return view.find('service', 'routeSecret', event.object.Spec.Name).flatMap(hostsOf);
     return changesRoutes(event)
       ? [event.object, ...(event.previous ? [event.previous] : [])].flatMap(hostsOf)
       : [];

@@ -1,20 +1,21 @@
 /**
  * Checks what a user's changes would do to routes. In: the changes of one entry, from any request. Out: an error if the changes
- * would remove a route's certificate or take its ports, or if they name an unusable certificate.
+ * would remove a route's secrets or take its ports, or if they name unusable certificates or passwords.
  */
 
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
-import { optionLabel } from '../../proto/options/service-options.ts';
+import { optionLabel, routeSecretsOf, serviceOption } from '../../proto/options/service-options.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
-import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
+import { routeSecrets } from '../model/routes/certificate-secrets.ts';
 import { publishedRoutePorts } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';
 import { ownCertificatesOf } from './own-certificates.ts';
+import { passwordsOf } from './route-passwords.ts';
 
 export function checkRouteChanges(before: View, changes: readonly Change[]): void {
   const changed = changes.flatMap((change) =>
@@ -25,7 +26,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
       change.kind === 'secret'
         ? before.get('secret', 'object' in change ? change.object.ID : change.id)
         : undefined;
-    return secret ? before.find('service', 'certificateSecret', secret.Spec.Name) : [];
+    return secret ? before.find('service', 'routeSecret', secret.Spec.Name) : [];
   });
   const ids = [
     ...changed.filter(({ Spec }) => hasRoutes(Spec) || publishedRoutePorts(Spec).length > 0),
@@ -39,7 +40,14 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
     const [present, service] = [before.get('service', id), after.get('service', id)];
     if (service === undefined) continue;
     checkPorts(after, present, service);
+    if (present) checkSecretsRemain({ before, after }, present, service);
     checkCertificates({ before, after }, present, service);
+    const fault = passwordsOf(after, service.Spec.Labels).find((one) => one.fault)?.fault;
+    if (fault)
+      throw new ShoalError(
+        'invalid-argument',
+        `service ${service.Spec.Name}: the passwords of its route: ${fault}`,
+      );
   }
 }
 
@@ -61,26 +69,31 @@ function checkPorts(after: View, present: Service | undefined, { Spec }: Service
   );
 }
 
-/** If the service already has a certificate fault, that fault doesn't block other changes. */
-function checkCertificates(
-  { before, after }: { readonly before: View; readonly after: View },
-  present: Service | undefined,
-  { Spec }: Service,
-): void {
-  const label = optionLabel('route.certificate');
-  const used =
-    present && present.Spec.Labels[label] === Spec.Labels[label]
-      ? certificateSecrets(before, Spec.Labels)
-      : [];
-  const removed = used.find(
+interface Views {
+  readonly before: View;
+  readonly after: View;
+}
+
+function checkSecretsRemain({ before, after }: Views, present: Service, { Spec }: Service): void {
+  const kept = routeSecretsOf(Spec.Labels).filter((name) =>
+    routeSecretsOf(present.Spec.Labels).includes(name),
+  );
+  const removed = routeSecrets(before, Spec.Labels, kept).find(
     ({ secret }) => secret && after.find('secret', 'name', secret.Spec.Name).length === 0,
   );
-  if (removed?.secret) {
-    throw new ShoalError(
-      'in-use',
-      `secret ${removed.secret.Spec.Name} contains the certificate for the routes of service ${Spec.Name}: remove or update that service first`,
-    );
-  }
+  if (!removed?.secret) return;
+  const content = serviceOption(Spec.Labels, 'route.certificate').includes(removed.name)
+    ? 'certificate'
+    : 'passwords';
+  throw new ShoalError(
+    'in-use',
+    `secret ${removed.secret.Spec.Name} contains the ${content} for the routes of service ${Spec.Name}: remove or update that service first`,
+  );
+}
+
+/** If the service already has a certificate fault, that fault doesn't block other changes. */
+function checkCertificates({ before, after }: Views, present: Service | undefined, { Spec }: Service): void {
+  const label = optionLabel('route.certificate');
   const { fault } = ownCertificatesOf(after, Spec);
   if (fault === undefined || (present && fault === ownCertificatesOf(before, present.Spec).fault)) return;
   throw new ShoalError('invalid-argument', `service ${Spec.Name}: ${label}: ${fault}`);

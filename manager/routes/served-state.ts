@@ -7,6 +7,7 @@ import { changesRouteServers, changesRoutes } from '../model/routes/route-events
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { certificatesIn } from './own-certificates.ts';
+import { passwordsOf } from './route-passwords.ts';
 
 interface ServedCertificate {
   readonly id: string;
@@ -19,6 +20,7 @@ export interface ServedState {
   readonly certificates: ReadonlyMap<string, ServedCertificate>;
   readonly challenges: { readonly token: string; readonly key_authorization: string }[];
   readonly trusted_proxies: string[];
+  readonly passwords: { readonly id: string; readonly users: string[] }[];
 }
 
 export const servesNothing: ServedState = {
@@ -26,6 +28,7 @@ export const servesNothing: ServedState = {
   certificates: new Map(),
   challenges: [],
   trusted_proxies: [],
+  passwords: [],
 };
 
 /** If the secret of a user's certificate was just removed, the certificate from `previous` is served until the record names a replacement. */
@@ -49,6 +52,9 @@ export function buildServedState(view: View, previous: ServedState): ServedState
         : [],
     ),
     trusted_proxies: trustedProxiesOf(view.cluster()?.Spec.Labels ?? {}),
+    passwords: view
+      .find('service', 'routes', 'true')
+      .flatMap(({ Spec }) => passwordsOf(view, Spec.Labels).map(({ id, users }) => ({ id, users }))),
   };
 }
 
@@ -83,6 +89,7 @@ export function changesServedState(event: StoreEvent, view: View): boolean {
   return (
     event.kind === 'certificate' ||
     event.kind === 'cluster' ||
+    (event.kind === 'secret' && view.find('service', 'routeSecret', event.object.Spec.Name).length > 0) ||
     changesRoutes(event) ||
     changesRouteServers(event, view)
   );

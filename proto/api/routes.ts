@@ -30,6 +30,8 @@ export interface ListedRoute {
   readonly Host: Route['host'];
   readonly Path: Route['path'];
   readonly Port: Route['port'];
+  /** The port with the route's options, or the URL of a redirect, as in the label. Absent if the route has only a port. */
+  readonly Target?: string;
   /** The URL begins with https:// once the host name has a certificate. */
   readonly URL: string;
   readonly ServiceID: ServiceId;

@@ -25,6 +25,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `repository-checks`: checks and repairs the repositories of backups
  * - `host-directories`: treats the directories that Compose projects use in place as volumes
  * - `container-streams`: attaches to containers, and relays the managers' requests about them
+ * - `route-options`: enforces the options of routes, and keeps a log of their requests
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -42,6 +43,7 @@ export const agentCapabilities = [
   'repository-checks',
   'host-directories',
   'container-streams',
+  'route-options',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

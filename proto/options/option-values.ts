@@ -1,5 +1,5 @@
 /** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
-import { parseRoute, type Route, routeName, routeTexts } from '../routes/route.ts';
+import { parseRoute, quotedRoute, type Route, routeName, routeTexts } from '../routes/route.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
@@ -32,7 +32,7 @@ export function parseRoutes(value: string): Route[] {
   const routes = new Map<string, Route>();
   for (const text of routeTexts(value)) {
     const route = parseRoute(text);
-    if ('fault' in route) throw new BadEntry(`${JSON.stringify(text)} ${route.fault}`);
+    if ('fault' in route) throw new BadEntry(`${quotedRoute(text)} ${route.fault}`);
     if (routes.has(routeName(route))) throw new BadEntry(`${routeName(route)} is there twice`);
     routes.set(routeName(route), route);
   }
@@ -156,6 +156,12 @@ export function parseSchedule(value: string): string {
 export function parseTimezone(value: string): string {
   if (isTimezone(value)) return value;
   throw new BadOption('must be a time zone name such as Europe/Berlin');
+}
+
+export function parseRouteWait(value: string): number {
+  const durationMs = value === '0' ? 0 : parseDurationMs(value);
+  if (durationMs !== undefined && durationMs <= 600_000) return Math.round(durationMs);
+  throw new BadOption('must be a duration of at most 10m, such as 60s, or 0');
 }
 
 export function parseMaxPause(value: string): number {

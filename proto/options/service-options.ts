@@ -7,6 +7,7 @@
  */
 
 import { type Labels, stackLabel } from '../objects/objects.ts';
+import { routesOf } from '../routes/route.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { defaultRetentionText } from './backup-options.ts';
 import { dockerSocketTargets } from './docker-socket.ts';
@@ -91,7 +92,13 @@ const table = {
   route: list(
     '<host[/path]=port>',
     values.parseRoutes,
-    'routes, which send HTTP and HTTPS requests for a host name to a port of the tasks',
+    'routes, which send HTTP and HTTPS requests for a host name to a port of the tasks, or redirect them if a URL replaces the port; options follow after spaces: protocol=https|grpc, strip-prefix, allow=ADDRESS, passwords=SECRET',
+  ),
+  'route.wait': withDefault(
+    '<duration>',
+    values.parseRouteWait,
+    '30s',
+    'how long a request to a route waits while no task accepts connections',
   ),
   'route.certificate': list(
     '<secret>',
@@ -461,11 +468,15 @@ export function dependencyNames(labels: Labels): string[] {
   return serviceOption(labels, 'dependsOn').flatMap((one) => namesOfDependency(labels, one));
 }
 
-/** Returns the names of all secrets from which a service with `labels` may take certificates. */
-export function certificateSecretNames(labels: Labels): string[] {
-  return serviceOption(labels, 'route.certificate').flatMap((service) =>
-    namesOfDependency(labels, { service }),
-  );
+/** Returns the secrets with the certificates and passwords of a service's routes, as the labels name them. */
+export function routeSecretsOf(labels: Labels): string[] {
+  const passwords = routesOf(labels).flatMap((route) => route.passwords ?? []);
+  return [...serviceOption(labels, 'route.certificate'), ...passwords];
+}
+
+/** Returns the full names that those secrets may have. */
+export function routeSecretNames(labels: Labels): string[] {
+  return routeSecretsOf(labels).flatMap((service) => namesOfDependency(labels, { service }));
 }
 
 export function isOneOff({ Labels }: { readonly Labels: Labels }): boolean {

@@ -3,16 +3,29 @@
  * Out: normalized routes, which contain no character that is special to HAProxy.
  */
 import type { Labels } from '../objects/objects.ts';
+import { formatSubnet, isIpv6, parseSubnet } from '../syntax/ip-address.ts';
 
 export const routeLabel = 'shoal.route';
+
+export const routeProtocols = ['http', 'https', 'grpc'] as const;
+export type RouteProtocol = (typeof routeProtocols)[number];
 
 export interface Route {
   /** The host name in lower-case ASCII, without a trailing dot. */
   readonly host: string;
-  /** A path prefix such as `/api`, which matches `/api` and `/api/…` and is not stripped. Empty for the whole host. */
+  /** A path prefix such as `/api`, which matches `/api` and `/api/…`. Empty for the whole host. */
   readonly path: string;
-  /** The port on which the tasks serve HTTP. */
+  /** The port on which the tasks listen, or 0 for a redirect. */
   readonly port: number;
+  /** The URL that replaces the host and path, without a trailing slash. */
+  readonly redirect?: string;
+  /** What the tasks speak. Absent means `http`. */
+  readonly protocol?: RouteProtocol;
+  readonly stripsPrefix?: boolean;
+  /** The subnets from which clients may come. Absent means all. */
+  readonly allow?: readonly string[];
+  /** The name of a secret in the format of htpasswd. */
+  readonly passwords?: string;
 }
 
 /** Why a text is not a valid route, as a phrase that follows that text in a message. */
@@ -31,7 +44,34 @@ export function routeName({ host, path }: Pick<Route, 'host' | 'path'>): string 
 }
 
 export function formatRoutes(routes: readonly Route[]): string {
-  return routes.map((route) => `${routeName(route)}=${route.port}`).join(',');
+  return routes.map((route) => `${routeName(route)}=${routeTarget(route)}`).join(',');
+}
+
+/** Returns what follows the route's name and `=`. */
+export function routeTarget({
+  port,
+  redirect,
+  protocol = 'http',
+  stripsPrefix,
+  allow = [],
+  passwords,
+}: Route): string {
+  return [
+    redirect ?? port,
+    ...(protocol === 'http' ? [] : [`protocol=${protocol}`]),
+    ...(stripsPrefix ? ['strip-prefix'] : []),
+    ...allow.map((subnet) => `allow=${subnet}`),
+    ...(passwords ? [`passwords=${passwords}`] : []),
+  ].join(' ');
+}
+
+/** Whether the route is more than a port, which is all that Shoal 0.3.0 knows. */
+export function hasOptions(route: Route): boolean {
+  return routeTarget(route) !== String(route.port);
+}
+
+export function isRestricted({ allow, passwords }: Route): boolean {
+  return allow !== undefined || passwords !== undefined;
 }
 
 /** Splits a label's value into its route entries. Line breaks also separate entries, which helps with long lists in YAML. */
@@ -62,17 +102,73 @@ export function hasRoutes({ Labels }: { readonly Labels?: Labels }): boolean {
   return Labels?.[routeLabel] !== undefined;
 }
 
-/** Reads `HOST[/PATH]=PORT`. */
+/** Reads `HOST[/PATH]=PORT [OPTION]…` or `HOST[/PATH]=URL`. */
 export function parseRoute(text: string): Route | RouteFault {
-  const [name = '', portText, ...more] = text.split('=');
+  const [name = '', rest] = text.split(/=(.*)/s);
+  if (/^[\d.]+(\/\d+)?( |$)|^[\da-f]*:[\da-f]*:/i.test(text))
+    return { fault: 'is not a route: commas separate routes, so write allow=ADDRESS once for each address' };
   const parsed = parseRouteName(name);
   if ('fault' in parsed) return parsed;
-  if (portText === undefined)
+  if (rest === undefined)
     return { fault: `lacks the port on which the tasks listen: add it, as in ${name}=3000` };
-  const port = /^\d{1,5}$/.test(portText) && more.length === 0 ? Number(portText) : 0;
-  return port >= 1 && port <= 65_535
-    ? { ...parsed, port }
-    : { fault: 'must end with a port from 1 to 65535' };
+  const [target = '', ...options] = rest.split(/\s+/);
+  if (/^https?:\/\//i.test(target))
+    return options.length > 0
+      ? { fault: 'is a redirect, which takes no options' }
+      : redirectOf(parsed, target);
+  const port = /^\d{1,5}$/.test(target) ? Number(target) : 0;
+  if (port < 1 || port > 65_535)
+    return { fault: 'must have a port from 1 to 65535 after "=", or a URL with https:// for a redirect' };
+  return options.reduce<Route | RouteFault>(
+    (route, option) => ('fault' in route ? route : withOption(route, option)),
+    { ...parsed, port },
+  );
+}
+
+function redirectOf(from: Pick<Route, 'host' | 'path'>, url: string): Route | RouteFault {
+  const [, scheme = '', host = '', port = '', path = ''] = /^(\w+):\/\/([^/]*?)(:\d{1,5})?(\/.*)?$/.exec(
+    url,
+  )!;
+  const to = parseRouteName(host + path);
+  if ('fault' in to) return { fault: `redirects to a URL that ${to.fault}` };
+  if (port === '' && routeName(to) === routeName(from))
+    return { fault: 'redirects to itself: a host with a certificate needs no route to get to HTTPS' };
+  return { ...from, port: 0, redirect: `${scheme.toLowerCase()}://${to.host}${port}${to.path}` };
+}
+
+function withOption(route: Route, option: string): Route | RouteFault {
+  const [key, value = ''] = option.split(/=(.*)/);
+  if (option === 'strip-prefix')
+    return route.path
+      ? { ...route, stripsPrefix: true }
+      : { fault: 'has strip-prefix, but no path to remove' };
+  if ((key === 'protocol' || key === 'passwords') && route[key]) return { fault: `has ${key} twice` };
+  switch (key) {
+    case 'protocol': {
+      const protocol = routeProtocols.find((one) => one === value);
+      return protocol
+        ? { ...route, protocol }
+        : { fault: 'has an unknown protocol: use http, https or grpc' };
+    }
+    case 'allow': {
+      const subnet = parseSubnet(value.includes('/') ? value : `${value}/${isIpv6(value) ? 128 : 32}`);
+      if (!subnet) return { fault: 'needs an IP address or a subnet after allow=, such as allow=10.0.0.0/8' };
+      return { ...route, allow: [...(route.allow ?? []), formatSubnet(subnet)] };
+    }
+    case 'passwords':
+      return /^[\w.-]{1,64}$/.test(value)
+        ? { ...route, passwords: value }
+        : { fault: 'needs the name of a secret after passwords=' };
+    default:
+      return {
+        fault: 'has an unknown option: use protocol=NAME, strip-prefix, allow=ADDRESS or passwords=SECRET',
+      };
+  }
+}
+
+/** Quotes an entry of the label for a message. Users may have put a password in place of a secret's name. */
+export function quotedRoute(text: string): string {
+  return JSON.stringify(text.replace(/(?<=\s\w+=)(?![\da-f.:]+(\/\d+)?(\s|$))\S*[:$]\S*/gi, '…'));
 }
 
 /** Reads `HOST[/PATH]`. */

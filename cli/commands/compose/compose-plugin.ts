@@ -3,7 +3,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
-import { serviceOption } from '../../../proto/options/service-options.ts';
+import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { readTextFile } from '../../client/text-files.ts';
 import {
@@ -41,13 +41,13 @@ export class ComposePlugin {
   project(services: readonly string[] = []): Project {
     const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
     for (const warning of warnings) printNote(warning);
-    return this.#withCertificateSecrets(this.#withCreateHostPath(project));
+    return this.#withRouteSecrets(this.#withCreateHostPath(project));
   }
 
-  /** Adds the secrets that labels refer to as certificates, because Compose omits secrets that no container mounts. */
-  #withCertificateSecrets(project: Project): Project {
+  /** Adds the secrets that routes refer to, because Compose omits secrets that no container mounts. */
+  #withRouteSecrets(project: Project): Project {
     const names = Object.values(project.services).flatMap(({ deploy }) =>
-      serviceOption(deploy?.labels ?? {}, 'route.certificate'),
+      routeSecretsOf(deploy?.labels ?? {}),
     );
     if (names.length === 0) return project;
     const { secrets = {} } = this.#config(

@@ -109,7 +109,7 @@ export function routeColumns(nowMs: number): Column<ListedRoute>[] {
   return [
     { heading: 'ADDRESS', field: 'Address', value: (row) => row.URL },
     { heading: 'SERVICE', field: 'Service', value: (row) => row.ServiceName },
-    { heading: 'PORT', field: 'Port', value: (row) => String(row.Port) },
+    { heading: 'PORT', field: 'Port', value: (row) => row.Target ?? String(row.Port) },
     { heading: 'TASKS', field: 'Tasks', value: (row) => String(row.Tasks) },
     {
       heading: 'CERTIFICATE',

@@ -17,6 +17,7 @@ import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
 import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { changesRouteServers, servicesAffectedByOptions } from '../../model/routes/route-events.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
 import type { NodeStream } from '../../node-streams/node-streams.ts';
 import { RequestStreams } from '../../node-streams/request-streams.ts';
@@ -198,11 +199,14 @@ export class EndpointPublisher {
       }
       case 'service':
         services.add(event.object.ID);
+        for (const { ID } of servicesAffectedByOptions(event, store)) services.add(ID);
         return;
       case 'network':
         networks.add(event.object.ID);
         return;
       case 'node':
+        if (changesRouteServers(event, store))
+          for (const { ID } of store.find('service', 'routes', 'true')) services.add(ID);
         if (
           event.op === 'update' &&
           event.previous !== undefined &&

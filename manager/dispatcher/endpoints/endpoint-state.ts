@@ -25,13 +25,14 @@ import {
   vxlanIdListOption,
 } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
-import { routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { formatRoutes, hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
+import { hostsWithheldFrom } from '../../model/routes/route-servers.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import type { View } from '../../model/view.ts';
@@ -168,6 +169,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
   const endpoints = view
     .find('task', 'service', id)
     .flatMap((task) => endpointOf(view, service, published, task) ?? []);
+  const isIdle = service.IsStopped || Spec.Mode.Replicated?.Replicas === 0;
   const portFailure = whyNewPortFails(view, service);
   return {
     id,
@@ -186,16 +188,25 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
     endpoints: withTrafficWeights(view, service, withRoutePorts(view, service, endpoints)).sort((a, b) =>
       (a.task_id ?? '') < (b.task_id ?? '') ? -1 : 1,
     ),
-    options: Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => key.startsWith(optionPrefix))),
+    options: {
+      ...Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => key.startsWith(optionPrefix))),
+      // Requests don't wait for a service that is to have no task.
+      ...(hasRoutes(Spec) && isIdle && { [optionLabel('route.wait')]: '0' }),
+    },
   };
 }
 
 /**
  * Returns a service's state for `node`. If the node's agent lacks PROXY protocol support, ports that use the protocol are
  * omitted, so the agent refuses connections to them. It would otherwise forward connections without the header that the tasks
- * expect.
+ * expect. Likewise, the routes of hosts whose options the agent lacks are omitted.
  */
-export function stateForNode(node: ClusterNode, state: OverlayService): OverlayService {
+export function stateForNode(view: View, node: ClusterNode, all: OverlayService): OverlayService {
+  const routes = routesOf(all.options ?? {});
+  const withheld = new Set(hostsWithheldFrom(view, node, routes));
+  // The label stays even if it is empty, so that the node keeps answering the challenges for certificates.
+  const label = () => formatRoutes(routes.filter(({ host }) => !withheld.has(host)));
+  const state = withheld.size === 0 ? all : { ...all, options: { ...all.options, [routeLabel]: label() } };
   const isSupported =
     serviceOption(state.options ?? {}, 'ingress') !== 'proxy-protocol' ||
     hasCapability(node.Description.Engine.Labels, 'proxy-protocol');
@@ -312,7 +323,7 @@ function withRoutePorts(view: View, service: Service, endpoints: OverlayEndpoint
     const task = view.get('task', endpoint.task_id as TaskId);
     if (task === undefined || !isDirty(task)) return endpoint;
     const earlier = routesOf(labelsBeforeUpdate(view, service, task)).filter(
-      (route) => (ports.get(routeName(route)) ?? route.port) !== route.port,
+      (route) => route.port > 0 && (ports.get(routeName(route)) ?? route.port) !== route.port,
     );
     if (earlier.length === 0) return endpoint;
     return {

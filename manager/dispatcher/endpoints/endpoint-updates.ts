@@ -164,7 +164,7 @@ export class EndpointUpdates {
       cached = { state, text: JSON.stringify(state) };
       if (state !== undefined) this.#serviceStates.set(id, cached);
     }
-    const state = cached.state && node ? stateForNode(node, cached.state) : cached.state;
+    const state = cached.state && node ? stateForNode(this.#store, node, cached.state) : cached.state;
     if (state !== cached.state) return { state, text: JSON.stringify(state) };
     return cached;
   }

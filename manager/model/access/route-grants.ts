@@ -1,9 +1,10 @@
-/** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, and certificates. */
+/** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, and secrets. */
 import type { Caller } from '../../../proto/objects/access.ts';
 import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
-import { certificateSecrets } from '../routes/certificate-secrets.ts';
+import { routeSecrets } from '../routes/certificate-secrets.ts';
 import type { View } from '../view.ts';
 import type { Need } from './grants.ts';
 import { grantFor, hasStack, stackOf } from './ownership.ts';
@@ -23,7 +24,7 @@ export function routeNeeds(
   const created = changes.flatMap((one) =>
     one.op === 'create' && one.kind === 'secret' ? [one.object.Spec.Name] : [],
   );
-  const secrets = certificateSecrets(view, spec.Labels).flatMap(({ name, secret }) =>
+  const secrets = routeSecrets(view, spec.Labels, routeSecretsOf(spec.Labels)).flatMap(({ name, secret }) =>
     !secret ||
     created.includes(`${spec.Labels[stackLabel]}_${name}`) ||
     hasStack(caller, stackOf(view, 'secret', secret))

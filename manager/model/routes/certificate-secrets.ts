@@ -1,17 +1,22 @@
-/** The secrets that a service names for its own certificates (`shoal.route.certificate`). */
+/** The secrets that a service names for its routes' certificates and passwords. */
 import { type Labels, type Secret, stackLabel } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { View } from '../view.ts';
 
 /** Resolves each name to a secret: first within the service's stack, as a compose file would, and then among all secrets. */
-export function certificateSecrets(
+export function routeSecrets(
   view: Pick<View, 'find'>,
   labels: Labels,
+  names: readonly string[],
 ): { readonly name: string; readonly secret: Secret | undefined }[] {
   const stack = labels[stackLabel];
   const named = (name: string) => view.find('secret', 'name', name)[0];
-  return serviceOption(labels, 'route.certificate').map((name) => ({
+  return names.map((name) => ({
     name,
     secret: (stack ? named(`${stack}_${name}`) : undefined) ?? named(name),
   }));
+}
+
+export function certificateSecrets(view: Pick<View, 'find'>, labels: Labels) {
+  return routeSecrets(view, labels, serviceOption(labels, 'route.certificate'));
 }

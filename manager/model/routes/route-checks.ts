@@ -2,12 +2,18 @@
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { hasOptions, hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { canStore } from '../feature-version.ts';
+import { shortList } from '../../../proto/syntax/wording.ts';
+import { canStore, requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
-import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
+import {
+  chosenRouteServers,
+  hostsWithheldFrom,
+  lacksOptions,
+  whyCannotServeRoutes,
+} from './route-servers.ts';
 
 /** Throws 'invalid-argument' when the rest of the spec conflicts with its routes. */
 export function checkRouteOptions(spec: ServiceSpec): void {
@@ -31,6 +37,8 @@ export function checkRouteOptions(spec: ServiceSpec): void {
 
 /** Managers of earlier feature versions ignore routes, and any manager may become the leader. */
 export function requireRouteSupport(view: View, spec: ServiceSpec): void {
+  if (routesOf(spec.Labels).some(hasOptions) || optionLabel('route.wait') in spec.Labels)
+    requireFeatureVersion(view, 3, 'a route with options or a redirect');
   if (!hasRoutes(spec) || canStore(view, 'certificate')) return;
   throw new ShoalError(
     'failed-precondition',
@@ -64,7 +72,14 @@ export function routeWarnings(view: View, spec: ServiceSpec): string[] {
     ];
   }
   const chosen = chosenRouteServers(view);
-  if (chosen.some((node) => whyCannotServeRoutes(view, node) === undefined)) return [];
+  const able = chosen.filter((node) => whyCannotServeRoutes(view, node) === undefined);
+  if (able.length > 0)
+    return able.flatMap((node) => {
+      const hosts = hostsWithheldFrom(view, node, routesOf(spec.Labels));
+      return hosts.length === 0
+        ? []
+        : `service ${spec.Name}: node ${nodeName(node)} doesn't serve ${shortList(hosts)} until it is upgraded, because ${lacksOptions}`;
+    });
   const [first] = chosen;
   const why = first
     ? `node ${nodeName(first)} can't, because ${whyCannotServeRoutes(view, first)}`

@@ -4,7 +4,7 @@ import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { hasRoutes } from '../../../proto/routes/route.ts';
+import { hasOptions, hasRoutes, routesOf } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { StoreEvent } from '../store-event.ts';
 import type { View } from '../view.ts';
@@ -18,6 +18,13 @@ export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, {
     [optionLabel('route'), optionLabel('route.certificate')].map((label) => Spec.Labels[label]);
   const before = labelsOf(event.previous);
   return labelsOf(event.object).some((value, at) => value !== before[at]);
+}
+
+/** Returns the services on the hosts whose routes may have gained or lost options; see hostsWithheldFrom. */
+export function servicesAffectedByOptions(event: StoreEvent, view: View): Service[] {
+  if (!changesRoutes(event)) return [];
+  const routes = [event.object, event.previous].flatMap((one) => routesOf(one?.Spec.Labels ?? {}));
+  return routes.filter(hasOptions).flatMap(({ host }) => view.find('service', 'routeHost', host));
 }
 
 /** Whether the event may have changed which nodes serve routes. */
@@ -35,6 +42,7 @@ export function changesRouteServers(event: StoreEvent, view: View): boolean {
       node.Spec.Labels[servesRoutesLabel],
       dataPlaneOf(node).kind,
       hasCapability(node.Description.Engine.Labels, 'routes'),
+      hasCapability(node.Description.Engine.Labels, 'route-options'),
     ].join();
   return factsOf(object) !== factsOf(previous);
 }

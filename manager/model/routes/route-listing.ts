@@ -5,13 +5,18 @@ import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
-import { routeName, routesOf } from '../../../proto/routes/route.ts';
+import { hasOptions, routeName, routesOf, routeTarget } from '../../../proto/routes/route.ts';
 import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
 import { canStore } from '../feature-version.ts';
 import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
 import { ingressNetwork } from '../networks/network-attachment.ts';
 import type { View } from '../view.ts';
-import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
+import {
+  chosenRouteServers,
+  hostsWithheldFrom,
+  lacksOptions,
+  whyCannotServeRoutes,
+} from './route-servers.ts';
 
 export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
   const routes = routesOf(service.Spec.Labels);
@@ -23,6 +28,7 @@ export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
       Host: route.host,
       Path: route.path,
       Port: route.port,
+      ...(hasOptions(route) && { Target: routeTarget(route) }),
       URL: `${Certificate.Served ? 'https' : 'http'}://${routeName(route)}`,
       ServiceID: service.ID,
       ServiceName: service.Spec.Name,
@@ -120,5 +126,11 @@ function routeNodeOf(view: View, node: ClusterNode): RouteNode {
     .filter(({ Service }) => Service === undefined || view.find('service', 'name', Service).length > 0)
     .map(({ Since: _since, Service: _service, Cause: _cause, UpdateFlags: _flags, ...problem }) => problem);
   const State = node.RouteServer?.IsServing ? 'serving' : Problems.length > 0 ? 'failing' : 'starting';
-  return { ...named, State, Problems };
+  const routes = view.find('service', 'routes', 'true').flatMap(({ Spec }) => routesOf(Spec.Labels));
+  const withheld = hostsWithheldFrom(view, node, routes).map((Host) => ({
+    Message: `it doesn't serve ${Host}, because ${lacksOptions}`,
+    Remedy: 'upgrade the node (docs/upgrade.md)',
+    Host,
+  }));
+  return { ...named, State, Problems: [...Problems, ...withheld] };
 }

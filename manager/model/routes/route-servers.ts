@@ -4,6 +4,7 @@ import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, PortConfig, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { hasOptions, type Route } from '../../../proto/routes/route.ts';
 import { httpPort, httpsPort, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 
@@ -48,4 +49,18 @@ export function isRouteServer(view: View, node: ClusterNode): boolean {
   const isChosen =
     label === 'true' || (label !== 'false' && view.find('node', 'servesRoutes', 'true').length === 0);
   return isChosen && whyCannotServeRoutes(view, node) === undefined;
+}
+
+export const lacksOptions = "its shoald doesn't know the options of routes";
+
+/**
+ * Returns the hosts of `routes` that an older node must not serve. It would skip a route with options, and pass that route's requests to another route
+ * of the host.
+ */
+export function hostsWithheldFrom(view: View, node: ClusterNode, routes: readonly Route[]): string[] {
+  if (hasCapability(node.Description.Engine.Labels, 'route-options')) return [];
+  const withheld = routes.filter(
+    (route) => hasOptions(route) || view.find('service', 'routeOptions', route.host).length > 0,
+  );
+  return [...new Set(withheld.map(({ host }) => host))];
 }

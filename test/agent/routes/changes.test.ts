@@ -168,6 +168,7 @@ describe('HAProxy during changes and faults', function () {
       folder: haproxyFolder(node.runDir),
       clock: realClock,
       log: silentLog,
+      isAccepted: () => true,
     });
     const draining = taskAddressesOf(
       stateOf([service('shop', 'shop.test=1', first.at('shop.test', { is_draining: true }))]).services,
@@ -194,7 +195,7 @@ describe('HAProxy during changes and faults', function () {
     );
     second.server.listen(second.port, '127.0.0.1');
     await until(() => node.report.problems?.length === 0);
-    assert.equal(second.connections, 1);
+    await until(isServed);
   });
 
   it('is adopted by a restarted shoald without a reload, and is not reverted to an older saved state', async () => {
@@ -278,7 +279,7 @@ describe('HAProxy during changes and faults', function () {
   for (const [script, message] of [
     ['echo "HA-Proxy version 2.2.9"', /^HAProxy 2.2 is too old/],
     [
-      `case $1 in -[vc]) exec ${haproxyProgram} "$@";; esac; echo "[ALERT] (1) : No chroot." >&2; exit 1`,
+      `case $1 in -vv|-c) exec ${haproxyProgram} "$@";; esac; echo "[ALERT] (1) : No chroot." >&2; exit 1`,
       /not start: No chroot/,
     ],
   ] as const) {

@@ -124,6 +124,9 @@ describe('updates of Routes/Watch', () => {
 });
 
 describe("commands for HAProxy's socket", () => {
+  const [example] = routeTableOf(stateOf([service('a', 'a.test=80')])).backends;
+  const backend = (name: string, servers: Map<string, number>) => ({ ...example!, name, servers });
+
   it('enable new tasks before disabling old tasks, and leave the removal of a route to the next reload', () => {
     const on = { weight: 1, isEnabled: true };
     const actual = new Map([
@@ -137,13 +140,14 @@ describe("commands for HAProxy's socket", () => {
       ['back', 3],
       ['new', 1],
     ]);
-    const { commands, disabled } = serverCommands(actual, [{ name: 'a', route: '', service: '', servers }]);
+    const { commands, disabled } = serverCommands(actual, [backend('a', servers)]);
     assert.deepEqual(
       commands.map(({ text }) => text.split(' ', 3).join(' ')),
       [
         'set weight a/back',
         'enable server a/back',
         'add server a/new',
+        'enable health a/new',
         'enable server a/new',
         'disable server a/old',
       ],
@@ -153,15 +157,10 @@ describe("commands for HAProxy's socket", () => {
 
   it('are batched in order into a few lines when a task is added to 1,000 routes, and a failure in a batch is detected', () => {
     const servers = new Map([['10.0.0.9:80', 1]]);
-    const backends = Array.from({ length: 1_000 }, (_, at) => ({
-      name: `b${at}`,
-      route: '',
-      service: '',
-      servers,
-    }));
+    const backends = Array.from({ length: 1_000 }, (_, at) => backend(`b${at}`, servers));
     const { commands } = serverCommands(new Map(), backends);
     const batches = inBatches(commands);
-    assert.ok(batches.length < 25 && batches.every(({ text }) => text.length <= 8_000));
+    assert.ok(batches.length < 40 && batches.every(({ text }) => text.length <= 8_000));
     assert.deepEqual(
       batches.flatMap(({ text }) => text.split(';')),
       commands.map(({ text }) => text),

@@ -2,28 +2,58 @@
 import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
 import { type AddressInfo, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
+import { machine, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocketServer } from 'ws';
 import { emptyDataPlane } from '../../../agent/network/desired-state.ts';
+import { parseServers } from '../../../agent/routes/haproxy-commands.ts';
 import { HaproxyProcess } from '../../../agent/routes/haproxy-process.ts';
 import { RouteServer } from '../../../agent/routes/route-server.ts';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { RoutesReport } from '../../../proto/generated/shoal/v1/RoutesReport.ts';
 import type { RoutesUpdate } from '../../../proto/generated/shoal/v1/RoutesUpdate.ts';
+import { healthPath } from '../../../proto/routes/settings.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { repositoryRoot } from '../../lab/lab.ts';
 import { endpoint, stateOf } from './states.ts';
 
 /** The HAProxy program to test. Set SHOAL_HAPROXY to test another version. */
 export const haproxyProgram = process.env.SHOAL_HAPROXY ?? '/usr/sbin/haproxy';
 export const cannotRunHaproxy = process.getuid?.() !== 0 || !existsSync(haproxyProgram);
+
+const newerRoot = join(repositoryRoot, 'deploy/engine/haproxy');
+
+/** Declares the suite for the machine's HAProxy and for that of Debian testing. `node` returns a started node, which ends after the suite. */
+export function describeWithEachHaproxy(title: string, suite: (node: () => RoutingNode) => void): void {
+  for (const isNewer of [false, true]) {
+    describe(`${title} (${isNewer ? 'Debian testing' : 'this machine'})`, () => {
+      let node: RoutingNode;
+      before(async function () {
+        if (cannotRunHaproxy || (isNewer && !existsSync(join(newerRoot, 'complete')))) return this.skip();
+        node = new RoutingNode();
+        if (isNewer) node.programs = [newerLauncher(node.dataDir)];
+        await node.start();
+      });
+      after(() => node?.end());
+      suite(() => node);
+    });
+  }
+}
+
+/** HAProxy reloads by running its argv[0] again. */
+function newerLauncher(folder: string): string {
+  const [path, libraries] = [join(folder, 'haproxy'), join(newerRoot, 'usr/lib', `${machine()}-linux-gnu`)];
+  const loader = `${libraries}/ld-linux-*.so.? --argv0 "$0" --library-path ${libraries}`;
+  writeFileSync(path, `#!/bin/sh\nexec ${loader} ${newerRoot}/usr/sbin/haproxy "$@"\n`, { mode: 0o755 });
+  return path;
+}
 
 export async function until(condition: () => unknown, describe = () => String(condition)): Promise<void> {
   const endMs = performance.now() + 15_000;
@@ -68,9 +98,11 @@ export interface Sent {
   readonly address?: string;
 }
 
-/** A task that responds with its name and what it has received. `/hold` stays open, and `/reset` gets no response. */
+/** A task that responds with its name and what it has received. `/hold` stays open, `/refuse` gets 413 at once, and `/reset` gets no response. */
 export class Task {
-  readonly server = http.createServer((request, response) => this.#answer(request, response));
+  readonly server = http.createServer({ maxHeaderSize: 100_000 }, (request, response) =>
+    this.#answer(request, response),
+  );
   readonly held: http.ServerResponse[] = [];
   requests = 0;
   connections = 0;
@@ -97,8 +129,9 @@ export class Task {
   }
 
   #answer(request: http.IncomingMessage, response: http.ServerResponse): void {
-    this.requests++;
     const { url, headers } = request;
+    if (url !== healthPath) this.requests++;
+    if (url === '/refuse') return void response.writeHead(413).end('too large');
     let bytes = 0;
     request.on('data', (chunk: Buffer) => (bytes += chunk.length));
     request.on('end', () => {
@@ -153,6 +186,17 @@ export class RoutingNode {
     return task;
   }
 
+  /** Like `follow`, and also waits until the tasks at these ports get requests. */
+  async followUntilUsed(ports: readonly number[], ...services: OverlayService[]): Promise<void> {
+    await this.follow(...services);
+    await until(async () => {
+      const servers = [...parseServers(await this.haproxy.ask('show servers state'))];
+      return ports.every((port) =>
+        servers.some(([id, { isEnabled }]) => isEnabled && id.endsWith(`:${port}`)),
+      );
+    });
+  }
+
   /** Applies a state with `services`, and resolves when the data plane would confirm that state. */
   async follow(...services: OverlayService[]): Promise<void> {
     this.desired = stateOf(services);
@@ -185,7 +229,12 @@ export class RoutingNode {
 
   async open(host: string, { isSecure, body, address = '127.0.0.1', headers, ...rest }: Sent = {}) {
     const request = (isSecure ? https : http).request({
-      ...{ host: address, port: isSecure ? this.httpsPort : this.httpPort, agent: false },
+      ...{
+        host: address,
+        port: isSecure ? this.httpsPort : this.httpPort,
+        agent: false,
+        maxHeaderSize: 100_000,
+      },
       ...{ headers: { host, ...headers }, servername: host, rejectUnauthorized: false, ...rest },
     });
     const [response] = await once(request.end(body), 'response');

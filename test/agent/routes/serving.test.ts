@@ -1,15 +1,17 @@
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import { Agent } from 'node:http';
 import { connect } from 'node:http2';
+import { createConnection } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { healthPath } from '../../../proto/routes/settings.ts';
-import { cannotRunHaproxy, pemFor, RoutingNode, type Task, until } from './fixture.ts';
-import { endpoint, service } from './states.ts';
+import { describeWithEachHaproxy, pemFor, type RoutingNode, type Task, until } from './fixture.ts';
+import { endpoint, service, waiting } from './states.ts';
 
-describe('HAProxy serving routes', () => {
+describeWithEachHaproxy('HAProxy serving routes', (started) => {
   let node: RoutingNode;
   let web: Task;
   let api: Task;
@@ -21,7 +23,7 @@ describe('HAProxy serving routes', () => {
     local('api', 'shop.test/api', api),
     local('deep', 'shop.test/api/v2', web),
     local('secure', 'secure.test', web),
-    service('empty', 'empty.test=80'),
+    waiting('0', service('empty', 'empty.test=80')),
     service('pair', 'pair.test=1', web.at('pair.test'), api.at('pair.test')),
     service(
       'shared',
@@ -32,17 +34,14 @@ describe('HAProxy serving routes', () => {
     service('half', 'half.test=1', endpoint('127.0.0.1'), api.at('half.test')),
   ];
 
-  before(async function () {
-    if (cannotRunHaproxy) return this.skip();
-    node = new RoutingNode();
+  before(async () => {
+    node = started();
     [web, api] = [await node.task('web'), await node.task('api')];
     secure.pem = pemFor('secure');
-    await node.start();
     await node.follow(...services());
     await node.apply({ complete: true, certificates: [secure] });
   });
   afterEach(() => node.apply({ complete: true, certificates: [secure] }));
-  after(() => node?.end());
 
   for (const [host, path, task] of [
     ['shop.test', '/', 'web'],
@@ -51,6 +50,11 @@ describe('HAProxy serving routes', () => {
     ['shop.test', '/api/v1/x', 'api'],
     ['shop.test', '/api/v2/x', 'web'],
     ['shop.test', '/apix', 'web'],
+    ['shop.test', '//api?a=%2f//', 'api'],
+    ['shop.test', '/x/../api', 'api'],
+    ['shop.test', '/./%61pi/', 'api'],
+    ['shop.test', '/api/../x', 'web'],
+    ['shop.test', '/resize/https://a.test/100%?', 'web'],
     ['SHOP.Test.:8080', '/api/', 'api'],
   ] as const) {
     it(`passes ${host}${path} unchanged to ${task}`, async () => {
@@ -137,7 +141,14 @@ describe('HAProxy serving routes', () => {
   it("replaces a client's own forwarding headers", async () => {
     await node.apply({ trusted_proxies: ['192.0.2.0/24'] });
     assert.deepEqual(
-      await forwarding('shop.test', { ...claimed, 'x-real-ip': '192.0.2.1', x_forwarded_for: '192.0.2.1' }),
+      await forwarding('shop.test', {
+        ...claimed,
+        ...Object.fromEntries(
+          ['x-real-ip', 'x_forwarded_for', 'X-Forwarded_For', 'X_Forwarded-Proto', 'X-Real_IP'].map(
+            (name) => [name, '192.0.2.1'],
+          ),
+        ),
+      }),
       {
         'x-forwarded-for': '127.0.0.1',
         'x-forwarded-proto': 'http',
@@ -158,6 +169,59 @@ describe('HAProxy serving routes', () => {
       'x-real-ip': '192.0.2.1',
     });
     assert.equal((await node.request('secure.test')).status, 308);
+  });
+
+  it('takes the address of a visitor from the last entry that a trusted proxy added', async () => {
+    await node.apply({ trusted_proxies: ['127.0.0.0/8', '10.0.0.0/8'] });
+    for (const [chain, client] of [
+      ['192.0.2.6, 203.0.113.5', '203.0.113.5'],
+      ['192.0.2.6, 2001:db8::5, 10.0.0.1, 10.0.0.2', '2001:db8::5'],
+      ['192.0.2.6, unknown', '127.0.0.1'],
+    ] as const) {
+      const seen = await forwarding('shop.test', { 'x-forwarded-for': chain, 'x-real-ip': '192.0.2.6' });
+      assert.equal(seen['x-real-ip'], client, chain);
+    }
+    assert.equal((await forwarding('shop.test', { 'x-real-ip': '192.0.2.6' }))['x-real-ip'], '192.0.2.6');
+  });
+
+  it('passes 64 KiB of headers and 500 fields in both directions', async () => {
+    const fields = Object.fromEntries(Array.from({ length: 495 }, (_, at) => [`x-h${at}`, 'v'.repeat(121)]));
+    for (const headers of [{ cookie: 'x'.repeat(65_400) }, fields]) {
+      const session = connect(`https://127.0.0.1:${node.httpsPort}`, {
+        servername: 'secure.test',
+        rejectUnauthorized: false,
+        maxHeaderListPairs: 1_000,
+        maxSendHeaderBlockLength: 200_000,
+      });
+      const overHttp2 = JSON.parse(await text(session.request({ ':authority': 'secure.test', ...headers })));
+      session.close();
+      for (const seen of [overHttp2, await node.request('shop.test', { headers })])
+        for (const [name, value] of Object.entries(headers)) assert.equal(seen.headers[name], value);
+      const opening = node.open('shop.test', { path: '/hold' });
+      await until(() => web.held.length > 0);
+      web.held.pop()!.writeHead(200, headers).end();
+      assert.equal((await opening).resume().statusCode, 200);
+    }
+    const { status } = await node.request('shop.test', { headers: { cookie: 'x'.repeat(79_000) } });
+    assert.match(String(status), /400|431/);
+  });
+
+  it("passes on a task's refusal of an upload that is still arriving", async () => {
+    for (const version of ['--http1.1', '--http2']) {
+      const resolve = ['--noproxy', '*', '--resolve', `secure.test:${node.httpsPort}:127.0.0.1`];
+      const upload = ['-H', 'Expect:', '--data-binary', '@-', `https://secure.test:${node.httpsPort}/refuse`];
+      const curl = spawn('curl', ['-sk', version, '-w', '%{http_code}', ...resolve, ...upload]);
+      curl.stdin.end(Buffer.alloc(20e6));
+      assert.equal(await text(curl.stdout), 'too large413', version);
+    }
+  });
+
+  it('tells the task when a client leaves a long poll', async () => {
+    const client = createConnection(node.httpPort, '127.0.0.1');
+    client.write('GET /hold HTTP/1.1\r\nHost: shop.test\r\n\r\n');
+    await until(() => web.held.length > 0);
+    client.end();
+    await once(web.held.pop()!, 'close');
   });
 
   it('distributes the requests of one connection by weight', async () => {
@@ -237,14 +301,18 @@ describe('HAProxy serving routes', () => {
   it('counts responses and their times for each route, across reloads', async () => {
     const figures = async (name: string) =>
       (await node.server.figures()).find(({ route }) => route === name)!;
-    await node.follow(...services(), local('counted', 'counted.test', web), service('none', 'none.test=80'));
+    await node.follow(
+      ...services(),
+      local('counted', 'counted.test', web),
+      waiting('0', service('none', 'none.test=80')),
+    );
     await node.request('none.test');
     await node.request('counted.test');
     const slow = node.request('counted.test', { path: '/hold' });
     await until(() => web.held.length > 0);
     setTimeout(() => web.held.pop()!.writeHead(404).end(), 60);
     await slow;
-    await node.follow(local('counted', 'counted.test', web), service('none', 'none.test=80'));
+    await node.follow(local('counted', 'counted.test', web), waiting('0', service('none', 'none.test=80')));
     await node.request('counted.test');
     assert.deepEqual((await figures('none.test')).responses, [0, 0, 0, 0, 1]);
     const { service: name, responses, buckets, totalSeconds } = await figures('counted.test');

@@ -15,3 +15,7 @@ export function stateOf(services: OverlayService[]): DesiredDataPlane {
   const networks = [{ id: 'ingress', ingress: true }];
   return withUpdate(emptyDataPlane, { revision: '1', complete: true, networks, services });
 }
+
+export function waiting(wait: string, one: OverlayService): OverlayService {
+  return { ...one, options: { ...one.options, 'shoal.route.wait': wait } };
+}

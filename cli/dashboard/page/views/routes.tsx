@@ -33,7 +33,7 @@ const columns: Column<ListedRoute>[] = [
     ),
   },
   linkColumn('Service', 'services', ({ ServiceName }) => ServiceName),
-  { title: 'Port', value: ({ Port }) => Port },
+  { title: 'Port', value: ({ Port, Target }) => Target ?? Port },
   { title: 'Tasks', value: ({ Tasks }) => Tasks },
   healthColumn(certificateHealth, 'Certificate'),
   {

@@ -1,0 +1,24 @@
+/** Finds the passwords of a service's routes. In: its labels and the store's secrets. Out: each list, or why it can't be used. */
+import { type Labels, stackLabel } from '../../proto/objects/objects.ts';
+import { parsePasswords, passwordsId } from '../../proto/routes/passwords.ts';
+import { routesOf } from '../../proto/routes/route.ts';
+import { routeSecrets } from '../model/routes/certificate-secrets.ts';
+import type { View } from '../model/view.ts';
+
+export function passwordsOf(
+  view: Pick<View, 'find'>,
+  labels: Labels,
+): { id: string; users: string[]; fault?: string }[] {
+  const names = new Set(routesOf(labels).flatMap(({ passwords }) => passwords ?? []));
+  return routeSecrets(view, labels, [...names]).map(({ name, secret }) => {
+    const id = passwordsId(labels[stackLabel], name);
+    if (secret === undefined) {
+      const fault = `secret ${name} not found: create it with "htpasswd -nB USER | shoal secret create ${name} -"`;
+      return { id, users: [], fault };
+    }
+    const users = parsePasswords(Buffer.from(secret.Spec.Data ?? '', 'base64').toString());
+    return 'fault' in users
+      ? { id, users: [], fault: `in secret ${secret.Spec.Name}, ${users.fault}` }
+      : { id, users };
+  });
+}
