@@ -111,27 +111,29 @@ async function requireNoRun(context: Context, stack: string): Promise<void> {
     );
 }
 
-/** For `up -V`: removes the services among `names` that have anonymous volumes, and those volumes. The deploy then creates both again. */
+/** For `up -V`: removes the services among `names` that have anonymous volumes, and those volumes. The deploy then creates both again, so `checkDeploy` must pass first. */
 export async function removeAnonymousVolumes(
   context: Context,
   stack: StackState,
   project: Project,
   names: readonly string[],
   flags: DownFlags,
+  checkDeploy: () => Promise<void>,
 ): Promise<void> {
   const named = stack.services.filter(({ name }) => names.includes(name));
   const all = named.length === 0 ? [] : await findVolumes(context, project, names, named, () => {});
   const isOf = ({ name }: ServiceState, { Name }: InspectedVolume) =>
     isAnonymousVolumeOf(stack.name, name, Name);
   const volumes = all.filter((volume) => named.some((service) => isOf(service, volume)));
-  if (volumes.length > 0)
-    printNote(
-      'The services with anonymous volumes are removed and created again, so their service history starts over.',
-    );
+  if (volumes.length === 0) return;
+  if (!flags.dryRun) await checkDeploy();
+  printNote(
+    'The services with anonymous volumes are removed and created again, so their service history starts over.',
+  );
   if (flags.dryRun)
     for (const volume of volumes)
       printNote(`Volume ${volumeText(volume)} will be removed, which the plan below does not show.`);
-  if (flags.dryRun || volumes.length === 0) return;
+  if (flags.dryRun) return;
   await confirm(volumes, flags);
   await removeServices(
     context,

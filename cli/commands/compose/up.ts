@@ -2,6 +2,7 @@
 
 import { type Command, Option } from 'commander';
 import type { ResolveImage } from '../../../proto/images/resolution.ts';
+import type { Service } from '../../../proto/objects/objects.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
@@ -11,7 +12,7 @@ import { showValuesOption } from '../../output/plan-summary.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
-import { deployStack, printPlan } from '../stack/deploy.ts';
+import { checkDeploy, deployStack, printPlan } from '../stack/deploy.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { removeAnonymousVolumes } from './down.ts';
 import { printExited, startExited } from './exited-replicas.ts';
@@ -139,17 +140,24 @@ async function up(
       prepared.project,
       services.length > 0 ? services : selected,
       flags,
+      () => checkDeploy(context, before.name, compiled, request),
     );
   if (flags.dryRun) {
     printExited(before, selected);
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasNewImages ? null : howToApply);
   }
-  const routes = await deployStack(context, before.name, compiled, { ...request, detach: true });
+  const { routes, unresolved } = await deployStack(context, before.name, compiled, {
+    ...request,
+    detach: true,
+  });
+  // After a failed look-up the service keeps its old image, so the next `up` must look again.
+  const isDone = ({ NextImage, Spec }: Service) =>
+    NextImage === 'pull' ? !unresolved.includes(Spec.Name) : NextImage !== undefined;
   await markImages(
     context,
     before.services.filter(
-      ({ name, service }) => selected.includes(name) && service.NextImage && flags.recreate,
+      ({ name, service }) => selected.includes(name) && isDone(service) && flags.recreate,
     ),
     undefined,
   );

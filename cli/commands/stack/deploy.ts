@@ -18,6 +18,7 @@ import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 export type CompleteSpecs = (
   specs: readonly ServiceSpec[],
   credentials: Readonly<Record<string, string>>,
+  isQuiet?: boolean,
 ) => Promise<ServiceSpec[]>;
 
 interface RequestFlags {
@@ -40,14 +41,14 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
-/** Deploys the stack, and returns the names of its new routes. */
+/** Deploys the stack. Returns the names of its new routes, and of the services for whose images no digest was found. */
 export async function deployStack(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: DeployFlags,
-): Promise<string[]> {
-  const { body, routes } = await requestOf(context, name, compiled, flags);
+): Promise<{ routes: string[]; unresolved: string[] }> {
+  const { body, routes, unresolved } = await requestOf(context, name, compiled, flags);
   const done = await context
     .client()
     .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
@@ -57,7 +58,18 @@ export async function deployStack(
   else report(done);
   await waitForStack(context, name, done, flags);
   await printNewRoutes(context, routes, flags);
-  return routes;
+  return { routes, unresolved };
+}
+
+/** Throws if the managers would refuse the deploy. The deploy that follows prints the warnings. */
+export async function checkDeploy(
+  context: Context,
+  name: string,
+  compiled: CompiledStack,
+  flags: RequestFlags,
+): Promise<void> {
+  const { body } = await requestOf(context, name, compiled, flags, { isQuiet: true });
+  await context.client().post(`${stackPath(name)}/plan`, body);
 }
 
 /** Prints the plan. `howToApply` returns the advice for the flag that applies the plan, and is null when a deploy would differ from the plan. */
@@ -84,13 +96,19 @@ export async function printPlan(
   print(`Nothing was changed.${advice}`);
 }
 
-async function requestOf(context: Context, name: string, compiled: CompiledStack, flags: RequestFlags) {
+async function requestOf(
+  context: Context,
+  name: string,
+  compiled: CompiledStack,
+  flags: RequestFlags,
+  { isQuiet = false } = {},
+) {
   const client = context.client();
   const access = registryAccess(
     client,
     flags.withRegistryAuth === true,
     compiled.services.map(imageOf),
-    printNote,
+    isQuiet ? () => {} : printNote,
   );
   const { resolveImage = 'always', prune = false } = flags;
   const deployed = await client.get<Service[]>('/services', { filters: servicesFilter(name) });
@@ -100,16 +118,19 @@ async function requestOf(context: Context, name: string, compiled: CompiledStack
     resolveImage,
     access,
   );
-  for (const note of notes) printNote(note);
-  printWarnings(warnings);
+  if (!isQuiet) {
+    for (const note of notes) printNote(note);
+    printWarnings(warnings);
+  }
   const credentials = specs.flatMap((spec) => {
     const header = access.headersOf(imageOf(spec))['X-Registry-Auth'];
     return header === undefined ? [] : [[spec.Name, header]];
   });
-  const services = (await flags.complete?.(specs, Object.fromEntries(credentials))) ?? specs;
+  const services = (await flags.complete?.(specs, Object.fromEntries(credentials), isQuiet)) ?? specs;
   const body = deployBody({ ...compiled, services }, prune);
   return {
     body: flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body,
+    unresolved: specs.filter((spec) => !imageOf(spec).includes('@')).map(({ Name }) => Name),
     routes: newRoutes(
       deployed.map(({ Spec }) => Spec),
       services,

@@ -292,6 +292,37 @@ describe('shoal compose', function () {
     assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes.slice(1));
   });
 
+  it('up -V removes nothing when the managers refuse the deploy', async () => {
+    const app = { image: 'app', volumes: ['/cache'] };
+    project = new ProjectFolder('renewed', { 'compose.yaml': { services: { app } } });
+    await out('up -d');
+    const idOf = async () => (await client.get<Service>('/services/renewed_app')).ID;
+    const first = await idOf();
+    const labels = { 'shoal.route': 'b.example.com=80', 'shoal.route.certificate': 'missing' };
+    project.write('compose.yaml', { services: { app: { ...app, deploy: { labels } } } });
+    assert.match(await failure('up -d -V --yes'), /secret missing not found/);
+    assert.deepEqual(
+      [await idOf(), await names('/swarm/volumes', 'renewed')],
+      [first, ['renewed_app.cache.1']],
+    );
+    project.write('compose.yaml', { services: { app } });
+    assert.match(await out('up -d -V --yes'), /Removing volume renewed_app.cache.1/);
+    assert.notEqual(await idOf(), first);
+  });
+
+  it('up keeps the mark of `pull` until it has found a digest', async () => {
+    project = new ProjectFolder('marked', { 'compose.yaml': { services: { app: { image: 'app' } } } });
+    await out('up -d');
+    await client.post('/services/marked_app/next-image', undefined, { step: 'pull' });
+    const markOf = async () => (await client.get<Service>('/services/marked_app')).NextImage;
+    // The simulated engine can't look up images.
+    await out('up -d');
+    assert.equal(await markOf(), 'pull');
+    project.write('compose.yaml', { services: { app: { image: `app@sha256:${'1'.repeat(64)}` } } });
+    await out('up -d');
+    assert.equal(await markOf(), undefined);
+  });
+
   it('queries the manager for the declared volumes of an image that the cluster stores', async () => {
     const { config, blobs } = testImage('layer');
     for (const [digest, bytes] of blobs)

@@ -45,7 +45,7 @@ export function imageVolumeStep(
       deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(hasRunningContainer) },
     };
   };
-  return async (specs, credentials) => {
+  return async (specs, credentials, isQuiet) => {
     const changes = specs
       .filter(({ Name }) => targets.has(Name))
       .map(changeOf)
@@ -69,10 +69,11 @@ export function imageVolumeStep(
     );
     const refusals = results.flatMap((one) => one.refusals);
     if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
-    printWarnings(results.flatMap(({ notes }) => notes));
     const complete = specs.map(
       (given) => results.find(({ spec }) => spec.Name === given.Name)?.spec ?? given,
     );
+    if (isQuiet) return complete;
+    printWarnings(results.flatMap(({ notes }) => notes));
     const deployed = before.services.map(({ service }) => service.Spec);
     for (const { name, note } of newVolumeNotes(before.name, complete, deployed, known)) {
       const found = await findVolume(client, name);
