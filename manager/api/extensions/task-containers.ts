@@ -1,9 +1,10 @@
 /** Forwards Docker's requests for `cp`, `top` and `kill` to the engine of a task's node, through an exec session. Bodies are streamed. `kill` also takes `final=true`, which Docker's API lacks. */
 import { Duplex, Writable } from 'node:stream';
-import { type Request, type RequestHandler, Router } from 'express';
+import { type Request, type RequestHandler, type Response, Router } from 'express';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { ApiHost } from '../api-host.ts';
 import { proxyRequest } from '../engine/engine-proxy.ts';
 import { lookupTask } from '../http/lookup.ts';
@@ -29,7 +30,8 @@ export function taskContainerHandlers(host: ApiHost): Router {
       const writable = new Writable({
         write: (bytes, _encoding, done) => void handle.input(bytes).then(() => done(), done),
       });
-      if (endpoint === 'kill' && strictFlag(request, 'final')) await markKilled(host, request, task.ID);
+      if (endpoint === 'kill' && strictFlag(request, 'final') && !task.Private.IsKilled)
+        await markUnlessFailed(host, request, response, task.ID);
       const connection = Duplex.from({ readable: output, writable });
       const engine = new EngineClient({ clock: host.clock, connectEngine: async () => connection });
       // The path is built here, so a client can reach nothing else of that engine. These requests are the same in all API versions.
@@ -44,12 +46,36 @@ export function taskContainerHandlers(host: ApiHost): Router {
     .post('/containers/:id/kill', forward('kill', 'kill'));
 }
 
-function markKilled(host: ApiHost, request: Request, id: string): Promise<void> {
+/** The mark must be stored before the container ends. After a failed kill it is removed, or a later crash would not be restarted. */
+async function markUnlessFailed(
+  host: ApiHost,
+  request: Request,
+  response: Response,
+  id: string,
+): Promise<void> {
+  try {
+    await markKilled(host, request, id, true);
+  } finally {
+    // A proposal that fails may still be applied.
+    whenClosed(response, () => {
+      if (response.headersSent && response.statusCode < 300) return;
+      markKilled(host, request, id, false).catch((error: unknown) =>
+        host.log.warn(
+          { task: id, error: messageOf(error) },
+          'a task that was not killed is not restarted when it ends; run "shoal compose restart"',
+        ),
+      );
+    });
+  }
+}
+
+function markKilled(host: ApiHost, request: Request, id: string, isKilled: boolean): Promise<void> {
   return retryOnConflict(async () => {
     const cluster = await managedCluster(host, request);
     const task = lookupTask(cluster.store, id);
-    await commit(cluster, [
-      { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, IsKilled: true } } },
-    ]);
+    const { IsKilled = false, ...rest } = task.Private;
+    if (IsKilled === isKilled) return;
+    const Private = isKilled ? { ...rest, IsKilled: isKilled } : rest;
+    await commit(cluster, [{ op: 'update', kind: 'task', object: { ...task, Private } }]);
   });
 }

@@ -6,6 +6,7 @@ import { lookupTask } from '../../../../manager/api/http/lookup.ts';
 import type { ExecOrder } from '../../../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport__Output as ExecReport } from '../../../../proto/generated/shoal/v1/ExecReport.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
+import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { TestApi, testNode, testTask } from '../host.ts';
@@ -106,6 +107,42 @@ describe('api: exec commands in tasks', () => {
       request.end(bytes);
     });
   }
+
+  it('a final kill prevents the restart of a task only if the engine has killed the container', async () => {
+    const task = () => lookupTask(api.host.store, taskId);
+    const { ID, Description } = api.host.store.get('node', task().NodeID)!;
+    const Engine = {
+      ...Description.Engine,
+      Labels: { ...Description.Engine.Labels, [capabilitiesLabel]: 'container-streams' },
+    };
+    api.host.apply([
+      { op: 'merge', kind: 'node', id: ID, fields: { Description: { ...Description, Engine } } },
+    ]);
+    // Without a status, the agent hangs up. The last failure must not undo the kill before it.
+    for (const [status, isKilled] of [
+      [500, undefined],
+      [undefined, undefined],
+      [204, true],
+      [409, true],
+    ]) {
+      const answer = api.post(`/containers/${taskId}/kill?final=true`);
+      await waitFor(() => api.host.dispatched.length > 0, patienceMs, 'a dispatched command');
+      const { nodeId, execId } = api.host.dispatched.shift()!;
+      const agent = new PlayedAgent(api, nodeId, execId);
+      agent.say({ made: { container_id: 'c1' }, report: 'made' });
+      await agent.isStarted();
+      await waitFor(() => agent.orders.some(({ input }) => input), patienceMs, 'the request');
+      assert.equal(task().Private.IsKilled, true);
+      if (status)
+        agent.say({
+          output: Buffer.from(`HTTP/1.1 ${status} X\r\nContent-Length: 0\r\n\r\n`),
+          report: 'output',
+        });
+      else agent.hangUp();
+      assert.equal((await answer).status, status ?? 503);
+      await waitFor(() => task().Private.IsKilled === isKilled, patienceMs, `the mark after ${status}`);
+    }
+  });
 
   it('can be created, started on a hijacked connection, resized and inspected, as in Docker', async () => {
     const { id, agent } = await made({
