@@ -28,7 +28,7 @@ export function addNotifyCommands(program: Command, context: Context): void {
     .addOption(
       new Option(
         '--format <format>',
-        'format of the messages (default: slack or ntfy for the URLs of these services, otherwise json)',
+        'format of the messages (default: slack for URLs of Slack and Discord, ntfy for ntfy, otherwise json)',
       ).choices(webhookFormats),
     )
     .action(async (url: string, flags: { name?: string; format?: WebhookFormat }) => {

@@ -11,6 +11,8 @@ export interface Payload {
 
 /** Slack refuses a section of more than 3,000 characters. */
 const slackBytes = 3_000;
+/** Discord refuses a text of more than 2,000 characters, which include the title. */
+const markdownBytes = 1_800;
 /** ntfy turns a message of more than 4,096 bytes into an attachment. */
 const ntfyBytes = 4_000;
 /** Space reserved for the message's last line, which gives the number of omitted problems. */
@@ -30,8 +32,18 @@ function forSlack(message: Notification): Payload {
     { type: 'header', text: plain(title) },
     { type: 'section', text: plain(fitted(message, slackBytes, escaped)) },
   ];
-  const body = { text: title, blocks, mrkdwn: false, unfurl_links: false, unfurl_media: false };
+  // Mattermost and Discord ignore the blocks, and show this text as Markdown.
+  const text = [title, '```', fitted(message, markdownBytes, forCodeBlock), '```'].join('\n');
+  const body = { text, blocks, mrkdwn: false, unfurl_links: false, unfurl_media: false };
   return { headers: json, body: JSON.stringify(body) };
+}
+
+/** Keeps text from ending the block or mentioning anyone. Entities are not decoded there, so a command's `&&` and `<` stay. */
+function forCodeBlock(text: string): string {
+  return text
+    .replace(/`{3,}/g, "'''")
+    .replace(/<(?! )/g, '&lt;')
+    .replace(/@(?=everyone|here|channel|all)/gi, '[@]');
 }
 
 function forNtfy(message: Notification): Payload {

@@ -2,6 +2,8 @@
 
 /** This timeout also closes a connection to a proxy that never answers. Aborting the request would leave that connection open. */
 const idleSocketMs = 30_000;
+/** How long each address of a name may take to connect. Node's 250 ms abandon a distant server's only reachable address. */
+const autoSelectFamilyAttemptTimeout = 2_000;
 
 const reasons: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'connection refused',
@@ -18,7 +20,11 @@ const reasons: Readonly<Record<string, string>> = {
 /** Returns the HTTP agent options, with any proxy from `environment`. As in Docker, loopback addresses bypass the proxy. */
 export function agentOptionsFor(url: URL, environment: NodeJS.ProcessEnv) {
   const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
-  return { timeout: idleSocketMs, proxyEnv: isLoopback ? undefined : environment };
+  return {
+    timeout: idleSocketMs,
+    autoSelectFamilyAttemptTimeout,
+    proxyEnv: isLoopback ? undefined : environment,
+  };
 }
 
 /** Describes a failed request by its error code only, because Node's messages can contain the URL or the proxy's password. */

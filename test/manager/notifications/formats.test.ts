@@ -12,7 +12,12 @@ function message(Began: Problem[], Ended: Problem[] = []): Notification {
 }
 
 function slackTexts(notification: Notification): { title: string; text: string } {
-  const { text: title, blocks, ...rest } = JSON.parse(formatPayload('slack', notification).body);
+  const { text: whole, blocks, ...rest } = JSON.parse(formatPayload('slack', notification).body);
+  const [title, ...others] = whole.split('\n');
+  // Discord and Mattermost show only this field, as Markdown.
+  assert.ok(whole.length <= 2_000);
+  assert.deepEqual([others[0], others.at(-1)], ['```', '```']);
+  assert.doesNotMatch(others.slice(1, -1).join('\n'), /```|<\S|@(everyone|here|channel|all)/);
   const { text } = blocks[1].text;
   assert.deepEqual(rest, { mrkdwn: false, unfurl_links: false, unfurl_media: false });
   assert.deepEqual(blocks, [
@@ -34,6 +39,7 @@ Ended: service db: 0 of 3 replicas are running (began 2026-01-01 00:00:00 UTC)
 
 Sent by manager h1 of cluster c1.`;
     assert.deepEqual(slackTexts(both), { title, text });
+    assert.equal(JSON.parse(formatPayload('slack', both).body).text, [title, '```', text, '```'].join('\n'));
     assert.deepEqual(formatPayload('ntfy', both), {
       headers: {
         'Content-Type': 'text/plain; charset=utf-8',
@@ -57,6 +63,8 @@ Sent by manager h1 of cluster c1.`;
       ...[
         '<!channel>',
         '<@U1>',
+        '@everyone',
+        '``',
         '<https://a.example|here>',
         'www.a.example',
         '&',
@@ -113,6 +121,14 @@ describe('notifications: a new webhook', () => {
       assert.deepEqual(newWebhook({ URL }, [testWebhook('ops')]).Spec, { Name, Origin, Format });
     });
   }
+
+  it("a URL of Discord gets Slack's format, and the suffix under which Discord accepts that format", () => {
+    const url = 'https://discord.com/api/webhooks/1/token';
+    for (const suffix of ['', '/', '/slack']) {
+      const { Spec, Private } = newWebhook({ URL: `${url}${suffix}?thread_id=2` }, []);
+      assert.deepEqual([Spec.Format, Private.URL], ['slack', `${url}/slack?thread_id=2`]);
+    }
+  });
 
   const ten = Array.from({ length: 10 }, (_, number) => testWebhook(`http://h/hidden${number}`)).map(
     (one) => ({

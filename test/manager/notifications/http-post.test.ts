@@ -1,6 +1,7 @@
 /** Tests the HTTP adapter against a loopback server, which also acts as the proxy. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import net from 'node:net';
 import { httpPost } from '../../../manager/notifications/http-post.ts';
 import { freePort } from '../../cli/clusters/daemon.ts';
 import { startReceiver } from './examples.ts';
@@ -21,6 +22,18 @@ describe('notifications: the HTTP client for webhooks', () => {
     });
     const { url, headers, body } = receiver.requests[0]!;
     assert.deepEqual([url, headers.authorization, body], ['/204?x=1', `Basic ${btoa(':a/b')}`, 'ü']);
+  });
+
+  it("gives each address of a name 2 s to connect, because Node's 250 ms are too short for a distant server", async () => {
+    const { createConnection } = net;
+    let timeoutMs: number | undefined;
+    net.createConnection = ((options: net.TcpNetConnectOpts) => {
+      timeoutMs = options.autoSelectFamilyAttemptTimeout;
+      return createConnection(options);
+    }) as typeof createConnection;
+    await post(`http://${receiver.host}/204`);
+    net.createConnection = createConnection;
+    assert.equal(timeoutMs, 2_000);
   });
 
   it('follows no redirect, and reports failures without the server’s response text', async () => {

@@ -11,6 +11,8 @@ export function newWebhook(
 ): Pick<Webhook, 'Spec' | 'Private'> {
   const url = parsedUrl(request.URL);
   const Format = request.Format ?? formatOf(url);
+  // Discord accepts Slack's format only under this suffix.
+  if (Format === 'slack' && isDiscord(url)) url.pathname = url.pathname.replace(/(\/slack)?\/?$/, '/slack');
   if (Format === 'ntfy' && url.pathname === '/')
     throw new ShoalError('invalid-argument', 'the URL has no topic: write https://HOST/TOPIC for ntfy');
   const same = others.find(({ Private, Spec }) => Private.URL === url.href && Spec.Format === Format);
@@ -50,7 +52,12 @@ function parsedUrl(text: string): URL {
   return url;
 }
 
-function formatOf({ hostname }: URL): WebhookFormat {
-  if (/^hooks\.slack(-gov)?\.com$/.test(hostname)) return 'slack';
+function isDiscord({ hostname }: URL): boolean {
+  return /(^|\.)discord(app)?\.com$/.test(hostname);
+}
+
+function formatOf(url: URL): WebhookFormat {
+  const { hostname } = url;
+  if (/^hooks\.slack(-gov)?\.com$/.test(hostname) || isDiscord(url)) return 'slack';
   return hostname.startsWith('ntfy.') ? 'ntfy' : 'json';
 }
