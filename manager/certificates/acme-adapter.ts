@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import https from 'node:https';
 import type { Client, Order } from 'acme-client';
+import { renewalIdOf } from '../../proto/pki/x509.ts';
 import { agentOptionsFor, requestFailureOf } from '../../proto/runtime/outgoing-http.ts';
 import { type Clock, untilAborted, withTimeout } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
@@ -46,17 +47,18 @@ export function acmeAdapter(environment: NodeJS.ProcessEnv, clock: Clock): Acme 
         ...(url ? { accountUrl: url } : {}),
       }) as Client & Internals;
       // Replaces the library's HTTP requests, which share global settings, have no time limit and lose error types.
-      client.http.request = requests({ directory, ca, environment, clock, signal });
+      const request = requests({ directory, ca, environment, clock, signal });
+      client.http.request = request;
       await client.http.getResourceUrl('newOrder').catch((error: unknown) => {
         if (error instanceof AuthorityError && (error.problem.status ?? 500) >= 429) throw error;
         throw new AuthorityError({ type: 'unreachable', detail: 'the URL is not an ACME directory' });
       });
-      return sessionOf(library, client);
+      return sessionOf(library, client, request, clock);
     },
   };
 }
 
-function sessionOf(library: Library, client: Client & Internals): Session {
+function sessionOf(library: Library, client: Client & Internals, request: Request, clock: Clock): Session {
   const asOrder = (order: Partial<RemoteOrder>) => order as unknown as Order;
   const remote = (order: Order): RemoteOrder => ({
     ...order,
@@ -104,10 +106,24 @@ function sessionOf(library: Library, client: Client & Internals): Session {
     },
     async finalize(order, host, key) {
       // The request has no common name, because that field is limited to 64 characters.
-      const [, request] = await library.crypto.createCsr({ altNames: [host] }, key);
-      await client.finalizeOrder(asOrder(order), request);
+      const [, csr] = await library.crypto.createCsr({ altNames: [host] }, key);
+      await client.finalizeOrder(asOrder(order), csr);
     },
     download: async (order) => String(await client.getCertificate(asOrder(order))),
+    async renewalWindow(chain) {
+      const base = await client.http.getResourceUrl('renewalInfo').catch(() => undefined);
+      const id = base && renewalIdOf(chain);
+      if (!id) return undefined;
+      const { data, headers } = await request(`${base.replace(/\/$/, '')}/${id}`, 'get');
+      const { start = '', end = '' } =
+        (data as { suggestedWindow?: Record<string, string> } | null)?.suggestedWindow ?? {};
+      // The authority's own clock counts, so that a wrong clock here can't renew certificates again and again.
+      const now = Date.parse(headers.date ?? '') || clock.now();
+      const window = { startsInMs: Date.parse(start) - now, endsInMs: Date.parse(end) - now };
+      return window.startsInMs < window.endsInMs
+        ? { ...window, retryAfterMs: retryAfterMsOf(headers, now) }
+        : undefined;
+    },
   };
 }
 
@@ -189,9 +205,11 @@ function parsed(text: string): unknown {
 function problemOf(document: unknown, status?: number): Problem {
   const { type, detail = `HTTP status ${status}` } = (document ?? {}) as { type?: unknown; detail?: unknown };
   const name = /^urn:ietf:params:acme:error:(\w{1,40})$/.exec(String(type))?.[1] ?? 'unexpected';
-  // ACME has no error type for a deactivated account. Such an account is treated like an unknown account.
-  const isDeactivated = name === 'unauthorized' && status !== undefined && /deactivated/.test(String(detail));
-  return { type: isDeactivated ? 'accountDoesNotExist' : name, detail: String(detail), status };
+  const problem = { type: name, detail: String(detail), status };
+  if (name !== 'unauthorized' || status === undefined) return problem;
+  // ACME has no error types for these states of an account. A deactivated account is treated like an unknown account.
+  if (/status "revoked"/.test(problem.detail)) return { ...problem, type: 'accountRevoked' };
+  return /deactivated/.test(problem.detail) ? { ...problem, type: 'accountDoesNotExist' } : problem;
 }
 
 /** A Retry-After date is compared with the response's Date header, because the authority's clock may differ from ours. */

@@ -2,7 +2,7 @@
 import type { AcmeSettings } from '../../proto/routes/settings.ts';
 
 export interface Problem {
-  /** An ACME error type without its prefix, such as `rateLimited`, or `unreachable`, `untrusted` or `unexpected`. */
+  /** An ACME error type without its prefix, such as `rateLimited`, or `unreachable`, `untrusted`, `late`, `accountRevoked` or `unexpected`. */
   readonly type: string;
   /** The error's description. It may come from the authority and must not be trusted. */
   readonly detail: string;
@@ -41,6 +41,13 @@ export interface Challenge {
   readonly problem: Problem | undefined;
 }
 
+/** When the authority wants a certificate to be renewed (RFC 9773), counted from its response. The times can be negative. */
+export interface RenewalWindow {
+  readonly startsInMs: number;
+  readonly endsInMs: number;
+  readonly retryAfterMs: number | undefined;
+}
+
 /** The ACME calls of one account. They have time limits, and reject with an AuthorityError. */
 export interface Session {
   /** Registers the key unless the account has a URL, and sets the email address. Returns the URL. */
@@ -56,6 +63,8 @@ export interface Session {
   finalize(order: RemoteOrder, host: string, key: string): Promise<void>;
   /** Returns the certificate chain in PEM. */
   download(order: RemoteOrder): Promise<string>;
+  /** Needs no account. Returns undefined when the authority offers no valid window. */
+  renewalWindow(chain: string): Promise<RenewalWindow | undefined>;
 }
 
 export interface Acme {

@@ -13,6 +13,7 @@ import type { HostCertificate, OrderFailure } from '../model/kinds/certificates.
 import { changesRoutes } from '../model/routes/route-events.ts';
 import type { Commit } from '../model/store-event.ts';
 import { Account, type AccountOptions } from './account.ts';
+import { EarlyRenewals } from './early-renewals.ts';
 import type { Fault } from './faults.ts';
 import { type Agreement, failureAfter, isWorthStoring, nextStep, withoutOrder } from './next-step.ts';
 import { OrderAttempt, type OrderOptions } from './order.ts';
@@ -41,6 +42,7 @@ interface Attempt {
 export class CertificateOrders {
   readonly #options: CertificateOrdersOptions;
   readonly #account: Account;
+  readonly #earlyRenewals: EarlyRenewals;
   readonly #attempts = new Map<CertificateId, Attempt>();
   /** The end of each name's back-off, on the monotonic clock. The store doesn't have this time for the leader's own repeated checks. */
   readonly #waits = new Map<CertificateId, number>();
@@ -57,6 +59,7 @@ export class CertificateOrders {
   constructor(options: CertificateOrdersOptions) {
     this.#options = options;
     this.#account = new Account(options);
+    this.#earlyRenewals = new EarlyRenewals(options);
   }
 
   start(): void {
@@ -100,6 +103,7 @@ export class CertificateOrders {
 
   #abortAll(): void {
     this.#emailUpdate?.abort();
+    this.#earlyRenewals.abort();
     for (const { stopping } of this.#attempts.values()) stopping.abort();
   }
 
@@ -137,6 +141,7 @@ export class CertificateOrders {
     this.#steadySince = Math.min(this.#steadySince, now);
     const general = this.#general && this.#general.endMs > nowMs ? this.#general : undefined;
     const due: HostCertificate[] = [];
+    const resting: HostCertificate[] = [];
     const changes: Change[] = [];
     let sleepMs = Number.POSITIVE_INFINITY;
     for (const record of store.list('certificate')) {
@@ -150,11 +155,13 @@ export class CertificateOrders {
         changes.push(merge(record, { ...withoutOrder(record), Failure: undefined }));
         continue;
       }
+      if (step.at > now && !record.Failure) resting.push(record);
       const waitMs = Math.max(step.at - now, (this.#waits.get(record.ID) ?? nowMs) - nowMs);
       if (waitMs <= 0 && !general) due.push(record);
       else sleepMs = Math.min(sleepMs, waitMs > 0 ? waitMs : general!.endMs - nowMs);
       if (waitMs <= 0 && general) changes.push(...this.#share(record, general.fault, general.endMs - nowMs));
     }
+    if (this.#settings) this.#earlyRenewals.check(resting, this.#settings);
     if (changes.length > 0) void this.#write(changes);
     else this.#planIn(Math.min(sleepMs, this.#begin(due)));
   }

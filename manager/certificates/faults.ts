@@ -72,6 +72,12 @@ export function authorityFault({ type, detail, retryAfterMs }: Problem, director
       'needs an external account, which Shoal does not support',
       'choose another certificate authority with "shoal swarm update --acme-directory URL --acme-agree"',
     ],
+    // A new account would only evade the authority's decision, so none is registered.
+    accountRevoked: [
+      "has revoked the cluster's account",
+      'ask its operator why, or choose another certificate authority with "shoal swarm update --acme-directory URL --acme-agree"',
+    ],
+    late: ['is slow', 'wait: the order is given up after an hour; "shoal route retry" replaces it at once'],
     rateLimited: ['is rate-limiting this cluster', 'wait: the order is retried when the limit allows it'],
   };
   const [what, Remedy] = Object.hasOwn(texts, type)
@@ -123,7 +129,7 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
       );
     }
     case 'rateLimited':
-      return fault(`has reached a rate limit for ${host}`, `wait for the next attempt, or ${ownCertificate}`);
+      return fault(...rateLimit(detail, host, retry));
     case 'rejectedIdentifier':
     case 'unsupportedIdentifier':
       return fault(`issues no certificate for ${host}`, `use another host name, or ${ownCertificate}`);
@@ -133,6 +139,19 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
         `remove the cause if it is on your side, ${retry}`,
       );
   }
+}
+
+/** Let's Encrypt has one error type for all its limits, so only the description tells them apart. */
+function rateLimit(detail: string, host: string, retry: string): [what: string, remedy: string] {
+  const link = /https:\/\/[\w.:/-]{1,200}\/unpause\?jwt=[\w.-]{1,2000}/.exec(detail)?.[0];
+  if (link)
+    return [`has paused orders for ${host} after many failures`, `open ${link} to resume them, ${retry}`];
+  if (!/already issued for "/.test(detail))
+    return [`has reached a rate limit for ${host}`, `wait for the next attempt, or ${ownCertificate}`];
+  return [
+    `has reached its limit of new certificates for the domain of ${host}`,
+    `wait, which can take weeks for many names because Let's Encrypt allows 50 a week, or use a wildcard: ${ownCertificate}`,
+  ];
 }
 
 /** Finds the most likely cause in the name's DNS records. It is only a guess, because nodes may be behind NAT or a load balancer. */

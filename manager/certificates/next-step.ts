@@ -10,8 +10,12 @@ import type { Fault } from './faults.ts';
 
 const minuteMs = 60_000;
 const dayMs = 24 * 60 * minuteMs;
-/** These delays allow at most four failed validations an hour, unless a user retries. Let's Encrypt allows five. */
-const refusalWaitMinutes = [1, 5, 15, 40, 60, 120, 360];
+/**
+ * These delays allow at most four failed validations an hour, unless a user retries. Let's Encrypt allows five. It also pauses a
+ * name that keeps failing more than once a day.
+ */
+const refusalWaitMinutes = [1, 5, 15, 40, 60, 120, 360, 360, 720, 1440];
+const longestLateMs = 60 * minuteMs;
 const longestRetryAfterMs = 7 * dayMs;
 
 export interface Agreement {
@@ -52,6 +56,17 @@ function renewalTime(issued: NonNullable<HostCertificate['Issued']>, now: number
   // Don't renew a certificate right after receiving it. If the clock is far ahead, every new certificate looks due for renewal.
   const received = Date.parse(issued.ReceivedAt ?? '');
   return Math.max(to - thirdMs, received <= now ? received + Math.min(thirdMs, 2 * dayMs) : 0);
+}
+
+/** Decides about an order that an earlier attempt left unfinished. That attempt stored a failure, which only a user's retry removes. */
+export function lateOrderStep(
+  { Order, Failure }: HostCertificate,
+  now: number,
+): 'continue' | 'replace' | 'give-up' {
+  if (Order?.LateSince === undefined) return 'continue';
+  if (!Failure) return 'replace';
+  // The stored time may come from a clock that was ahead.
+  return Math.abs(now - Date.parse(Order.LateSince)) >= longestLateMs ? 'give-up' : 'continue';
 }
 
 /** Whether the leader found the fault without calling the authority. Such a check can be repeated soon. */

@@ -35,6 +35,7 @@ import {
   refusal,
   unknownName,
 } from './faults.ts';
+import { lateOrderStep } from './next-step.ts';
 
 /** How long a validation waits for slow nodes. */
 const nodesWaitMs = 10_000;
@@ -84,8 +85,8 @@ export class OrderAttempt {
       if (isShoalError(error)) throw error;
       const problem: Problem =
         error instanceof AuthorityError ? error.problem : { type: 'unexpected', detail: messageOf(error) };
-      if (isConnected && !isTemporary(problem)) return this.#refusal(problem);
-      const isGeneral = !isConnected || problem.status === 503;
+      const isGeneral = !isConnected || problem.status === 503 || problem.type === 'accountRevoked';
+      if (!isGeneral && !isTemporary(problem)) return this.#refusal(problem);
       return { ...authorityFault(problem, this.#settings.directory), isGeneral };
     }
   }
@@ -109,9 +110,9 @@ export class OrderAttempt {
     return onlyFailedNodes(this.#addresses, chosenRouteServers(this.#options.store));
   }
 
-  async #complete(session: Session): Promise<Fault | undefined> {
+  async #complete(session: Session, replacement?: RemoteOrder): Promise<Fault | undefined> {
     const { clock } = this.#options;
-    let order = (await this.#storedOrder(session)) ?? (await this.#newOrder(session));
+    let order = replacement ?? (await this.#storedOrder(session)) ?? (await this.#newOrder(session));
     const deadlineMs = clock.monotonicMs() + authorityWaitMs;
     const done = new Set<RemoteOrder['status']>();
     for (let polls = 0; order.status !== 'valid'; polls++) {
@@ -119,8 +120,11 @@ export class OrderAttempt {
         const problem = await this.#problemOf(session, order);
         return this.#refusal(problem ?? { type: 'unexpected', detail: 'the order became invalid' });
       }
-      if (clock.monotonicMs() > deadlineMs)
-        throw new AuthorityError({ type: 'late', detail: 'the order is not finished yet', status: 504 });
+      const step = order.status === 'ready' ? 'continue' : lateOrderStep(this.#record(), clock.now());
+      if (step === 'replace') return this.#complete(session, await this.#newOrder(session));
+      if (step === 'give-up')
+        return this.#refusal({ type: 'late', detail: `it was still ${order.status} after an hour` });
+      if (clock.monotonicMs() > deadlineMs) return this.#late();
       if (order.status === 'pending' && !done.has('pending')) {
         const challenge = await session.readChallenge(order);
         if (challenge?.isPending && !(await this.#validate(session, challenge))) return noServingNode;
@@ -134,6 +138,16 @@ export class OrderAttempt {
       order = (await session.readOrder(order.url)) ?? { ...order, status: 'invalid', authorizations: [] };
     }
     return this.#accept(await session.download(order));
+  }
+
+  async #late(): Promise<Fault> {
+    const Order = this.#record().Order!;
+    const LateSince = new Date(this.#options.clock.now()).toISOString();
+    if (!Order.LateSince) await this.#save({ Order: { ...Order, LateSince } });
+    return authorityFault(
+      { type: 'late', detail: 'the order is not finished yet' },
+      this.#settings.directory,
+    );
   }
 
   /** Returns the previously started order, unless it has expired or the authority no longer knows it. */
@@ -179,6 +193,8 @@ export class OrderAttempt {
     if (progress(Token).ready.length === 0) return false;
     await session.validate(challenge).catch(async (error: unknown) => {
       // The authority may have received the previous leader's request in the meantime.
+      // Let's Encrypt then reports a conflict, while the challenge still looks pending.
+      if (isProblem(error, 'conflict')) return;
       const order = isProblem(error, 'malformed') ? await session.readOrder(Order.URL!) : undefined;
       if (!order || (await session.readChallenge(order))?.isPending) throw error;
     });

@@ -280,3 +280,18 @@ function serialHex(serial: Uint8Array): string {
   bytes[0] = (bytes[0]! & 0x3f) | 0x40;
   return Buffer.from(bytes).toString('hex');
 }
+
+/** Returns the name of a chain's first certificate in ACME's renewal information (RFC 9773), if it identifies its issuer's key. */
+export function renewalIdOf(chainPem: string): string | undefined {
+  const { tbsCertificate } = AsnConvert.parse(x509.PemConverter.decodeFirst(chainPem), asn.Certificate);
+  const extension = tbsCertificate.extensions?.find(
+    ({ extnID }) => extnID === asn.id_ce_authorityKeyIdentifier,
+  );
+  const keyId = extension && AsnConvert.parse(extension.extnValue, asn.AuthorityKeyIdentifier).keyIdentifier;
+  return (
+    keyId &&
+    [keyId.buffer, tbsCertificate.serialNumber]
+      .map((bytes) => Buffer.from(bytes).toString('base64url'))
+      .join('.')
+  );
+}

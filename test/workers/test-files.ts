@@ -50,6 +50,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'conformance/docker-cli/flags/service-flags': { seconds: 10, isLong: true },
   'conformance/docker-cli/format/format': { seconds: 16, isLong: true },
   'deploy/demo': { seconds: 20 },
+  'manager/certificates/authority-answers': { seconds: 10 },
   'manager/certificates/orders': { seconds: 18 },
   'manager/overload': { seconds: 21, isLong: true },
   'manager/raft/killed-leader': { seconds: 80, isLong: true },

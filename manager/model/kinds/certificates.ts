@@ -26,6 +26,8 @@ export interface CertificateOrder {
   /** The order's URL; absent until the authority's response is stored. */
   readonly URL?: string;
   readonly StartedAt: string;
+  /** When an attempt first stopped waiting for the authority to finish the order. */
+  readonly LateSince?: string;
   /** Nodes respond to this challenge for as long as it is stored. */
   readonly Challenge?: { readonly Token: string; readonly KeyAuthorization: string };
 }
@@ -52,7 +54,12 @@ export interface OrderFailure {
 /** The source of one host name's certificate, and the state of its order. The object's id is the host name. */
 export interface HostCertificate extends Meta<CertificateId> {
   /** The certificate from a user's secrets. No certificate is ordered while this is set. */
-  readonly Own?: CertificateFacts & { readonly Fingerprint: string; readonly SecretIDs: readonly SecretId[] };
+  readonly Own?: CertificateFacts & {
+    readonly Fingerprint: string;
+    readonly SecretIDs: readonly SecretId[];
+    /** Set when the secrets lack the certificate that has signed this certificate. */
+    readonly LacksIssuer?: true;
+  };
   /** Why the secrets that a service names contain no usable certificate. */
   readonly OwnFailure?: { readonly Message: string; readonly Since: string };
   /** The certificate issued by an authority. It is kept when renewals fail. If its route is removed, it is kept until it expires. */
@@ -62,7 +69,7 @@ export interface HostCertificate extends Meta<CertificateId> {
     /** When the certificate was received, by the leader's clock. */
     readonly ReceivedAt?: string;
   };
-  /** Set when a user has asked to renew the issued certificate early. */
+  /** Set when a user or the authority has asked to renew the issued certificate early. */
   readonly IsRenewalRequested?: true | undefined;
   /** The order in progress, which the next leader continues. */
   readonly Order?: CertificateOrder | undefined;

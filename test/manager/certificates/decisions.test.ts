@@ -1,6 +1,7 @@
 /** Tests when certificates are ordered, and which messages users get when an order fails. */
 
 import assert from 'node:assert/strict';
+import { waitAfter } from '../../../manager/certificates/early-renewals.ts';
 import {
   authorityFault,
   type Fault,
@@ -87,6 +88,24 @@ describe('manager/certificates: choosing the next step', () => {
   });
 });
 
+describe('manager/certificates: renewal windows', () => {
+  const waitOf = (from: number, to: number, retryAfterMs?: number, chain = 'a') =>
+    waitAfter({ startsInMs: from * minuteMs, endsInMs: to * minuteMs, retryAfterMs }, chain) / minuteMs;
+
+  it('follows Retry-After between a minute and a day, and otherwise asks every 6 hours', () => {
+    const waits = [1, 90 * minuteMs, 1e12, undefined].map((retryAfterMs) =>
+      waitOf(9_000, 9_900, retryAfterMs),
+    );
+    assert.deepEqual(waits, [1, 90, 1_440, 360]);
+  });
+
+  it('spreads certificates over a window, and renews at once after the window', () => {
+    const waits = [...'abc'].map((chain) => waitOf(60, 120, undefined, chain));
+    assert.equal(new Set(waits.filter((wait) => wait >= 60 && wait < 120)).size, 3);
+    assert.equal(waitOf(-60, 0), 0);
+  });
+});
+
 describe('manager/certificates: the back-off', () => {
   const waitsOf = (faults: readonly Fault[]): number[] => {
     let failure: OrderFailure | undefined;
@@ -102,6 +121,11 @@ describe('manager/certificates: the back-off', () => {
       'fails at most four validations an hour',
       Array(8).fill(refused),
       [60, 300, 900, 2400, 3600, 7200, 21600, 21600],
+    ],
+    [
+      'fails only one validation a day in the end, so that the name is never paused',
+      Array(12).fill(refused),
+      [60, 300, 900, 2400, 3600, 7200, 21600, 21600, 43200, 86400, 86400, 86400],
     ],
     [
       'asks an unreachable authority at least every 10 minutes',

@@ -24,6 +24,8 @@ export class OrderingCluster {
   readonly warnings: Record<string, unknown>[] = [];
   /** The calls that were made to the ACME adapter and its sessions. */
   readonly calls: string[] = [];
+  /** The calls that have returned or failed. */
+  readonly finished: string[] = [];
   /** Called after each call to the ACME adapter, and after each proposal. */
   afterStep: () => void = () => {};
   nodeState: 'ready' | 'waiting' | 'failed' = 'ready';
@@ -126,7 +128,8 @@ export class OrderingCluster {
           const session = await step(() => acme.connect(...args), 'connect');
           const watched = Object.entries(session).map(([name, call]) => [
             name,
-            (...values: unknown[]) => step(() => call(...values), name),
+            (...values: unknown[]) =>
+              step(() => call(...values), name).finally(() => this.finished.push(name)),
           ]);
           return Object.fromEntries(watched);
         },
