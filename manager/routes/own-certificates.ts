@@ -14,7 +14,7 @@ import type { View } from '../model/view.ts';
 export interface OwnCertificate {
   /** SHA-256 of the leaf, in hex. */
   readonly fingerprint: string;
-  readonly facts: CertificateFacts;
+  readonly facts: CertificateFacts & { readonly LacksIssuer?: true };
   /** The chain and the key, re-encoded so that nothing else in the secret reaches the nodes. */
   readonly pem: string;
   /** The certificate's host names, for use in messages. */
@@ -88,9 +88,11 @@ function pairOf(leaf: X509Certificate, key: KeyObject, all: readonly X509Certifi
     if (issuer === undefined) break;
     chain.push(issuer);
   }
+  // Only the first link is checked, because a complete chain also ends without its root.
+  const lacksIssuer = chain.length === 1 && leaf.issuer !== leaf.subject;
   return {
     fingerprint: leaf.fingerprint256.replaceAll(':', '').toLowerCase(),
-    facts: certificateFactsOf(leaf),
+    facts: { ...certificateFactsOf(leaf), ...(lacksIssuer && { LacksIssuer: true }) },
     pem: chain.map(String).join('') + key.export({ type: 'pkcs8', format: 'pem' }),
     names: leaf.subjectAltName?.replaceAll('DNS:', '') ?? 'no host name',
     // The subject's common name is ignored, as it is by browsers.

@@ -18,7 +18,7 @@ export interface RouteCertificate {
     readonly NotBefore: string;
     readonly NotAfter: string;
   };
-  /** Why the order fails, or why no certificate is ordered. It may contain text from the certificate authority. */
+  /** Why the order fails, why no certificate is ordered, or what an own certificate lacks. It may contain text from the certificate authority. */
   readonly Reason?: string;
   /** How to fix the problem, as a command or a sentence. */
   readonly Remedy?: string;

@@ -60,6 +60,13 @@ export function replaceCertificateCommand({ Spec }: Service): string {
   return `shoal service update --route-certificate SECRET ${Spec.Name}`;
 }
 
+const missingIntermediate = {
+  Reason:
+    'the own certificate lacks the intermediate certificate of its issuer, so curl and many other clients refuse it',
+  Remedy:
+    'put the whole chain (fullchain.pem) into the secret; if a private root has signed the certificate, add that root',
+};
+
 export function certificateOf(view: View, service: Service, host: string): RouteCertificate {
   const record = view.get('certificate', asId<CertificateId>(host));
   const { Own, Issued, Order, Failure } = record ?? {};
@@ -69,7 +76,7 @@ export function certificateOf(view: View, service: Service, host: string): Route
     const Remedy = `specify secrets that contain the certificate and its key: ${replaceCertificateCommand(service)}`;
     return { State: 'failing', ...served, Reason: ownFailure.Message, Remedy };
   }
-  if (Own) return { State: 'ready', ...served };
+  if (Own) return { State: 'ready', ...served, ...(Own.LacksIssuer && missingIntermediate) };
   const obstacle = whyNothingIsOrdered(view, service, host);
   if (obstacle) return { State: served ? 'ready' : 'none', ...served, ...obstacle };
   // This failure may be outdated: the first order begins before any node serves routes, and the leader retries a moment later.

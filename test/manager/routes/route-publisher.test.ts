@@ -4,6 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { type Change, newMeta } from '../../../manager/model/change.ts';
 import type { HostCertificate } from '../../../manager/model/kinds/certificates.ts';
+import { certificateOf } from '../../../manager/model/routes/route-listing.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { certificateRecords } from '../../../manager/routes/certificate-records.ts';
 import { RoutePublisher } from '../../../manager/routes/route-publisher.ts';
@@ -245,6 +246,22 @@ describe('the leader’s route publisher', () => {
       [after?.certificates?.[0]?.pem, after?.removed_certificates, more],
       [second.chain + second.key, [before?.certificates?.[0]?.id], []],
     );
+  });
+
+  it('serves a certificate without its intermediate with a warning, until the secret has the chain', async () => {
+    const { chain, key } = certificateFor([host]);
+    const [leaf] = chain.split(/(?<=END CERTIFICATE-----\n)/);
+    const listed = () => certificateOf(bed.store, bed.store.list('service')[0]!, host);
+    await bed.apply(bed.secret('tls', leaf + key), ...bed.service('web', `${host}=80`, 'tls'));
+    const node = bed.watch('n1');
+    await bed.apply();
+    const { State, Reason, Remedy } = listed();
+    assert.match(`${State}: ${Reason}: ${Remedy}`, /^ready: .*lacks the intermediate.*fullchain\.pem/);
+    await bed.apply(bed.removal('secret', 'tls'), bed.secret('tls', chain + key));
+    assert.deepEqual([listed().Reason, node.last().certificates?.[0]?.pem], [undefined, chain + key]);
+    const alone = certificateFor([host], 90, { isSelfSigned: true });
+    await bed.apply(bed.removal('secret', 'tls'), bed.secret('tls', alone.chain + alone.key));
+    assert.deepEqual([listed().State, listed().Reason], ['ready', undefined]);
   });
 
   it('chooses the certificate that expires last when several services supply one for a host, and records unusable certificates', async () => {

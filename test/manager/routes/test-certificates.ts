@@ -10,7 +10,7 @@ export interface PemFiles {
   readonly key: string;
 }
 
-export function certificateFor(names: readonly string[], days = 90): PemFiles {
+export function certificateFor(names: readonly string[], days = 90, { isSelfSigned = false } = {}): PemFiles {
   const cwd = mkdtempSync(join(tmpdir(), 'shoal-certificate-'));
   const create = (name: string, ...more: string[]) =>
     execFileSync(
@@ -33,14 +33,11 @@ export function certificateFor(names: readonly string[], days = 90): PemFiles {
     create('issuer');
     create(
       'leaf',
-      '-CA',
-      'issuer.pem',
-      '-CAkey',
-      'issuer.key',
+      ...(isSelfSigned ? [] : ['-CA', 'issuer.pem', '-CAkey', 'issuer.key']),
       '-addext',
       `subjectAltName=${names.map((name) => `DNS:${name}`)}`,
     );
-    return { chain: read('leaf.pem') + read('issuer.pem'), key: read('leaf.key') };
+    return { chain: read('leaf.pem') + (isSelfSigned ? '' : read('issuer.pem')), key: read('leaf.key') };
   } finally {
     rmSync(cwd, { recursive: true });
   }
