@@ -86,6 +86,8 @@ ${steps.join('\n')}
 function routingRules({ folder }: HostSettings): string {
   const steps = ['path-merge-slashes', 'path-strip-dot', 'path-strip-dotdot full'];
   return `  http-request set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)
+  # A task could read the part after the colon as another host name.
+  acl is_bad_host req.fhdr(host) -m reg /|:.*[^0-9]
   acl is_unusual var(txn.uri) -m found
   http-request set-var(txn.uri) pathq if { pathq -m sub // /. % }
   # HAProxy 2.6 misreads this rule if it has a condition.
@@ -93,7 +95,7 @@ function routingRules({ folder }: HostSettings): string {
 ${steps.map((step) => `  http-request normalize-uri ${step} if is_unusual`).join('\n')}
   http-request set-var(txn.path) path
   http-request set-pathq %[var(txn.uri)] if is_unusual
-  http-request set-var(txn.backend) var(txn.host),concat(,txn.path,/),map_beg(${folder}/${files.routes}) unless { var(txn.host) -m sub / }
+  http-request set-var(txn.backend) var(txn.host),concat(,txn.path,/),map_beg(${folder}/${files.routes}) unless is_bad_host
   http-request set-var(txn.needs_https) var(txn.host),map(${folder}/secure.map) unless { var(txn.https) -m found }`;
 }
 

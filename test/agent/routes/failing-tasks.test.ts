@@ -52,7 +52,7 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
     });
   }
 
-  it("answers 502 to Chromium's form over HTTP/1.1 and HTTP/2, and the task gets it once", async function () {
+  it("carries Chromium's websocket over HTTP/1.1 and HTTP/2, and answers 502 to a form that the task gets once", async function () {
     if (browserMissing()) return this.skip();
     this.timeout(120_000);
     const args = [
@@ -68,6 +68,11 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
       const page = await browser.newPage();
       for (const url of [`http://plain.test:${node.httpPort}`, `https://app.test:${node.httpsPort}`]) {
         await page.goto(url);
+        const echo = `new Promise((resolve, reject) => {
+          const socket = new WebSocket(location.href.replace('http', 'ws'));
+          Object.assign(socket, { onopen: () => socket.send('a'), onmessage: ({ data }) => resolve(data), onclose: reject });
+        })`;
+        assert.equal(await page.evaluate(echo), 'a');
         await page.setContent('<form method="post" action="/reset"><button name="order">Buy</button></form>');
         const [response] = await Promise.all([page.waitForResponse(/reset/), page.click('button')]);
         assert.deepEqual([response.status(), posts], [502, 1], url);
@@ -105,6 +110,8 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
   });
 
   it('answers 503 after the wait, and at once when the route has had no task for long', async () => {
+    const secondsUp = async () => (await node.haproxy.ask('show stat -1 2 -1 typed')).match(/(?<=lastchg\S*:u32:)\d+/g)!.map(Number);
+    await until(async () => Math.min(...(await secondsUp())) > 2);
     await node.follow(waiting('200ms', app('app')));
     const waitedMs = async () => {
       const startMs = performance.now();

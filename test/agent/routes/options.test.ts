@@ -160,6 +160,7 @@ describeWithEachHaproxy('the options of routes', (started) => {
       ].map((host) => ['/admin', host]),
       ...['/open/../x', '/open/..%5cx', '/open/..;/x', '/OPEN', '*'].map((path) => [path, 'inner.test']),
       ['http://inner.test/x', 'shop.test'],
+      ['/x', 'shop.test:1@inner.test'],
     ];
     for (const [path, host] of requests) {
       const [before, socket] = [web.requests, connect(node.httpPort, '127.0.0.1')];

@@ -137,6 +137,15 @@ describe('the leader’s route publisher', () => {
     });
   };
 
+  it('sends the passwords of routes, and sends them again when their secret changes', async () => {
+    const [ann, bob] = ['ann', 'bob'].map((user) => `${user}:$2y$05$${'a'.repeat(53)}`) as [string, string];
+    await bed.apply(bed.secret('users', ann), ...bed.service('web', `${host}=80 passwords=users`));
+    const node = bed.watch('n1');
+    assert.deepEqual(node.last().passwords, [{ id: '/users', users: [ann] }]);
+    await bed.apply(bed.removal('secret', 'users'), bed.secret('users', bob));
+    assert.deepEqual(node.last().passwords, [{ id: '/users', users: [bob] }]);
+  });
+
   it('creates certificate records only after the ACME terms are accepted, and keeps an unused certificate until it expires', async () => {
     await bed.apply(...bed.service('web', `${host}=80,b.example.com=80`));
     assert.equal(bed.store.count('certificate'), 0);

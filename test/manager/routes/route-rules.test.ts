@@ -259,6 +259,46 @@ describe('api: routes of services', () => {
     await succeeds(api.delete('/stacks/blog'));
   });
 
+  it('refuses options and redirects while a manager that runs Shoal 0.3.0 may become the leader', async () => {
+    cluster.host.apply([
+      { op: 'update', kind: 'cluster', object: { ...cluster.host.store.cluster()!, FeatureVersion: 2 } },
+    ]);
+    for (const target of ['80 allow=::1', 'https://b.example.com'])
+      await refused(
+        create(routed('web', `a.example.com=${target}`)),
+        /needs Shoal 0\.4\.0 or newer on all managers/,
+      );
+    await succeeds(create(web));
+  });
+
+  it('names the nodes of 0.3.0 that don’t serve a host with options', async () => {
+    addServer();
+    const { Warnings } = (await create(routed('web', 'a.example.com/admin=80 allow=::1'))).json;
+    assert.match(Warnings[0], /node edge doesn't serve a\.example\.com until it is upgraded/);
+    const { Routes, Nodes } = (await succeeds(api.get('/swarm/routes'))).json;
+    assert.equal(Routes[0].Target, '80 allow=::1/128');
+    assert.match(JSON.stringify(Nodes), /it doesn't serve a\.example\.com/);
+  });
+
+  it('accepts only usable passwords, protects their secret, and needs a grant for that of another stack', async () => {
+    const locked = routed('shop_api', 'a.example.com=80 passwords=users', { stack: 'shop' });
+    await refused(
+      create(locked),
+      /secret users not found: create it with "htpasswd -nB USER \| shoal secret create users -"/,
+    );
+    await secret('users', `ann:$2y$05$${'a'.repeat(53)}\n\n`);
+    await refused(
+      create(locked, await cluster.user({ Stacks: ['shop'], Grants: ['domain:example.com'] })),
+      /--grant-add secret:users$/,
+    );
+    await succeeds(create(locked));
+    await refused(api.delete('/secrets/users'), /contains the passwords for the routes of service shop_api/);
+    await refused(
+      api.post('/secrets/users/versions', { Data: base64('ann:hunter2') }),
+      /^(?!.*hunter2).*in secret users, line 1 is not USER:HASH/,
+    );
+  });
+
   it('a user who is limited to stacks needs a grant for a route’s domain', async () => {
     const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:shop.example.com'] });
     const own = (route: string) => routed('shop_api', route, { stack: 'shop' });

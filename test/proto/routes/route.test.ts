@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { formatRoutes, parseRoute, routesOf } from '../../../proto/routes/route.ts';
+import { parsePasswords } from '../../../proto/routes/passwords.ts';
+import { formatRoutes, parseRoute, quotedRoute, routesOf } from '../../../proto/routes/route.ts';
 import {
   agreedAcmeSettings,
   checkRouteSettings,
@@ -18,6 +19,13 @@ describe('the syntax of routes', () => {
     ['shop.example.com/.well-known/matrix=80', 'shop.example.com/.well-known/matrix=80'],
     ['bücher.example=65535', 'xn--bcher-kva.example=65535'],
     ['localhost=1', 'localhost=1'],
+    ['a.test=80 protocol=http', 'a.test=80'],
+    [
+      'a.test/x=80  passwords=p allow=10.1.2.3/8 strip-prefix allow=::1 protocol=grpc',
+      'a.test/x=80 protocol=grpc strip-prefix allow=10.0.0.0/8 allow=::1/128 passwords=p',
+    ],
+    ['www.a.test=HTTPS://A.test/', 'www.a.test=https://a.test'],
+    ['a.test/x=http://a.test:8080/x', 'a.test/x=http://a.test:8080/x'],
   ] as const) {
     it(`reads ${text}`, () => assert.equal(formatRoutes(routesOf({ 'shoal.route': text })), normal));
   }
@@ -37,6 +45,16 @@ describe('the syntax of routes', () => {
     ['shop.example.com:3000', /port in its host name/],
     ['https://shop.example.com=80', /must not begin with http/],
     ['*.example.com=80', /wildcard/],
+    ['a.test=https://a.test/', /redirects to itself/],
+    ['a.test=https://b.test?x', /redirects to a URL that has an invalid host name/],
+    ['a.test=https://b.test/%[src]', /redirects to a URL that has an invalid path/],
+    ['a.test=https://b.test allow=::1', /takes no options/],
+    ['a.test=80 strip-prefix', /no path to remove/],
+    ['a.test=80 protocol=h3', /unknown protocol/],
+    ['a.test=80 allow=office', /needs an IP address/],
+    ['a.test=80 passwords=a passwords=b', /passwords twice/],
+    ['a.test=80 password=a', /unknown option/],
+    ['10.0.0.0/8 passwords=a', /write allow=ADDRESS once for each/],
     ['192.0.2.1=80', /IP address/],
     ['0x7f.1=80', /IP address/],
     ['[::1]=80', /IP address/],
@@ -58,6 +76,30 @@ describe('the syntax of routes', () => {
     it(`refuses ${text.slice(0, 40)}`, () => {
       const parsed = parseRoute(text);
       assert.match('fault' in parsed ? parsed.fault : 'accepted', fault);
+    });
+  }
+
+  it('quotes a route without a password that stands in place of a secret', () => {
+    assert.equal(
+      quotedRoute('a.test=80 allow=fd00::/8 passwords=ann:hunter2'),
+      '"a.test=80 allow=fd00::/8 passwords=…"',
+    );
+  });
+
+  const hash = `$2y$05$${'a'.repeat(53)}`;
+  for (const [file, expected] of [
+    [`# staff\r\nann:${hash}:a comment\r\n\r\n`, /^ann:\S+a$/],
+    ['ann:$apr1$salt$hash', /line 1 has htpasswd's MD5 hash.*htpasswd -nB/],
+    [`ann:${hash}\nbob:{SHA}aaaa`, /line 2 is not USER:HASH/],
+    [`ann:${hash.replace('05', '14')}`, /would hold up other requests/],
+    [`ann:$6$rounds=656000$salt$${'a'.repeat(86)}`, /would hold up other requests/],
+    [`a "b:${hash}`, /user name with other characters/],
+    [`ann:${hash}\nann:${hash}`, /line 2 repeats a user/],
+    ['', /there is no user/],
+  ] as const) {
+    it(`reads the passwords ${JSON.stringify(file.slice(0, 30))}`, () => {
+      const parsed = parsePasswords(file);
+      assert.match('fault' in parsed ? parsed.fault : parsed.join(), expected);
     });
   }
 
