@@ -70,7 +70,7 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
         await page.goto(url);
         const echo = `new Promise((resolve, reject) => {
           const socket = new WebSocket(location.href.replace('http', 'ws'));
-          Object.assign(socket, { onopen: () => socket.send('a'), onmessage: ({ data }) => resolve(data), onclose: reject });
+          Object.assign(socket, { onopen: () => socket.send('a'), onmessage: ({ data }) => resolve(data.text()), onclose: reject });
         })`;
         assert.equal(await page.evaluate(echo), 'a');
         await page.setContent('<form method="post" action="/reset"><button name="order">Buy</button></form>');
@@ -110,7 +110,8 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
   });
 
   it('answers 503 after the wait, and at once when the route has had no task for long', async () => {
-    const secondsUp = async () => (await node.haproxy.ask('show stat -1 2 -1 typed')).match(/(?<=lastchg\S*:u32:)\d+/g)!.map(Number);
+    const secondsUp = async () =>
+      (await node.haproxy.ask('show stat -1 2 -1 typed')).match(/(?<=lastchg\S*:u32:)\d+/g)!.map(Number);
     await until(async () => Math.min(...(await secondsUp())) > 2);
     await node.follow(waiting('200ms', app('app')));
     const waitedMs = async () => {

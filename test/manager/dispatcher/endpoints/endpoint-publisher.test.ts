@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { Dispatcher } from '../../../../manager/dispatcher/dispatcher.ts';
 import {
   drainTimeoutMs,
   EndpointDrains,
@@ -10,8 +9,6 @@ import {
   queryTimeoutMs,
 } from '../../../../manager/dispatcher/endpoints/endpoint-publisher.ts';
 import { problemsGapMs } from '../../../../manager/dispatcher/endpoints/node-problems.ts';
-import type { AssignmentsMessage__Output } from '../../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
-import type { SessionMessage__Output } from '../../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { EndpointsUpdate } from '../../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { asId, type NodeId, type ServiceId } from '../../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../../proto/objects/node-labels.ts';
@@ -19,90 +16,10 @@ import type { Task } from '../../../../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { settle } from '../../../simulation/effects/clock.ts';
-import { seededRandom } from '../../../simulation/effects/random.ts';
-import { makeCluster, TestBed, TestSink } from '../cluster.ts';
-import { fill, networkId, overlayLabels, overlayTask } from '../endpoint-objects.ts';
+import { TestBed, type TestSink } from '../cluster.ts';
+import { networkId, overlayLabels, overlayTask } from '../endpoint-objects.ts';
 
-/** This delay is longer than the window in which the publisher combines changes. */
-const gatheredMs = 20;
-
-class Harness extends TestBed {
-  readonly convergenceMs: number[] = [];
-  dispatcher = this.#lead();
-
-  constructor(nodes = 2) {
-    super();
-    this.commit({ op: 'create', kind: 'cluster', object: makeCluster() });
-    fill(this, nodes);
-    this.dispatcher.start();
-  }
-
-  #lead(): Dispatcher {
-    return new Dispatcher({
-      store: this.store,
-      propose: this.propose,
-      clock: this.clock,
-      random: seededRandom(1),
-      log: silentLog,
-      observeConvergence: (tookMs) => this.convergenceMs.push(tookMs),
-    });
-  }
-
-  /** Switches to another leader, which has none of the previous leader's state. */
-  changeLeader(): void {
-    this.dispatcher.stop();
-    this.dispatcher = this.#lead();
-    this.dispatcher.start();
-  }
-
-  /** Simulates a node's data plane, which receives updates and sends reports. */
-  async watcher(nodeId: string) {
-    const sink = new TestSink<EndpointsUpdate>();
-    const handle = this.dispatcher.watchEndpoints(asId<NodeId>(nodeId), sink);
-    await settle();
-    const confirm = async (update = sink.messages.at(-1)) => {
-      handle.report({ revision: update?.revision ?? '' });
-      await this.pass(settleMs);
-    };
-    return { sink, handle, confirm };
-  }
-
-  /** Simulates a node's agent, and records the desired states of its tasks as `id desired`. */
-  async agent(nodeId: string, labels: Record<string, string> = overlayLabels) {
-    const session = await this.dispatcher.session(
-      { nodeId: asId<NodeId>(nodeId), role: 'worker', address: '192.0.2.1' },
-      { description: { hostname: nodeId, engine: { labels } } },
-      new TestSink<SessionMessage__Output>(),
-    );
-    const sink = new TestSink<AssignmentsMessage__Output>();
-    this.dispatcher.assignments(asId<NodeId>(nodeId), session.sessionId, sink);
-    await settle();
-    return {
-      told: () =>
-        sink.messages.flatMap(({ changes }) =>
-          (changes ?? []).flatMap(({ assignment, action }) =>
-            assignment?.task
-              ? [`${assignment.task.id} ${action === 'REMOVE' ? 'gone' : assignment.task.desired_state}`]
-              : [],
-          ),
-        ),
-    };
-  }
-
-  async pass(ms: number): Promise<void> {
-    await this.clock.run(ms);
-    await settle();
-  }
-
-  stopTask(id: string): Promise<void> {
-    this.commit({ op: 'merge', kind: 'task', id: asId(id), fields: { DesiredState: 'shutdown' } });
-    return this.pass(gatheredMs);
-  }
-
-  isWithheld(id: string): boolean {
-    return this.dispatcher.isWithheld(asId(id));
-  }
-}
+import { gatheredMs, Harness } from './harness.ts';
 
 const endpointsOf = (update: EndpointsUpdate | undefined) =>
   (update?.services ?? []).flatMap(({ endpoints }) =>
@@ -166,61 +83,6 @@ describe('endpoints', () => {
       return first?.services?.map(({ ports }) => ports?.map(({ published_port }) => published_port));
     };
     assert.deepEqual([await portsOf('n1'), await portsOf('n2')], [[[8080]], [[]]]);
-  });
-
-  it('an agent without options of routes gets no route of a host that has one, also of other services, until it is upgraded', async () => {
-    const bed = new Harness();
-    const first = bed.store.get('service', asId<ServiceId>('service1'))!;
-    const specOf = (Name: string, route: string) => ({
-      ...first.Spec,
-      Name,
-      Labels: { 'shoal.route': route },
-    });
-    bed.commit({
-      op: 'merge',
-      kind: 'service',
-      id: first.ID,
-      fields: { Spec: specOf('web', 'a.test=80,b.test=80') },
-    });
-    const { sink } = await bed.watcher('n1');
-    const routes = async () => {
-      await bed.pass(gatheredMs);
-      const sent = sink.messages.flatMap(({ services = [] }) => services);
-      return Object.fromEntries(sent.map(({ name, options }) => [name, options?.['shoal.route']]));
-    };
-    const Endpoint = {
-      ...first.Endpoint,
-      VirtualIPs: [{ NetworkID: asId(networkId), Addr: '10.1.0.3/24' }],
-    } as typeof first.Endpoint;
-    const admin = {
-      ...first,
-      ID: asId<ServiceId>('service2'),
-      Endpoint,
-      Spec: specOf('admin', 'a.test/admin=80 allow=::1'),
-    };
-    bed.commit({ op: 'create', kind: 'service', object: admin });
-    assert.deepEqual(await routes(), { web: 'b.test=80', admin: '' });
-    await bed.agent('n1', { ...overlayLabels, [capabilitiesLabel]: agentCapabilities.join(',') });
-    assert.deepEqual(await routes(), { web: 'a.test=80,b.test=80', admin: 'a.test/admin=80 allow=::1' });
-  });
-
-  it('requests to a route don’t wait for a service that is stopped or scaled to zero', async () => {
-    const bed = new Harness();
-    const { ID, Spec } = bed.store.get('service', asId<ServiceId>('service1'))!;
-    const { sink } = await bed.watcher('n1');
-    for (const [Replicas, IsStopped, wait] of [
-      [0, false, '0'],
-      [1, false, undefined],
-      [1, true, '0'],
-    ] as const) {
-      const fields = {
-        Spec: { ...Spec, Mode: { Replicated: { Replicas } }, Labels: { 'shoal.route': 'a.test=80' } },
-        ...(IsStopped && { IsStopped }),
-      };
-      bed.commit({ op: 'merge', kind: 'service', id: ID, fields });
-      await bed.pass(gatheredMs);
-      assert.equal(sink.messages.at(-1)?.services?.[0]?.options?.['shoal.route.wait'], wait);
-    }
   });
 
   it('are omitted for a node that is down', async () => {
