@@ -312,24 +312,23 @@ function hostPortsOf(
 
 /**
  * Keeps routes working during an update that changes both the containers and their port. Returns the endpoints with the previous ports for tasks that
- * are not replaced yet. An update that changes only the port counts as a correction, and applies to all tasks at once.
+ * are not replaced yet. An update that changes only the port counts as a correction, and applies to all tasks at once. Port 0 keeps requests from
+ * a task whose route had another protocol, or was a redirect.
  */
 function withRoutePorts(view: View, service: Service, endpoints: OverlayEndpoint[]): OverlayEndpoint[] {
   const { Labels } = service.Spec;
   if (Labels[routeLabel] === undefined) return endpoints;
   const isDirty = dirtyTest(view, service);
-  const ports = new Map(routesOf(Labels).map((route) => [routeName(route), route.port]));
+  const present = new Map(routesOf(Labels).map((route) => [routeName(route), route]));
   return endpoints.map((endpoint) => {
     const task = view.get('task', endpoint.task_id as TaskId);
     if (task === undefined || !isDirty(task)) return endpoint;
-    const earlier = routesOf(labelsBeforeUpdate(view, service, task)).filter(
-      (route) => route.port > 0 && (ports.get(routeName(route)) ?? route.port) !== route.port,
-    );
-    if (earlier.length === 0) return endpoint;
-    return {
-      ...endpoint,
-      route_ports: Object.fromEntries(earlier.map((route) => [routeName(route), route.port])),
-    };
+    const ports = routesOf(labelsBeforeUpdate(view, service, task)).flatMap((earlier) => {
+      const { port, protocol = 'http' } = present.get(routeName(earlier)) ?? earlier;
+      const own = (earlier.protocol ?? 'http') === protocol ? earlier.port : 0;
+      return own === port ? [] : [[routeName(earlier), own]];
+    });
+    return ports.length === 0 ? endpoint : { ...endpoint, route_ports: Object.fromEntries(ports) };
   });
 }
 

@@ -212,6 +212,8 @@ describe('api: routes of services', () => {
       update(routed('web', 'a.example.com=82,b.example.com=81,c.example.com=82', { Image: 'next' })),
     );
     assert.deepEqual(ports(), { 'a.example.com': 81 });
+    await succeeds(update(routed('web', 'a.example.com=81 protocol=grpc', { Image: 'next' })));
+    assert.deepEqual(ports(), { 'a.example.com': 0 });
   });
 
   it('explains why the given secrets are not a valid certificate, without showing their content', async () => {
