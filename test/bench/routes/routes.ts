@@ -31,7 +31,7 @@ export const routes: Bench = {
   name: 'routes',
   description: `HTTPS requests through a route, and changes with ${allHosts.length} routes; peer: Traefik`,
   missing() {
-    const lacking = ['/usr/sbin/haproxy', '/usr/bin/wrk', '/usr/bin/openssl'].filter(
+    const lacking = ['/usr/sbin/haproxy', '/usr/bin/wrk', '/usr/bin/h2load', '/usr/bin/openssl'].filter(
       (path) => !existsSync(path),
     );
     return labMissing() ?? (lacking.length > 0 ? `it needs ${lacking.join(', ')}` : undefined);
