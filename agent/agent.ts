@@ -105,6 +105,7 @@ export class Agent {
       engineDirectories: () => describer.engine?.directories,
       endpoints: network.dataPlane,
       routes: network.routes?.stream,
+      routeLog: network.routes?.readLog.bind(network.routes),
       volumes,
       clusterImages: this.#clusterImages,
       onEngineEvent: (listener) => this.#engineListeners.push(listener),

@@ -155,7 +155,7 @@ const pureFiles = [
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
   /^agent\/network\/(proxy\/(proxied-ports|proxy-protocol)|trace\/(task-trace|arrival-trace))\.ts$/,
-  /^agent\/routes\/(route-table|served-state|haproxy-config|haproxy-commands|route-counters)\.ts$/,
+  /^agent\/routes\/(route-table|served-state|haproxy-config|haproxy-commands|route-counters|request-log)\.ts$/,
   /\/(plan|bridge-plan|import-plan|plan-summary|message-conversion|container-spec|next-action|start-rules)\.ts$/,
 ];
 

@@ -5,6 +5,7 @@
 
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts';
 import type { HostDisk } from '../../proto/generated/shoal/v1/HostDisk.ts';
 import type { HostRequest__Output as HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
@@ -26,6 +27,7 @@ const callTimeoutMs = 10_000;
 export interface HostMaintenanceOptions extends ClockAndLog {
   readonly engine: Pick<Engine, 'storage'>;
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
+  readonly routeLog: ((query: NodeRouteLogQuery) => Promise<NodeRouteLog>) | undefined;
   readonly dataDir: string;
   readonly engineDirectories: () => EngineDirectories | undefined;
   readonly nodeId: () => string;
@@ -69,7 +71,7 @@ export class HostMaintenance {
   }
 
   async #execute(request: HostRequest): Promise<HostResponse> {
-    const { clock, dataPlane, identity } = this.#options;
+    const { clock, dataPlane, identity, routeLog } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
     if (request.read_state) {
       return {
@@ -98,6 +100,10 @@ export class HostMaintenance {
     }
     if (request.read_firewall && dataPlane) {
       return { firewall_json: JSON.stringify(await readFirewall(dataPlane.kernel)) };
+    }
+    if (request.read_route_log && routeLog) {
+      const query = JSON.parse(request.read_route_log.json ?? '');
+      return { route_log_json: JSON.stringify(await routeLog(query)) };
     }
     throw new ShoalError('not-supported', 'shoald on the node does not support the request: upgrade it');
   }

@@ -1,9 +1,11 @@
 /** HAProxy's configuration. Pure. In: backends, certificates and the host's settings. Out: the text of its files. */
+
 import type { Route } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
 import { files, type HostSettings, type LiveMaps, liveMaps } from './haproxy-files.ts';
 import { challengePath, frontendSection, needsHttps, plainText, waitScript } from './haproxy-frontend.ts';
 import { grpcErrorRules, guardEntries, routeSection, routeTables } from './haproxy-routes.ts';
+import { ringSection } from './request-log.ts';
 import type { Backend } from './route-table.ts';
 import type { CertificateEntry, ServedState } from './served-state.ts';
 
@@ -32,6 +34,7 @@ export function planProxy(
     'secure.map': setOf(certificates.flatMap(({ hosts }) => hosts)),
     'challenges.map': new Map(served.challenges.map(([token, answer]) => [challengePath + token, answer])),
     'trusted.map': setOf(served.trustedProxies),
+    'services.map': new Map(backends.map(({ name, serviceId }) => [name, serviceId])),
     'waits.map': new Map(
       backends.flatMap(({ name, waitMs }) => (waitMs > 0 ? [[name, String(waitMs)]] : [])),
     ),
@@ -106,7 +109,12 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
 }
 
 function fixedSections(plan: ProxyPlan, host: HostSettings, fingerprint: string): string[] {
-  return [globalSection(host, fingerprint), frontendSection(host, plan.backends), backendDefaults(host)];
+  return [
+    globalSection(host, fingerprint),
+    ringSection,
+    frontendSection(host, plan.backends),
+    backendDefaults(host),
+  ];
 }
 
 function globalSection({ folder, user, threads, hasLua }: HostSettings, fingerprint: string): string {
@@ -153,6 +161,9 @@ ${common}
 
 backend successor from internal
   ${grpcErrorRules.restore}
+  # The second pass logs the request, so it must also be the one that times out.
+  http-response set-log-level silent
+  timeout server 61m
   server successor unix@/successor.sock send-proxy-v2 pool-max-conn 0
 
 backend latency from internal

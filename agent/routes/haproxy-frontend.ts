@@ -1,7 +1,9 @@
 /** The rules for all requests. Pure. In: the host's settings. Out: HAProxy's frontend, which chooses a request's route and waits for its tasks. */
+
 import { isRestricted } from '../../proto/routes/route.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
+import { logSettings, serviceRule } from './request-log.ts';
 import type { Backend } from './route-table.ts';
 
 export const challengePath = '/.well-known/acme-challenge/';
@@ -51,12 +53,14 @@ ${binds.join('\n')}
   bind ${folder}/${files.chroot}/successor.sock uid ${user.uid} mode 600 accept-proxy
   acl is_relayed var(txn.relayed) -m found
   acl is_trusted var(txn.trusted) -m found
+${logSettings(folder)}
 ${relay('!{ fc_rcvd_proxy }')}
   http-request return status 200 ${plainText('OK')} if { path ${healthPath} }
   http-request set-var(txn.answer) path,map(${folder}/challenges.map) if { path_beg ${challengePath} }
   http-request return status 200 content-type text/plain lf-string "%[var(txn.answer)]" if { var(txn.answer) -m found }
 ${clientRules(host)}
 ${routingRules(host)}
+${serviceRule(folder)}
 ${backends.some(({ definition }) => isRestricted(definition)) ? guardRules(host) : ''}
 ${host.hasLua ? waitingRules(host) : ''}
 ${relay('{ stopping }')}
@@ -131,7 +135,8 @@ function guardRules({ folder }: HostSettings): string {
 function waitingRules({ folder }: HostSettings): string {
   return `  http-request set-var(txn.wait) var(txn.backend),map_str_int(${folder}/waits.map) if { var(txn.backend),nbsrv eq 0 } !${needsHttps}
   http-request track-sc1 var(txn.backend) table waiting if { var(txn.wait) -m found }
-  http-request lua.wait if { sc1_conn_cur le ${mostWaiting} }`;
+  http-request lua.wait if { sc1_conn_cur le ${mostWaiting} }
+${serviceRule(folder)} if { var(txn.wait) -m found }`;
 }
 
 /**

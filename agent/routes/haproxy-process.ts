@@ -4,6 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { connected, moveToOwnScope, startDetached } from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
@@ -66,7 +67,22 @@ export class HaproxyProcess {
   /** Sends a command to the worker that the last reload replaced. Returns its response, or '' when it has exited. */
   async askPredecessor(command: string): Promise<string> {
     const pid = (await this.#processes())?.workers[1];
-    return pid === undefined ? '' : this.#exchange(files.masterSocket, `@!${pid} ${command}`);
+    return pid === undefined ? '' : this.askWorker(pid, command);
+  }
+
+  askWorker(pid: number, command: string): Promise<string> {
+    return this.#exchange(files.masterSocket, `@!${pid} ${command}`);
+  }
+
+  async workerPids(): Promise<number[]> {
+    return (await this.#processes())?.workers ?? [];
+  }
+
+  /** Opens an idle connection to the worker. After a reload, the worker does not exit before that connection closes. */
+  async holdWorker(): Promise<Socket | undefined> {
+    const socket = await connected(this.#path(files.workerSocket));
+    socket?.resume().write('prompt\nset timeout cli 1000000\n');
+    return socket;
   }
 
   /** Runs the commands until one fails. Returns whether all of them succeeded. */

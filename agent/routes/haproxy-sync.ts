@@ -2,6 +2,7 @@
  * Brings HAProxy to the desired state. In: backends, certificates and challenges. Out: HAProxy is started, updated through its socket, or reloaded.
  * HAProxy's state is read each time, so a restarted shoald can continue where the previous process stopped.
  */
+
 import { join } from 'node:path';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import { type ClockAndLog, delay } from '../../proto/runtime/runtime.ts';
@@ -26,6 +27,7 @@ import {
   type HaproxyOptions,
   programOnPort,
 } from './host-checks.ts';
+import { RecentRequests } from './recent-requests.ts';
 import { addCounters, type Counters, parseCounters } from './route-counters.ts';
 import {
   addressOfServer,
@@ -50,6 +52,7 @@ export interface HaproxySyncOptions extends ClockAndLog {
 }
 
 export class HaproxySync {
+  readonly requests: RecentRequests;
   readonly #options: HaproxySyncOptions;
   readonly #process: HaproxyProcess;
   #host: (HostSettings & { readonly program: string }) | undefined;
@@ -68,6 +71,7 @@ export class HaproxySync {
   constructor(options: HaproxySyncOptions) {
     this.#options = options;
     this.#process = new HaproxyProcess(options.folder, options.clock);
+    this.requests = new RecentRequests(this.#process, options.clock);
   }
 
   get isServing(): boolean {
@@ -198,6 +202,7 @@ export class HaproxySync {
     if (this.#worker !== undefined) this.#options.log.info({}, 'stopping HAProxy');
     this.#worker = undefined;
     this.#refused.clear();
+    this.requests.release();
     await this.#process.end(mayWait);
   }
 
@@ -274,6 +279,7 @@ export class HaproxySync {
   }
 
   async #reload(worker: Worker): Promise<void> {
+    await this.requests.hold(worker.pid);
     this.#frozenCounters = await this.counters();
     try {
       await this.#process.reload(worker);

@@ -5,6 +5,7 @@
  */
 
 import { existsSync } from 'node:fs';
+import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts';
 import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
 import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
 import type { RouteFigures } from '../../proto/routes/figures.ts';
@@ -78,6 +79,7 @@ export class RouteServer {
     this.#isInUse = this.#file.exists() || existsSync(haproxyFolder(this.#options.runDir));
     if (this.#isInUse) this.#served = await this.#file.read();
     this.#routes = withDesired(this.#routes, desired);
+    this.#haproxy.requests.remember(this.#routes);
     this.stream.setWanted(this.#hasRoutes);
     if (this.#isInUse) void this.#sync();
   }
@@ -86,6 +88,7 @@ export class RouteServer {
   follow(desired: DesiredDataPlane): void {
     const before = this.#routes;
     this.#routes = { ...withDesired(before, desired), isCurrent: true };
+    if (before.table !== this.#routes.table) this.#haproxy.requests.remember(this.#routes);
     this.stream.setWanted(this.#hasRoutes);
     if (!this.#hasRoutes) this.#served = undefined;
     if (!this.#isInUse || (before.isCurrent && before.table === this.#routes.table)) return;
@@ -129,9 +132,14 @@ export class RouteServer {
     return figuresOf(this.#routes.table.backends, await this.#haproxy.counters().catch(() => ({})));
   }
 
+  readLog(query: NodeRouteLogQuery): Promise<NodeRouteLog> {
+    return this.#haproxy.requests.read(query);
+  }
+
   /** Stops managing HAProxy, but leaves it running. */
   async stop(): Promise<void> {
     await this.#steps.stop();
+    this.#haproxy.requests.release();
     this.#probe();
     await this.#save();
   }
@@ -206,6 +214,7 @@ export class RouteServer {
   async #check(): Promise<void> {
     if (await this.#haproxy.hasChanged()) return this.#apply();
     await this.#save();
+    await this.#haproxy.requests.releaseFinished();
     await this.#haproxy.cleanUpIfDue(this.#routes.services);
   }
 

@@ -38,6 +38,7 @@ export interface Backend {
   /** The route as HOST[/PATH]. */
   readonly route: string;
   readonly service: string;
+  readonly serviceId: string;
   readonly definition: Route;
   /** Identifies the route's list of passwords, if it has one. */
   readonly passwordsId: string | undefined;
@@ -101,6 +102,7 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
           name: digestOf(`${formatRoutes([{ ...definition, port: 0 }])} ${list}`),
           route,
           service: service.name,
+          serviceId: service.id,
           definition,
           passwordsId: list,
           waitMs: redirect ? 0 : waitMs,

@@ -8,6 +8,7 @@ import type { SwarmInfo } from '../../proto/api/docker.ts';
 import type { ListedImage } from '../../proto/api/images.ts';
 import type { Delivery } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
+import type { RouteLog, RouteLogQuery } from '../../proto/api/routes.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
 import type { CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
@@ -143,6 +144,7 @@ export interface ManagedCluster {
     checkHosts(): Promise<HostChecks>;
     pruneImages(nodeId: NodeId): Promise<number>;
     planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan>;
+    readRouteLog(query: RouteLogQuery): Promise<RouteLog>;
   };
   /**
    * Sends short requests about a node's volumes through the leader; see VolumeHosts. The default timeout is a minute. On a

@@ -33,6 +33,10 @@ export function registerMaintenance(
       const plan = await maintenance().planCleanup(asId<NodeId>(node_id), policy ?? {});
       return { cleanup_plan_json: JSON.stringify(plan) };
     }),
+    ReadRouteLog: unaryHandler(async ({ json = '' }, call) => {
+      requireCaller(call, 'manager');
+      return { route_log_json: JSON.stringify(await maintenance().readRouteLog(JSON.parse(json))) };
+    }),
     PruneImages: unaryHandler(async ({ node_id = '' }, call) => {
       requireCaller(call, 'manager');
       return { removed_images: await maintenance().pruneImages(asId<NodeId>(node_id)) };

@@ -3,6 +3,7 @@
  * cleanup policy, requests, and the items that they must keep. Timers run only while a request is pending.
  */
 
+import type { RouteLog, RouteLogQuery } from '../../proto/api/routes.ts';
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
 import type { CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
@@ -20,10 +21,12 @@ import { nodeNameById, type View } from '../model/view.ts';
 import { RequestStreams } from '../node-streams/request-streams.ts';
 import { canBeChecked, HostCheckRun } from './host-check-run.ts';
 import { imageMatcher } from './needed-images.ts';
+import { readRouteLog } from './route-log.ts';
 
 const checkTimeoutMs = 15_000;
 const planTimeoutMs = 60_000;
 const pruneTimeoutMs = 240_000;
+const routeLogTimeoutMs = 5_000;
 const streamWaitMs = 2_000;
 
 export class Maintenance {
@@ -120,6 +123,10 @@ export class Maintenance {
       );
     const response = await this.#ask(nodeId, { plan_cleanup: policy }, planTimeoutMs);
     return JSON.parse(response.cleanup_plan_json ?? '');
+  }
+
+  readRouteLog(query: RouteLogQuery): Promise<RouteLog> {
+    return readRouteLog(this.#store, query, (id, request) => this.#ask(id, request, routeLogTimeoutMs));
   }
 
   async #ask(nodeId: NodeId, request: HostRequest, timeoutMs = checkTimeoutMs): Promise<HostResponse> {

@@ -126,6 +126,13 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
         const response = await channel.call('Maintenance', 'PlanCleanup', { node_id, policy }, { deadline });
         return JSON.parse(response.cleanup_plan_json ?? '');
       }),
+    readRouteLog: (query) =>
+      manager.leading()?.maintenance.readRouteLog(query) ??
+      forward(async (channel, deadline) => {
+        const json = JSON.stringify(query);
+        const response = await channel.call('Maintenance', 'ReadRouteLog', { json }, { deadline });
+        return JSON.parse(response.route_log_json ?? '');
+      }),
     pruneImages: (node_id) =>
       manager.leading()?.maintenance.pruneImages(node_id) ??
       forward(async (channel, deadline) => {

@@ -1,4 +1,4 @@
-/** The response of /swarm/routes, and the texts that describe its certificates. Pure. */
+/** The responses of /swarm/routes and its log, and the texts that describe certificates. Pure. */
 import type { NodeId, ServiceId } from '../objects/ids.ts';
 import type { Route } from '../routes/route.ts';
 
@@ -55,6 +55,51 @@ export interface RouteList {
   readonly Routes: readonly ListedRoute[];
   /** Empty while there are no routes. */
   readonly Nodes: readonly RouteNode[];
+}
+
+/** A request that has ended. Unknown texts are empty, such as the host of a malformed request. */
+export interface RouteRequest {
+  /** When the request ended, in RFC 3339 and by the node's clock. */
+  readonly Time: string;
+  readonly Node: string;
+  readonly Client: string;
+  readonly Method: string;
+  readonly Host: string;
+  readonly Path: string;
+  /** 0 when the client got no response. */
+  readonly Status: number;
+  readonly DurationMs: number;
+  readonly ServiceID: string;
+  /** The task's name, such as web.1, or its address when the node doesn't know the name. */
+  readonly Task: string;
+  /** Why the proxy refused or ended the request. */
+  readonly Reason: string;
+}
+
+export interface RouteLog {
+  /** The oldest request comes first. */
+  readonly Requests: readonly RouteRequest[];
+  /** The nodes whose requests are missing. */
+  readonly Missing: readonly { Node: string; Reason: string }[];
+  /** A query with this cursor returns only later requests. */
+  readonly Cursor: string;
+}
+
+export interface RouteLogQuery {
+  readonly host?: string;
+  /** When absent, the requests of all services and those without a route are returned. */
+  readonly serviceIds?: readonly string[];
+  readonly tail: number;
+  readonly cursor: string;
+}
+
+/** A node numbers its requests in rising order, and returns only those with a position above `after`. */
+export type NodeRouteLogQuery = Omit<RouteLogQuery, 'cursor'> & { readonly after: number };
+
+export interface NodeRouteLog {
+  readonly requests: readonly Omit<RouteRequest, 'Node'>[];
+  /** The value of `after` for the next query. */
+  readonly position: number;
 }
 
 /** Returns a short description of a certificate for a table. `span` formats a duration in ms. */

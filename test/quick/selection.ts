@@ -49,7 +49,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/network/dns': ['dns-server', 'dns-supervisor'],
   'agent/network/kernel': ['listen-backlog', 'nft-session', 'shell-pool', 'vanished-ports'],
   'agent/network/proxy': ['port-reservations', 'tcp-proxy'],
-  'agent/routes': ['changes', 'serving'],
+  'agent/routes': ['changes', 'failing-tasks', 'options', 'request-log', 'serving'],
   'agent/streams': ['usage-meter'],
   'agent/tasks': ['secret-files'],
   'agent/volumes': ['host-directories', 'host-paths', 'load', 'paused-copy', 'volume-directory'],

@@ -1,4 +1,4 @@
-/** shoal route: shows the host names of services, and manages their certificates. */
+/** shoal route: shows the host names of services and their requests, and manages their certificates. */
 
 import type { Command } from 'commander';
 import { certificateText, type ListedRoute, type RouteList } from '../../../proto/api/routes.ts';
@@ -12,6 +12,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../.
 import { naturalOrder } from '../../output/value-text.ts';
 import { addHints } from '../docker-command-hints.ts';
 import { printNewRoutes } from './new-routes.ts';
+import { type LogFlags, printRouteLog } from './route-log.ts';
 import { certificateNotes, nodeNotes } from './route-notes.ts';
 
 export function addRouteCommands(program: Command, context: Context): void {
@@ -21,6 +22,16 @@ export function addRouteCommands(program: Command, context: Context): void {
   listCommand(route, 'list routes', {
     filters: 'name, service, label or certificate=ready|ordering|failing|none',
   }).action((flags: ListOptions & { filter?: string[] }) => list(context, flags));
+  route
+    .command('logs')
+    .description('show recent requests from all nodes, and the reasons for errors of the proxy')
+    .argument('[host]')
+    .option('-f, --follow', 'follow log output')
+    .option('-n, --tail <number>', 'number of most recent requests to show, or all', '100')
+    .option('--format <format>', 'output format: json, or a Go template such as "{{.Status}} {{.Path}}"')
+    .action((host: string | undefined, flags: LogFlags) =>
+      printRouteLog(context, host && hostIn(host), flags),
+    );
   route
     .command('retry')
     .description('retry a failed certificate order now')

@@ -1,6 +1,6 @@
 /**
  * GET /swarm/routes: the host names of services, their certificates, and the nodes that serve routes. Also handles the requests
- * to retry a failed order and to renew certificates. Not part of Docker's API.
+ * to read the log of routes, to retry a failed order and to renew certificates. Not part of Docker's API.
  */
 import { Router } from 'express';
 import type { RouteList } from '../../../proto/api/routes.ts';
@@ -18,7 +18,7 @@ import {
   readFilters,
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';
-import { looseFlag, managedCluster, pathParameter, query } from '../http/request.ts';
+import { looseFlag, managedCluster, pathParameter, query, scopeOf } from '../http/request.ts';
 
 export function routeListHandlers(host: ApiHost): Router {
   const router = Router();
@@ -36,6 +36,20 @@ export function routeListHandlers(host: ApiHost): Router {
       .filter(({ Certificate }) => states.length === 0 || states.includes(Certificate.State));
     const answer: RouteList = { Routes, Nodes: services.length > 0 ? routeNodes(store) : [] };
     response.json(answer);
+  });
+  router.get('/swarm/routes/logs', async (request, response) => {
+    const [name, tail] = [query(request, 'host'), query(request, 'tail') || 'all'];
+    if (!/^(\d{1,15}|all)$/.test(tail))
+      throw new ShoalError('invalid-argument', `tail ${JSON.stringify(tail)} is neither a number nor all`);
+    const { store, maintenance } = await managedCluster(host, request);
+    const isLimited = scopeOf(request).caller.Stacks.length > 0;
+    const log = await maintenance.readRouteLog({
+      ...(name && { host: name.toLowerCase() }),
+      ...(isLimited && { serviceIds: store.list('service').map(({ ID }) => ID) }),
+      tail: tail === 'all' ? Number.MAX_SAFE_INTEGER : Number(tail),
+      cursor: query(request, 'cursor'),
+    });
+    response.json(log);
   });
   router.post('/services/:id/routes/retry', async (request, response) => {
     const cluster = await managedCluster(host, request);

@@ -80,7 +80,9 @@ async function compare(
       const sample = await load(cluster, host, kind, side);
       if (run > 0) samples[side].push(sample);
       const [rate, micros, megabytes] = [sample.perSecond, sample.cpuMicros, sample.resident].map(Math.round);
-      progress(`${kind.command[0]}, run ${run}, ${side}: ${rate} requests/s, ${micros} µs of CPU time each, ${megabytes} MB`);
+      progress(
+        `${kind.command[0]}, run ${run}, ${side}: ${rate} requests/s, ${micros} µs of CPU time each, ${megabytes} MB`,
+      );
     }
   }
   const metric = (name: string, unit: string, field: keyof Sample) => ({

@@ -115,6 +115,21 @@ function readmeTests(): void {
     assert.match((await h3.shoal('route', 'ls')).stdout, /shop\.example\.com .*shop/);
   });
 
+  it('every manager shows the requests of all nodes once, without their query', async () => {
+    for (const host of lab.hosts) await curl(lab, host, '--cacert', pebble.rootFile, `${shop}?token=hidden`);
+    for (const manager of lab.hosts) {
+      await waitFor(`the requests in the log of ${manager.name}`, boundMs, async () => {
+        const { stdout, stderr } = await manager.shoal('route', 'logs', '-n', '3', 'shop.example.com');
+        const lines = stdout.matchAll(
+          /Z {2}(\S+) {2}[\d.]+ {2}GET shop\.example\.com\/ {2}200 .* shop\.\d$/gm,
+        );
+        const nodes = [...lines].map(([, node]) => node);
+        assert.deepEqual([nodes, stderr], [lab.hosts.map(({ name }) => name), ''], stdout);
+        return true;
+      });
+    }
+  });
+
   it('only an unprivileged HAProxy listens on ports 80 and 443', async () => {
     for (const host of lab.hosts) {
       const { stdout } = await host.exec('ss', '-Hltnp', 'sport = :80 or sport = :443');

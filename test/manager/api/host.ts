@@ -110,6 +110,7 @@ export class TestHost implements ApiHost {
   readonly version = '1.0.0-test';
   readonly store = new Store();
   readonly problems = new ProblemList(this.store, this.clock, volumeAdviser);
+  readonly maintenance = new Maintenance(this.store, this.clock);
   readonly usage = new UsageHistory();
   readonly nodeId: NodeId = newId(this.random);
   readonly advertiseAddress = (): string => '10.0.0.1';
@@ -276,7 +277,7 @@ export class TestHost implements ApiHost {
       removeManager: () => Promise.resolve(),
       commands: this.commands,
       backup: (key) => host.#backup(key),
-      maintenance: new Maintenance(this.store, this.clock),
+      maintenance: this.maintenance,
       volumeHosts: new VolumeHosts({
         store: this.store,
         propose: async (changes) => this.apply(changes),

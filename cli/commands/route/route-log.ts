@@ -1,0 +1,77 @@
+/** shoal route logs: prints the requests that the nodes have answered. */
+
+import { lacksHandler } from '../../../proto/api/http-errors.ts';
+import type { RouteList, RouteLog, RouteRequest } from '../../../proto/api/routes.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import type { Context } from '../../client/command-context.ts';
+import { parseCount } from '../../flags/value-parsers.ts';
+import { parseTemplate } from '../../output/go-template.ts';
+import { oneLine, printExact, printNote } from '../../output/output.ts';
+
+const pollMs = 1_000;
+
+export interface LogFlags {
+  readonly follow?: boolean;
+  readonly tail: string;
+  readonly format?: string;
+}
+
+export async function printRouteLog(
+  context: Context,
+  host: string | undefined,
+  { follow, tail, format }: LogFlags,
+): Promise<void> {
+  const client = context.client();
+  const render = format === undefined ? lineOf : format === 'json' ? JSON.stringify : parseTemplate(format);
+  const read = (query: { tail?: string; cursor?: string }) =>
+    client.get<RouteLog>('/swarm/routes/logs', { host, ...query });
+  let noted: readonly string[] = [];
+  const note = (notes: readonly string[]) => {
+    for (const text of notes) if (!noted.includes(text)) printNote(text);
+    noted = notes;
+  };
+  const show = ({ Requests, Missing, Cursor }: RouteLog) => {
+    printExact(Requests.map((request) => render(request)).join('\n'));
+    note(Missing.map(({ Node, Reason }) => `The requests of node ${Node} are missing: ${Reason}`));
+    return Cursor;
+  };
+  const count = tail === 'all' ? tail : String(parseCount(tail, '--tail'));
+  const first = await read({ tail: count }).catch(async (error) => {
+    if (!lacksHandler(error)) throw error;
+    throw new ShoalError('not-supported', 'the manager runs an older shoald without this log: upgrade it');
+  });
+  let cursor = show(first);
+  if (host && first.Requests.length === 0) {
+    const { Routes } = await client.get<RouteList>('/swarm/routes');
+    if (!Routes.some(({ Host }) => Host === host))
+      printNote(`No service has a route for ${host}: see "shoal route ls".`);
+  }
+  while (follow) {
+    await delay(context.clock, pollMs);
+    try {
+      cursor = show(await read({ cursor }));
+    } catch (error) {
+      // The cursor stays valid, so a change of leader loses nothing.
+      if (!isShoalError(error) || !error.retriable) throw error;
+      note([`Trying again: ${messageOf(error)}`]);
+    }
+  }
+}
+
+function lineOf({
+  Time,
+  Node,
+  Client,
+  Method,
+  Host,
+  Path,
+  Status,
+  DurationMs,
+  Task,
+  Reason,
+}: RouteRequest): string {
+  const target = `${Method || '-'} ${Host + Path || '-'}`;
+  const fields = [Time, Node, Client || '-', target, Status || '-', `${DurationMs}ms`, Task || '-', Reason];
+  return oneLine(fields.join('  ').trimEnd());
+}
