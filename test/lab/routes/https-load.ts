@@ -20,6 +20,8 @@ export interface HttpsTarget {
   readonly host: string;
   readonly addresses: readonly string[];
   readonly rootFiles: readonly string[];
+  /** Sends few requests, and waits longer for an answer than a route waits for a task. */
+  readonly isGentle?: true;
 }
 
 export interface AddressCounts {
@@ -48,23 +50,28 @@ export interface HttpsLoad {
 }
 
 /** The number of clients per address that use keep-alive connections or new connections. The clients pause to leave CPU time for the cluster. */
-const clients = { kept: { count: 10, pauseMs: 10 }, new: { count: 1, pauseMs: 50 } } as const;
+const busyClients = { kept: { count: 10, pauseMs: 10 }, new: { count: 1, pauseMs: 50 } } as const;
+const gentleClients = { kept: { count: 1, pauseMs: 50 }, new: { count: 1, pauseMs: 200 } } as const;
 const timeoutMs = 20_000;
 const posted = Buffer.alloc(200, 'x');
 
-export function startHttpsLoad(lab: Lab, target: HttpsTarget): HttpsLoad {
-  const program = [process.execPath, fileURLToPath(import.meta.url), JSON.stringify(target)];
-  const child = spawn(lab.scriptPath, ['exec', 'sw', ...program], {
+/** Starts a Node program on the switch. Returns a function that sends the program a line, and resolves with its line of JSON. */
+export function startOnSwitch<Report>(lab: Lab, ...program: string[]): (line: string) => Promise<Report> {
+  const child = spawn(lab.scriptPath, ['exec', 'sw', process.execPath, ...program], {
     env: lab.environment,
     stdio: ['pipe', 'pipe', 'inherit'],
   });
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-  const ask = async (line: string): Promise<HttpsReport> => {
+  return async (line) => {
     child.stdin.write(`${line}\n`);
     const { value, done } = await lines.next();
     if (done) throw new Error('the load has ended');
-    return JSON.parse(value) as HttpsReport;
+    return JSON.parse(value) as Report;
   };
+}
+
+export function startHttpsLoad(lab: Lab, target: HttpsTarget): HttpsLoad {
+  const ask = startOnSwitch<HttpsReport>(lab, fileURLToPath(import.meta.url), JSON.stringify(target));
   return { openWebsockets: ask, report: () => ask('report'), finish: () => ask('finish') };
 }
 
@@ -104,11 +111,12 @@ function send(agent: Agent, address: string, host: string, counts: AddressCounts
   });
 }
 
-async function run({ host, addresses, rootFiles }: HttpsTarget): Promise<void> {
+async function run({ host, addresses, rootFiles, isGentle }: HttpsTarget): Promise<void> {
+  const [clients, timeout] = isGentle ? [gentleClients, 2 * timeoutMs] : [busyClients, timeoutMs];
   const secureContext = createSecureContext({ ca: rootFiles.map((path) => readFileSync(path)) });
   // Disables TLS session resumption, because a resumed session would not show a renewed certificate.
   const newAgent = (keepAlive: boolean) =>
-    new Agent({ secureContext, servername: host, keepAlive, maxCachedSessions: 0, timeout: timeoutMs });
+    new Agent({ secureContext, servername: host, keepAlive, maxCachedSessions: 0, timeout });
   const succeeded: HttpsReport['succeeded'] = {};
   const failures: string[] = [];
   const sockets: { address: string; task: string; socket: WebSocket }[] = [];

@@ -12,6 +12,7 @@ import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitF
 import { create, swarmOf, waitForRunning, webServer } from '../requests.ts';
 import { runAsRoot } from '../volumes/documented-commands.ts';
 import { type Pebble, routesLabMissing, selfSigned } from './pebble.ts';
+import { projectTests, testGrpcUpdate } from './replacements.ts';
 import {
   boundMs,
   curl,
@@ -79,6 +80,8 @@ describe('lab: routes', function () {
   describe('nodes', nodeTests);
   describe('faults', faultTests);
   describe('without routes', withoutRoutesTests);
+  describe('the only route', onlyRouteTests);
+  describe('another proxy', traefikTests);
 });
 
 function readmeTests(): void {
@@ -313,9 +316,21 @@ function withoutRoutesTests(): void {
     await waitFor('the removal', boundMs, () => h1.shoal('stack', 'rm', 'app'));
     await waitForHaproxyOn();
   });
+}
 
+function onlyRouteTests(): void {
+  // Other files load the machine, so this limit is higher than the 2 s in many-replacements.test.ts.
+  describe('of a project', () => projectTests(() => lab, ['redeploy', 'rename', 'move'], 6_000));
+
+  describe('of a gRPC service', () => {
+    it('loses no unary or streaming call during a rolling update', () => testGrpcUpdate(lab));
+  });
+}
+
+function traefikTests(): void {
   it("the documentation's stack with Traefik loses no request during a rolling update", async function () {
     if (!isInstalled('traefik', condaPrograms)) return this.skip();
+    await waitForHaproxyOn();
     await loadTraefikImage(lab.hosts, 'traefik:v3.7');
     const page = readFileSync(join(repositoryRoot, 'docs/services.md'), 'utf8');
     const [, stack = ''] = /^### Traefik\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(page) ?? [];
