@@ -151,6 +151,25 @@ async function checkData({ model, client }: Operator, { name, contents }: Store)
   }
 }
 
+/** Checks that the route exists on each host exactly while the project is up, and that no request since `losslessSinceMs` got an error of the proxy. */
+export async function checkRoute(operator: Operator, losslessSinceMs: number): Promise<void> {
+  const { model, client } = operator;
+  const hosts = liveHosts(model);
+  await waitFor('the route', settleMs, async () => {
+    const rows = await operator.list<{ Service: string; Tasks: string }>('shoal route ls');
+    const listed = rows.map(({ Service, Tasks }) => `${Service} ${Tasks}`);
+    assertSame('route ls', listed, model.isUp ? [`${projectName}_web ${webReplicas}`] : []);
+    const answers = await Promise.all(hosts.map((host) => client.isRouted(host)));
+    return assertSame(
+      'the hosts that answer the route',
+      hosts.filter((_, at) => answers[at]),
+      model.isUp ? hosts : [],
+    );
+  });
+  const errors = client.proxyErrors.filter(({ sentMs }) => sentMs >= losslessSinceMs);
+  assert.ok(errors.length === 0, `the proxy has answered with errors: ${JSON.stringify(errors)}`);
+}
+
 /** Checks that no store has answered a request with empty or partly loaded data since `sinceMs`. */
 export function checkAnswersSince({ model, client }: Operator, before: Model, sinceMs: number): void {
   for (const { name, contents } of model.stores) {

@@ -1,7 +1,7 @@
 /** The project's client. It continuously writes rows to all stores through the route, and records the answers. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { get } from 'node:http';
+import { get, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { setTimeout as rest } from 'node:timers/promises';
 import type { Lab } from '../lab.ts';
@@ -27,6 +27,8 @@ export function nowMs(): number {
 }
 
 export class Client {
+  /** The answers that came from the proxy. The service `web` itself always answers with 200. */
+  readonly proxyErrors: { readonly sentMs: number; readonly host: string; readonly status: number }[] = [];
   readonly #writes = new Map<string, Write[]>();
   readonly #sockets: string;
   #isOver = false;
@@ -57,6 +59,14 @@ export class Client {
     return { version, isDamaged: file !== 'intact', rows: rows.map(Number) };
   }
 
+  /** Whether the service `web` answers through the route on `host`, whatever the state of the stores. */
+  isRouted(host: string): Promise<boolean> {
+    return this.#get(host, 'none', readTimeoutMs).then(
+      (response) => response.destroy().statusCode === 200,
+      () => false,
+    );
+  }
+
   stop(): void {
     this.#isOver = true;
   }
@@ -74,8 +84,8 @@ export class Client {
     }
   }
 
-  /** Resolves with the lines of a complete answer. */
-  async #request(host: string, path: string, timeoutMs: number): Promise<string[]> {
+  async #get(host: string, path: string, timeoutMs: number): Promise<IncomingMessage> {
+    const sentMs = nowMs();
     const request = get({
       socketPath: this.#sockets + host,
       path: `/cgi-bin/forward/${path}`,
@@ -86,6 +96,13 @@ export class Client {
     // Errors can be ignored here. Once the response has begun, the same error also occurs when the body is read.
     request.on('error', () => {});
     const [response] = await once(request, 'response');
+    if (response.statusCode !== 200) this.proxyErrors.push({ sentMs, host, status: response.statusCode });
+    return response;
+  }
+
+  /** Resolves with the lines of a complete answer. */
+  async #request(host: string, path: string, timeoutMs: number): Promise<string[]> {
+    const response = await this.#get(host, path, timeoutMs);
     const lines = (await text(response)).trim().split('\n');
     if (lines.pop() === 'done') return lines;
     throw new Error(

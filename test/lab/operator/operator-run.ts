@@ -1,6 +1,6 @@
 /** Performs steps on a new cluster, and checks the data, the status and doctor's advice after each step. */
 import type { Lab } from '../lab.ts';
-import { checkAnswersSince, checkState } from './checks.ts';
+import { checkAnswersSince, checkRoute, checkState } from './checks.ts';
 import { Client, nowMs } from './client.ts';
 import { type Coverage, combinationsOf } from './coverage.ts';
 import { Machines } from './machines.ts';
@@ -8,6 +8,16 @@ import { firstModel, type Model, type StoreKind } from './model.ts';
 import { perform, type Step } from './operations.ts';
 import { Operator } from './operator.ts';
 import { followAdvice } from './remedies.ts';
+
+/** While all nodes are up, the route must pass on every request during these operations. */
+const losslessOperations: readonly Step['operation'][] = [
+  'deploy',
+  'change',
+  'rename service',
+  'roll back',
+  'restart',
+  'move',
+];
 
 export class OperatorRun {
   readonly #operator: Operator;
@@ -58,6 +68,8 @@ export class OperatorRun {
     this.#log(`${this.#count}. ${[Object.values(step).join(' '), ...conditions].filter(Boolean).join('; ')}`);
     await perform(operator, step);
     await checkState(operator);
+    const isLossless = before.isUp && !before.off && losslessOperations.includes(step.operation);
+    await checkRoute(operator, isLossless ? sinceMs : Infinity);
     checkAnswersSince(operator, before, sinceMs);
     await followAdvice(operator, { waitsForNode: true });
     for (const combination of combinationsOf(before, step)) this.#covered.add(combination);
