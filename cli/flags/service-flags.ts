@@ -320,9 +320,9 @@ const restartFlags: ScalarFlag[] = [
   },
 ];
 
-/** Each of these flags sets a label, which the managers check. The flags for routes are lists (route-flags.ts). */
+/** Each of these flags sets a label, which the managers check. Routes and their certificates are lists (route-flags.ts). */
 const optionFlags: ScalarFlag[] = optionDescriptions
-  .filter(({ flag }) => flag !== null && !flag.startsWith('--route'))
+  .filter(({ flag }) => flag !== null && !['--route', '--route-certificate'].includes(flag))
   .map(({ label, flag, argument, help, defaultText }) => ({
     flags: `${flag} ${argument}`,
     description: defaultText === undefined ? help : `${help} (default ${defaultText})`,
