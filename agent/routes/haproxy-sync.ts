@@ -279,10 +279,9 @@ export class HaproxySync {
   }
 
   async #reload(worker: Worker): Promise<void> {
-    await this.requests.hold(worker.pid);
     this.#frozenCounters = await this.counters();
     try {
-      await this.#process.reload(worker);
+      await this.requests.keepDuring(worker.pid, () => this.#process.reload(worker));
       await writeJsonFile(this.#countersFile, this.#frozenCounters, { flush: false });
     } finally {
       this.#frozenCounters = undefined;

@@ -23,6 +23,8 @@ export class RecentRequests {
   #lastLines = new Map<number, string | undefined>();
   /** A replaced worker's pid → the connection that keeps the worker from exiting with an unread ring. */
   readonly #held = new Map<number, Socket | undefined>();
+  /** The replaced workers that were read for the last time. HAProxy 3.2 may never answer a command for a worker that is exiting. */
+  #finished: readonly number[] = [];
   /** `SERVICE/ADDRESS` → a task's name. An address may be reused, so the name before is kept too. */
   readonly #names = new Map<string, { name: string; sinceMs: number; before: string | undefined }>();
 
@@ -64,10 +66,11 @@ export class RecentRequests {
     return { requests, position: found.at(-1)?.position ?? after };
   }
 
-  /** To be called before a reload replaces the worker `pid`. */
-  async hold(pid: number): Promise<void> {
+  /** Runs `reload`, which replaces the worker `pid`. Reads wait for it, because HAProxy 3.2 never answers a command that its master relays meanwhile. */
+  async keepDuring(pid: number, reload: () => Promise<void>): Promise<void> {
     await this.releaseFinished();
     if (!this.#held.has(pid)) this.#held.set(pid, await this.#process.holdWorker());
+    await this.#reads.add(reload);
   }
 
   /** Reads the rings of the replaced workers that have no clients left, and lets those workers exit. It never fails, because routes matter more. */
@@ -94,7 +97,9 @@ export class RecentRequests {
     if (workers.length === 0) return;
     const lastLines = new Map(workers.map((pid) => [pid, this.#lastLines.get(pid)]));
     let logged: LoggedRequest[] = [];
-    for (const pid of only ?? workers) {
+    const unfinished = (only ?? workers).filter((pid) => pid === workers[0] || !this.#finished.includes(pid));
+    this.#finished = workers.slice(1).filter((pid) => this.#finished.includes(pid) || only?.includes(pid));
+    for (const pid of unfinished) {
       const lines = linesAfter(await this.#process.askWorker(pid, showRing), lastLines.get(pid));
       if (lines.length > 0) lastLines.set(pid, lines.at(-1));
       logged = logged.concat(lines.flatMap(parseLine));

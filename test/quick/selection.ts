@@ -65,7 +65,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'conformance/raft': ['scenarios-command'],
   manager: ['caller-authorization', 'gossip-relay', 'metrics', 'overload', 'versions'],
   'manager/ca': ['certificate-issuer', 'rotation'],
-  'manager/certificates': ['orders'],
+  'manager/certificates': ['authority-answers', 'orders'],
   'manager/dispatcher': ['dispatcher-service', 'node-restarts'],
   'manager/dispatcher/liveness': ['keepalive-monitor'],
   'manager/leader': ['clock-reader'],

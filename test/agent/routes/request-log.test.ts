@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import http2 from 'node:http2';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -167,12 +166,23 @@ function bufferTests(): void {
     );
   });
 
+  it('can be read while HAProxy reloads and its old worker exits', async () => {
+    let isDone = false;
+    const changes = async () => {
+      for (const host of ['b.test', 'c.test']) await node.follow(web(), service('other', `${host}=80`));
+      await until(async () => (await node.haproxy.workerPids()).length === 1);
+    };
+    const changed = changes().finally(() => (isDone = true));
+    while (!isDone) await read();
+    await changed;
+  });
+
   it('is bounded, and continues after a position, also when shoald has restarted', async () => {
-    const socket = connect(node.httpPort, '127.0.0.1').resume();
-    socket.write(`GET /${'x'.repeat(40)} HTTP/1.1\r\nHost: b.test\r\n\r\n`.repeat(6_000));
-    socket.write('GET /last HTTP/1.1\r\nHost: b.test\r\nConnection: close\r\n\r\n');
-    await once(socket, 'close');
-    await until(async () => (await read({ tail: 1 })).requests[0]?.Path === '/last');
+    // HAProxy 3.2 can stall when pipelined requests exceed its buffer.
+    const head = `GET /${'x'.repeat(40)} HTTP/1.1\r\nHost: b.test`;
+    for (let turn = 0; turn < 12; turn++) await sendRaw(Array(500).fill(head).join('\r\n\r\n'));
+    await node.request('b.test', { path: '/last' });
+    await until(async () => (await read({ tail: 10 })).requests.some(({ Path }) => Path === '/last'));
     const { requests, position } = await read();
     assert.equal(requests.length, 3_000);
     await node.server.stop();
