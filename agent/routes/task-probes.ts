@@ -74,7 +74,7 @@ export class TaskProbes {
         );
       else if (other)
         add(
-          `the tasks of ${service} speak ${protocols[other].name} on port ${port}, but the route sends ${protocols[protocol].name}`,
+          `the tasks of ${service} speak ${protocols[other].name} on port ${port}, but the route sends ${protocols[protocol].name}: it needs protocol=${other}`,
           update(formatRoutes([{ ...definition, protocol: other }])),
         );
     }

@@ -154,9 +154,11 @@ interface HostFault extends Pick<Details, 'Advice' | 'sinceMs' | 'isPlanned'> {
 function hostProblem(faults: readonly HostFault[]): Problem {
   const sorted = faults.toSorted((a, b) => a.rank - b.rank);
   const { service, topic, cause, Advice } = sorted[0]!;
+  // A node's message and remedy fit only their own route, so other faults are shown once this one is fixed.
+  const named = topic === 'route' ? sorted.filter((one) => one.cause('') === cause('')) : sorted;
   return problemOf(serviceObject(service), topic === 'route' ? 'route' : 'certificate', {
     topic,
-    Cause: cause(shortList([...new Set(sorted.map(({ host }) => host))])),
+    Cause: cause(shortList([...new Set(named.map(({ host }) => host))])),
     Advice,
     sinceMs: faults.reduce((first, { sinceMs }) => Math.min(first, sinceMs), Infinity),
     isPlanned: faults.every(({ isPlanned }) => isPlanned),

@@ -75,7 +75,9 @@ function parseCertificates(text: string): FoundCertificates {
     );
   const pairs = certificates.flatMap((leaf) => {
     const key = keys.find((one) => leaf.checkPrivateKey(one));
-    return key ? [pairOf(leaf, key, certificates)] : [];
+    const isIssuer =
+      !leaf.subjectAltName && certificates.some((one) => one !== leaf && one.checkIssued(leaf));
+    return key && !isIssuer ? [pairOf(leaf, key, certificates)] : [];
   });
   return pairs.length > 0 ? { pairs } : refuse('the private key belongs to another certificate');
 }

@@ -1,4 +1,5 @@
 /** Finds the fields that differ between two specs, and formats them as lines. Different notations of a value count as equal. */
+import { routeLabel, routeTexts } from '../syntax/route-list.ts';
 import type { ServiceSpec } from './objects.ts';
 import type { DescribedUpdate, FieldChange } from './service.ts';
 import { canonicalServiceSpec, sameValue } from './spec-normalization.ts';
@@ -77,6 +78,10 @@ function compare(path: string, before: unknown, after: unknown): FieldChange[] {
     return keys.flatMap((key) => compare(path === '' ? key : `${path}.${key}`, before[key], after[key]));
   }
   const Field = path.replace(/^TaskTemplate\./, '');
+  if (Field === `Labels.${routeLabel}` && typeof before === 'string' && typeof after === 'string') {
+    const lists = [before, after].map(routeTexts);
+    if (lists.some(({ length }) => length > 1)) return compare(path, lists[0], lists[1]);
+  }
   const reordered = [{ Field, IsReordered: true } as const];
   const key = keys[Field.slice(Field.lastIndexOf('.') + 1)];
   const items = key && isObjectList(before) && isObjectList(after) && compareLists(path, key, before, after);
@@ -97,7 +102,7 @@ const secretFields = /\b(Env|Command|Args|Test|Labels(?!\.shoal\.|\.com\.docker\
 const secretKeys = /"(Test|Options|DriverOpts)":/;
 
 /** Lists of strings whose items are independent of each other. */
-const wordSets = /(Env|Constraints|CapabilityAdd|CapabilityDrop|Hosts|Groups)$/;
+const wordSets = /(Env|Constraints|CapabilityAdd|CapabilityDrop|Hosts|Groups|shoal\.route)$/;
 
 /** Maps each list of objects to the function that identifies an item in that list. */
 const keys: Readonly<Record<string, (item: Record<string, unknown>) => string>> = {

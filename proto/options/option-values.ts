@@ -1,5 +1,12 @@
 /** The parsers for the values of service options. Durations are returned in ms, and sizes in bytes. */
-import { parseRoute, quotedRoute, type Route, routeName, routeTexts } from '../routes/route.ts';
+import {
+  parseRoute,
+  quotedRoute,
+  type Route,
+  redirectsToItself,
+  routeName,
+  routeTexts,
+} from '../routes/route.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
 import { parseRetention, retentionForm } from './backup-options.ts';
@@ -37,7 +44,13 @@ export function parseRoutes(value: string): Route[] {
     routes.set(routeName(route), route);
   }
   if (routes.size === 0) throw new BadOption('must be HOST[/PATH]=PORT, or several separated by commas');
-  return [...routes.values()];
+  const all = [...routes.values()];
+  const loop = all.find((route) => route.redirect && redirectsToItself(route, all));
+  if (loop)
+    throw new BadEntry(
+      `${routeName(loop)} redirects to itself: choose another target, or give the service a route for it. HTTPS needs no redirect`,
+    );
+  return all;
 }
 
 export function parseSecretNames(value: string): string[] {

@@ -4,8 +4,9 @@
  */
 import type { Labels } from '../objects/objects.ts';
 import { formatSubnet, isIpv6, parseSubnet } from '../syntax/ip-address.ts';
+import { routeLabel, routeTexts } from '../syntax/route-list.ts';
 
-export const routeLabel = 'shoal.route';
+export { routeLabel, routeTexts };
 
 export const routeProtocols = ['http', 'https', 'grpc'] as const;
 export type RouteProtocol = (typeof routeProtocols)[number];
@@ -70,16 +71,15 @@ export function hasOptions(route: Route): boolean {
   return routeTarget(route) !== String(route.port);
 }
 
-export function isRestricted({ allow, passwords }: Route): boolean {
-  return allow !== undefined || passwords !== undefined;
+/** Whether the route's redirect leads to that route again, because no longer path among `routes` takes the request. */
+export function redirectsToItself(route: Route, routes: readonly Route[]): boolean {
+  const target = `${route.redirect?.replace(/^\w+:\/\//, '')}/`;
+  const matches = (one: Route) => target.startsWith(`${routeName(one)}/`);
+  return matches(route) && !routes.some((one) => one.path.length > route.path.length && matches(one));
 }
 
-/** Splits a label's value into its route entries. Line breaks also separate entries, which helps with long lists in YAML. */
-export function routeTexts(value: string): string[] {
-  return value
-    .split(/[,\n]/)
-    .map((text) => text.trim())
-    .filter((text) => text !== '');
+export function isRestricted({ allow, passwords }: Route): boolean {
+  return allow !== undefined || passwords !== undefined;
 }
 
 /** Parsed routes are cached, because a service's routes are read once for each of its hosts, and parsing 1,000 routes takes 4 ms. */
@@ -107,6 +107,8 @@ export function parseRoute(text: string): Route | RouteFault {
   const [name = '', rest] = text.split(/=(.*)/s);
   if (/^[\d.]+(\/\d+)?( |$)|^[\da-f]*:[\da-f]*:/i.test(text))
     return { fault: 'is not a route: commas separate routes, so write allow=ADDRESS once for each address' };
+  if (/^(strip-prefix( |$)|(protocol|allow|passwords)=(?!\d+( |$)|https?:))/.test(text))
+    return { fault: 'is not a route: commas separate routes, and options follow their route after a space' };
   const parsed = parseRouteName(name);
   if ('fault' in parsed) return parsed;
   if (rest === undefined)
@@ -131,8 +133,6 @@ function redirectOf(from: Pick<Route, 'host' | 'path'>, url: string): Route | Ro
   )!;
   const to = parseRouteName(host + path);
   if ('fault' in to) return { fault: `redirects to a URL that ${to.fault}` };
-  if (port === '' && routeName(to) === routeName(from))
-    return { fault: 'redirects to itself: a host with a certificate needs no route to get to HTTPS' };
   return { ...from, port: 0, redirect: `${scheme.toLowerCase()}://${to.host}${port}${to.path}` };
 }
 

@@ -5,7 +5,7 @@ import type { RouteList, RouteLog, RouteRequest } from '../../../proto/api/route
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
-import { parseCount } from '../../flags/value-parsers.ts';
+import { parseCount, parseTime } from '../../flags/value-parsers.ts';
 import { parseTemplate } from '../../output/go-template.ts';
 import { oneLine, printExact, printNote } from '../../output/output.ts';
 
@@ -14,15 +14,17 @@ const pollMs = 1_000;
 export interface LogFlags {
   readonly follow?: boolean;
   readonly tail: string;
+  readonly since?: string;
   readonly format?: string;
 }
 
 export async function printRouteLog(
   context: Context,
   host: string | undefined,
-  { follow, tail, format }: LogFlags,
+  { follow, tail, since, format }: LogFlags,
 ): Promise<void> {
   const client = context.client();
+  const sinceMs = since === undefined ? 0 : 1000 * Number(parseTime(since, '--since', context.clock.now()));
   const render = format === undefined ? lineOf : format === 'json' ? JSON.stringify : parseTemplate(format);
   const read = (query: { tail?: string; cursor?: string }) =>
     client.get<RouteLog>('/swarm/routes/logs', { host, ...query });
@@ -32,7 +34,11 @@ export async function printRouteLog(
     noted = notes;
   };
   const show = ({ Requests, Missing, Cursor }: RouteLog) => {
-    printExact(Requests.map((request) => render(request)).join('\n'));
+    printExact(
+      Requests.filter(({ Time }) => Date.parse(Time) >= sinceMs)
+        .map((request) => render(request))
+        .join('\n'),
+    );
     note(Missing.map(({ Node, Reason }) => `The requests of node ${Node} are missing: ${Reason}`));
     return Cursor;
   };

@@ -27,6 +27,7 @@ export function addRouteCommands(program: Command, context: Context): void {
     .description('show recent requests from all nodes, and the reasons for errors of the proxy')
     .argument('[host]')
     .option('-f, --follow', 'follow log output')
+    .option('--since <time>', 'show requests since a timestamp or relative time (e.g. 10m)')
     .option('-n, --tail <number>', 'number of most recent requests to show, or all', '100')
     .option('--format <format>', 'output format: json, or a Go template such as "{{.Status}} {{.Path}}"')
     .action((host: string | undefined, flags: LogFlags) =>

@@ -238,7 +238,7 @@ describeWithEachHaproxy('the options of routes', (started) => {
     );
     assert.match(
       node.report.problems![0]!.message!,
-      /^the tasks of a speak TLS on port \d+, but the route sends plain HTTP$/,
+      /^the tasks of a speak TLS on port \d+, but the route sends plain HTTP: it needs protocol=https$/,
     );
   });
 });

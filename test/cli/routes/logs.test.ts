@@ -53,6 +53,13 @@ describe('cli: route logs', function () {
     ]);
     assert.match(stderr, /node h1 are missing: .*upgrade it\n.*node h4 are missing: it is down\n$/);
     assert.deepEqual([status, queries], [0, [{ host: 'a.test', tail: 2, after: 0 }]]);
+    const since = await cluster.shoal(
+      'route',
+      'logs',
+      '--since=2026-01-01T00:00:02Z',
+      '--format={{.Status}}',
+    );
+    assert.equal(since.stdout, '200\n502\n');
     const json = await cluster.shoal('route', 'logs', '-n1', '--format=json');
     assert.deepEqual(JSON.parse(json.stdout), { ...failed, Node: 'h2' });
     assert.match((await cluster.shoal('route', 'logs', '-n0', 'b.test')).stderr, /No service has a route/);

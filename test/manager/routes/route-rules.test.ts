@@ -7,6 +7,7 @@ import { whyCannotServeRoutes } from '../../../manager/model/routes/route-server
 import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
 import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { valueDifferences } from '../../../proto/objects/spec-diff.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { type Answer, type TestApi, testNode, testTask } from '../api/host.ts';
@@ -77,6 +78,12 @@ describe('api: routes of services', () => {
       /shoal\.route: "b example\.com=80" has an invalid host/,
     ],
     ['a route twice', routed('web', 'a.example.com=80,A.example.com/=81'), /a\.example\.com is there twice/],
+    ['a redirect to itself', routed('web', 'a.example.com=https://a.example.com'), /redirects to itself/],
+    [
+      'a redirect into its own path',
+      routed('web', 'a.example.com=80,a.example.com/r=https://a.example.com/r/new'),
+      /com\/r redirects to itself/,
+    ],
     ['an empty list', routed('web', ' , '), /must be HOST\[\/PATH\]=PORT/],
     ['a job', { ...web, Mode: { GlobalJob: {} } }, /not for jobs/],
     [
@@ -272,6 +279,18 @@ describe('api: routes of services', () => {
       );
     await succeeds(create(web));
   });
+
+  it('lists the routes that an update changes, however they are separated', () => {
+    const [before, after] = ['a.test=80,b.test=80 allow=::1', 'a.test=80\nb.test=80\n'].map((route) => ({
+      Labels: { 'shoal.route': route },
+    }));
+    assert.deepEqual(valueDifferences(before!, after!), [
+      'Labels.shoal.route: -b.test=80 allow=::1 +b.test=80',
+    ]);
+  });
+
+  it('accepts a redirect to a longer path that has its own route', () =>
+    succeeds(create(routed('web', 'a.test=https://a.test/app,a.test/app=80'))));
 
   it('names the nodes of 0.3.0 that don’t serve a host with options', async () => {
     addServer();
