@@ -184,7 +184,7 @@ ${common}
   option redispatch 1
   # Each request is the first on its connection, and would otherwise never reuse a connection to a task.
   http-reuse always
-  http-error status 503 ${plainText('503 Service Unavailable: no task of the service accepts connections on the port of this route.')}
+  http-error status 503 ${plainText('503 Service Unavailable: no task of the service is running, healthy and listening on the port of this route.')}
   http-request redirect location ${origin}%[pathq] code 308 if ${needsHttps}
   http-response track-sc0 be_name table latency
   http-response set-var-fmt(txn.ms) %Tr

@@ -17,6 +17,7 @@ import { files } from './haproxy-files.ts';
 import { CannotServe, otherNodes } from './host-checks.ts';
 
 const responseTimeoutMs = 4_000;
+const replacedTimeoutMs = 2_000;
 const reloadTimeoutMs = 60_000;
 const pollMs = 20;
 /** HAProxy reads a command into one buffer of 16 kB. */
@@ -67,11 +68,12 @@ export class HaproxyProcess {
   /** Sends a command to the worker that the last reload replaced. Returns its response, or '' when it has exited. */
   async askPredecessor(command: string): Promise<string> {
     const pid = (await this.#processes())?.workers[1];
-    return pid === undefined ? '' : this.askWorker(pid, command);
+    return pid === undefined ? '' : this.askReplaced(pid, command);
   }
 
-  askWorker(pid: number, command: string): Promise<string> {
-    return this.#exchange(files.masterSocket, `@!${pid} ${command}`);
+  /** Returns '' without a response, because HAProxy 3.2 never answers for a worker that exits meanwhile. */
+  askReplaced(pid: number, command: string): Promise<string> {
+    return this.#exchange(files.masterSocket, `@!${pid} ${command}`, replacedTimeoutMs).catch(() => '');
   }
 
   async workerPids(): Promise<number[]> {

@@ -69,7 +69,7 @@ function passwordRules(list: string, route: string, users: readonly string[]): s
       '',
       `status 503 ${plainText('503 Service Unavailable: this node lacks the passwords of the route.')}`,
     );
-  const tooMany = `status 429 ${plainText('429 Too Many Requests: too many wrong passwords; try again in a minute.')}`;
+  const tooMany = `status 429 ${plainText('429 Too Many Requests: too many wrong passwords; try again in a minute.')} hdr Retry-After 60`;
   const ask = `status 401 ${plainText('401 Unauthorized: this route needs a password.')} hdr WWW-Authenticate 'Basic realm="${route}", charset="UTF-8"'`;
   return [
     'acl has_login var(txn.login) -m found',

@@ -23,8 +23,6 @@ export class RecentRequests {
   #lastLines = new Map<number, string | undefined>();
   /** A replaced worker's pid → the connection that keeps the worker from exiting with an unread ring. */
   readonly #held = new Map<number, Socket | undefined>();
-  /** The replaced workers that were read for the last time. HAProxy 3.2 may never answer a command for a worker that is exiting. */
-  #finished: readonly number[] = [];
   /** `SERVICE/ADDRESS` → a task's name. An address may be reused, so the name before is kept too. */
   readonly #names = new Map<string, { name: string; sinceMs: number; before: string | undefined }>();
 
@@ -77,7 +75,7 @@ export class RecentRequests {
   async releaseFinished(): Promise<void> {
     const finished: number[] = [];
     for (const pid of this.#held.keys()) {
-      const info = await this.#process.askWorker(pid, 'show info').catch(() => '');
+      const info = await this.#process.askReplaced(pid, 'show info');
       if (!/^CurrConns: [1-9]/m.test(info)) finished.push(pid);
     }
     if (finished.length === 0) return;
@@ -97,10 +95,11 @@ export class RecentRequests {
     if (workers.length === 0) return;
     const lastLines = new Map(workers.map((pid) => [pid, this.#lastLines.get(pid)]));
     let logged: LoggedRequest[] = [];
-    const unfinished = (only ?? workers).filter((pid) => pid === workers[0] || !this.#finished.includes(pid));
-    this.#finished = workers.slice(1).filter((pid) => this.#finished.includes(pid) || only?.includes(pid));
-    for (const pid of unfinished) {
-      const lines = linesAfter(await this.#process.askWorker(pid, showRing), lastLines.get(pid));
+    for (const pid of only ?? workers) {
+      const ring = await (pid === workers[0]
+        ? this.#process.ask(showRing)
+        : this.#process.askReplaced(pid, showRing));
+      const lines = linesAfter(ring, lastLines.get(pid));
       if (lines.length > 0) lastLines.set(pid, lines.at(-1));
       logged = logged.concat(lines.flatMap(parseLine));
     }

@@ -1,6 +1,7 @@
 /** Finds the fields that differ between two specs, and formats them as lines. Different notations of a value count as equal. */
-import { routeLabel, routeTexts } from '../syntax/route-list.ts';
+
 import type { ServiceSpec } from './objects.ts';
+import { routeLabel, routeTexts } from './route-label.ts';
 import type { DescribedUpdate, FieldChange } from './service.ts';
 import { canonicalServiceSpec, sameValue } from './spec-normalization.ts';
 

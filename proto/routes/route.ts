@@ -3,8 +3,8 @@
  * Out: normalized routes, which contain no character that is special to HAProxy.
  */
 import type { Labels } from '../objects/objects.ts';
+import { routeLabel, routeTexts } from '../objects/route-label.ts';
 import { formatSubnet, isIpv6, parseSubnet } from '../syntax/ip-address.ts';
-import { routeLabel, routeTexts } from '../syntax/route-list.ts';
 
 export { routeLabel, routeTexts };
 

@@ -25,7 +25,7 @@ export function addRouteCommands(program: Command, context: Context): void {
   route
     .command('logs')
     .description('show recent requests from all nodes, and the reasons for errors of the proxy')
-    .argument('[host]')
+    .argument('[host]', 'show only this host name, with all its paths')
     .option('-f, --follow', 'follow log output')
     .option('--since <time>', 'show requests since a timestamp or relative time (e.g. 10m)')
     .option('-n, --tail <number>', 'number of most recent requests to show, or all', '100')

@@ -52,7 +52,7 @@ export function routeClaims({ Labels }: Pick<ServiceSpec, 'Labels'>): string[] {
 }
 
 export function describeTakenRoute(claim: string, holder: string): string {
-  return `${claim} already belongs to service ${holder}: remove it there, or choose another host name or path`;
+  return `${claim} already belongs to service ${holder}: remove it there, or choose another host name or path. If you renamed that service, deploy with --remove-orphans (compose up) or --prune (stack deploy)`;
 }
 
 /** Describes a route of `spec` that a service other than `self` already has. */
