@@ -21,7 +21,8 @@ export interface TestFile {
 export const testFiles: Readonly<Record<string, TestFile>> = {
   'agent/network/data-plane': { seconds: 27, isLong: true },
   'agent/routes/changes': { seconds: 41, isLong: true },
-  'agent/routes/failing-tasks': { seconds: 25, isLong: true },
+  'agent/routes/failing-tasks': { seconds: 50, isLong: true },
+  'agent/routes/request-log': { seconds: 25, isLong: true },
   'cli/access/users': { seconds: 14 },
   'cli/backups/cluster-backups': { seconds: 32, isLong: true },
   'cli/clusters/backup': { seconds: 24, isLong: true },

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { Agent } from 'node:http';
+import { connect, type Socket } from 'node:net';
 import { promisify } from 'node:util';
 import { chromium } from 'playwright-core';
 import { mostWaiting } from '../../../agent/routes/haproxy-frontend.ts';
@@ -9,9 +10,10 @@ import { browserMissing } from '../../cli/dashboard/browser.ts';
 import { describeWithEachHaproxy, pemFor, type RoutingNode, type Task, until } from './fixture.ts';
 import { service, waiting } from './states.ts';
 
-describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) => {
+describeWithEachHaproxy('a route whose tasks fail or are replaced', (started, isNewer) => {
   let node: RoutingNode;
   let task: Task;
+  let silent: Socket;
   const app = (name: string, ...tasks: Task[]) =>
     service(name, 'app.test=1,plain.test=1', ...tasks.map((one) => one.at('app.test,plain.test')));
   const post = () => node.request('plain.test', { method: 'POST', body: 'order' });
@@ -22,7 +24,11 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
     node = started();
     await node.follow(app('app'));
     await node.apply({ certificates: [{ id: 'app', pem: pemFor('app'), hosts: ['app.test'] }] });
+    silent = connect(node.httpsPort, '127.0.0.1')
+      .on('error', () => {})
+      .resume();
   });
+  after(() => silent?.destroy());
   beforeEach(async () => {
     task = await node.task('first');
     await node.followUntilUsed([task.port], app('app', task));
@@ -135,6 +141,14 @@ describeWithEachHaproxy('a route whose tasks fail or are replaced', (started) =>
     assert.deepEqual([...new Set((await Promise.all(held)).map(({ status }) => status))], [200]);
   });
 
+  if (isNewer)
+    it('closes a connection that never begins its TLS handshake', async function () {
+      this.timeout(60_000);
+      if (!silent.closed) await new Promise((resolve) => silent.once('close', resolve));
+      assert.equal(silent.bytesRead, 0);
+    });
+
+  // This test comes last, because it stops shoald.
   it('stops trying a task that does not answer, and uses it again when it does, without managers or shoald', async () => {
     const other = await node.task('other');
     await node.followUntilUsed([other.port], app('app', task, other));

@@ -31,7 +31,10 @@ export const cannotRunHaproxy = process.getuid?.() !== 0 || !existsSync(haproxyP
 const newerRoot = join(repositoryRoot, 'deploy/engine/haproxy');
 
 /** Declares the suite for the machine's HAProxy and for that of Debian testing. `node` returns a started node, which ends after the suite. */
-export function describeWithEachHaproxy(title: string, suite: (node: () => RoutingNode) => void): void {
+export function describeWithEachHaproxy(
+  title: string,
+  suite: (node: () => RoutingNode, isNewer: boolean) => void,
+): void {
   for (const isNewer of [false, true]) {
     describe(`${title} (${isNewer ? 'Debian testing' : 'this machine'})`, () => {
       let node: RoutingNode;
@@ -42,7 +45,7 @@ export function describeWithEachHaproxy(title: string, suite: (node: () => Routi
         await node.start();
       });
       after(() => node?.end());
-      suite(() => node);
+      suite(() => node, isNewer);
     });
   }
 }
