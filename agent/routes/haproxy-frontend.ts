@@ -124,6 +124,8 @@ function guardRules({ folder }: HostSettings): string {
   http-request set-var(txn.guard) var(txn.host),concat(,txn.loose,/),${guards} if is_guarded
   acl is_ambiguous var(txn.loose),concat(/) -m sub /./ /../
   acl is_ambiguous var(txn.loose,none) -m reg ^[^/]
+  # Programs disagree on whether an encoded slash or a backslash ends a parameter.
+  acl is_ambiguous path -m reg -i '(;|%(25)*3b)[^/]*(%(25)*(2f|5c)|\\x5c)'
   acl is_open var(txn.guard) -m str open
   acl is_own var(txn.guard),strcmp(txn.backend) eq 0
   http-request set-var(txn.reason) str(path) if is_guarded is_ambiguous || is_guarded !is_open !is_own

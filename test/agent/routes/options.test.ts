@@ -145,7 +145,7 @@ describeWithEachHaproxy('the options of routes', (started) => {
 
   it('let no other spelling of a restricted path or host reach a task', async () => {
     const paths =
-      String.raw`//admin /./admin /x/../admin /%61dmin /%2561dmin /ADMIN /admin;a=b /;a/admin /admin%2fx /%2fadmin /\admin /%5cadmin /admin%00 /admin%20
+      String.raw`//admin /./admin /x/../admin /%61dmin /%2561dmin /ADMIN /admin;a=b /;a/admin /;a%2fb/admin /;a\b/admin /%3ba%252fb/admin /admin%2fx /%2fadmin /\admin /%5cadmin /admin%00 /admin%20
       /x/..;/admin /x/%2e%2e/admin /x/..%2fadmin /admin/../x /admin/public/..%2f /admin/public/%252e%252e/x /admin/%zz/../../x /admin#x /admin%3fx /api/../admin
       admin http://shop.test/admin //shop.test/../admin`.split(/\s+/);
     const requests = [
