@@ -195,6 +195,10 @@ describe('HAProxy during changes and faults', function () {
     );
     second.server.listen(second.port, '127.0.0.1');
     await until(() => node.report.problems?.length === 0);
+    // One connection finds the open port, and one the protocol. Later steps probe no more.
+    await until(() => second.connections >= 2);
+    for (let turn = 0; turn < 3; turn++) await node.apply();
+    assert.equal(second.connections, 2);
     await until(isServed);
   });
 

@@ -160,7 +160,7 @@ describe("commands for HAProxy's socket", () => {
     const backends = Array.from({ length: 1_000 }, (_, at) => backend(`b${at}`, servers));
     const { commands } = serverCommands(new Map(), backends);
     const batches = inBatches(commands);
-    assert.ok(batches.length < 40 && batches.every(({ text }) => text.length <= 8_000));
+    assert.ok(batches.length < 33 && batches.every(({ text }) => text.length <= 8_000));
     assert.deepEqual(
       batches.flatMap(({ text }) => text.split(';')),
       commands.map(({ text }) => text),

@@ -29,7 +29,6 @@ const loads = [
     requests: /(\d+) requests in/,
     rate: /Requests\/sec:\s*([\d.]+)/,
     failure: /Socket errors|Non-2xx/,
-    ratio: { limit: { kind: 'ratio-least', atLeast: 1 }, target: { kind: 'ratio-least', atLeast: 1.5 } },
   },
   {
     // As many requests are in progress as with wrk, but each connection carries four of them.
@@ -38,7 +37,6 @@ const loads = [
     requests: /(\d+) succeeded/,
     rate: /([\d.]+) req\/s/,
     failure: /[1-9]\d* (failed|errored|timeout|[345]xx)|Application protocol: (?!h2)/,
-    ratio: { limit: { kind: 'ratio-least', atLeast: 1.5 } },
   },
 ] as const;
 type Load = (typeof loads)[number];
@@ -94,7 +92,7 @@ async function compare(
     peer: samples.peer.map((sample) => sample[field]),
   });
   return [
-    { ...metric('requests', '1/s', 'perSecond'), ...kind.ratio },
+    { ...metric('requests', '1/s', 'perSecond'), limit: { kind: 'ratio-least', atLeast: 1.5 } },
     metric('cpu-per-request', 'µs', 'cpuMicros'),
     { ...metric('memory', 'MB', 'resident'), limit: { kind: 'ratio', atMost: 0.5 } },
     metric('anonymous-memory', 'MB', 'anonymous'),
