@@ -137,6 +137,8 @@ describeWithEachHaproxy('the options of routes', (started) => {
       statusOf('shop.test', { path: '/admin', headers: login(credentials), address });
     assert.equal(await as('bob:secret', '::1'), 200);
     for (let turn = 0; turn < mostAttempts; turn++) assert.equal(await as(`ann:${turn}`, '::1'), 401);
+    const refused = await node.open('shop.test', { path: '/admin', headers: login('ann:x'), address: '::1' });
+    assert.equal(refused.resume().headers['retry-after'], '60');
     assert.deepEqual(
       [await as('ann:again', '::1'), await as('bob:secret', '::1'), await as('ann:secret', '127.0.0.1')],
       [429, 200, 200],

@@ -85,6 +85,18 @@ describe('the list of route problems', () => {
     assert.deepEqual(listed(), ['service api: a.test on h1: refused']);
   });
 
+  it('names only the hosts to which a fault applies', async () => {
+    await cluster.service('web', 'a.test=80,b.test=81');
+    const Problems = ['a', 'b'].map((name) => ({
+      Message: `fault ${name}`,
+      Host: `${name}.test`,
+      Service: 'web',
+      Since: cluster.at(-60_000),
+    }));
+    cluster.node('h1', { RouteServer: { IsServing: true, Problems } });
+    assert.deepEqual(listed(), ['service web: a.test on h1: fault a']);
+  });
+
   it('lists failing and expiring certificates, with one problem per service and cause', async () => {
     cluster.agree();
     cluster.node('h1', { RouteServer: serving });

@@ -240,6 +240,7 @@ describe('api: routes of services', () => {
         other.chain + other.key,
         /the certificate in secret s5 is for other\.example\.org, not for a\.example\.com$/,
       ],
+      [shop.chain + shop.issuerKey, /the private key belongs to another certificate$/],
     ] as const;
     for (const [at, [text, message]] of cases.entries()) {
       await secret(`s${at}`, text);

@@ -8,6 +8,7 @@ export interface PemFiles {
   /** The leaf certificate, followed by its issuer. */
   readonly chain: string;
   readonly key: string;
+  readonly issuerKey: string;
 }
 
 export function certificateFor(names: readonly string[], days = 90, { isSelfSigned = false } = {}): PemFiles {
@@ -37,7 +38,11 @@ export function certificateFor(names: readonly string[], days = 90, { isSelfSign
       '-addext',
       `subjectAltName=${names.map((name) => `DNS:${name}`)}`,
     );
-    return { chain: read('leaf.pem') + (isSelfSigned ? '' : read('issuer.pem')), key: read('leaf.key') };
+    return {
+      chain: read('leaf.pem') + (isSelfSigned ? '' : read('issuer.pem')),
+      key: read('leaf.key'),
+      issuerKey: read('issuer.key'),
+    };
   } finally {
     rmSync(cwd, { recursive: true });
   }
