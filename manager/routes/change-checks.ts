@@ -10,7 +10,7 @@ import { hasRoutes } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
-import { routeSecrets } from '../model/routes/certificate-secrets.ts';
+import { routeSecrets } from '../model/routes/route-secrets.ts';
 import { publishedRoutePorts } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';

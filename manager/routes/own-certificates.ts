@@ -8,7 +8,7 @@ import type { Secret, ServiceSpec } from '../../proto/objects/objects.ts';
 import { routesOf } from '../../proto/routes/route.ts';
 import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { type CertificateFacts, certificateFactsOf } from '../model/kinds/certificates.ts';
-import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
+import { certificateSecrets } from '../model/routes/route-secrets.ts';
 import type { View } from '../model/view.ts';
 
 export interface OwnCertificate {

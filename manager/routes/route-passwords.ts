@@ -2,7 +2,7 @@
 import { type Labels, stackLabel } from '../../proto/objects/objects.ts';
 import { parsePasswords, passwordsId } from '../../proto/routes/passwords.ts';
 import { routesOf } from '../../proto/routes/route.ts';
-import { routeSecrets } from '../model/routes/certificate-secrets.ts';
+import { routeSecrets } from '../model/routes/route-secrets.ts';
 import type { View } from '../model/view.ts';
 
 export function passwordsOf(

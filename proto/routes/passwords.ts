@@ -4,7 +4,7 @@ import type { RouteFault } from './route.ts';
 const userName = /^[\w.@+-]{1,64}$/;
 const bcrypt = /^\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}$/;
 const shaCrypt = /^\$[56]\$(?:rounds=(\d+)\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}$/;
-/** A thread of HAProxy serves no other request while it computes a hash. Both limits take about 70 ms. */
+/** A thread of HAProxy serves no other request while it computes a hash. Both limits take about 100 ms. */
 const highestCost = 10;
 const mostRounds = 100_000;
 

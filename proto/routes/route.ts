@@ -4,11 +4,11 @@
  */
 import type { Labels } from '../objects/objects.ts';
 import { routeLabel, routeTexts } from '../objects/route-label.ts';
-import { formatSubnet, isIpv6, parseSubnet } from '../syntax/ip-address.ts';
+import { normalSubnet } from '../syntax/ip-address.ts';
 
 export { routeLabel, routeTexts };
 
-export const routeProtocols = ['http', 'https', 'grpc'] as const;
+const routeProtocols = ['http', 'https', 'grpc'] as const;
 export type RouteProtocol = (typeof routeProtocols)[number];
 
 export interface Route {
@@ -151,9 +151,9 @@ function withOption(route: Route, option: string): Route | RouteFault {
         : { fault: 'has an unknown protocol: use http, https or grpc' };
     }
     case 'allow': {
-      const subnet = parseSubnet(value.includes('/') ? value : `${value}/${isIpv6(value) ? 128 : 32}`);
+      const subnet = normalSubnet(value);
       if (!subnet) return { fault: 'needs an IP address or a subnet after allow=, such as allow=10.0.0.0/8' };
-      return { ...route, allow: [...(route.allow ?? []), formatSubnet(subnet)] };
+      return { ...route, allow: [...(route.allow ?? []), subnet] };
     }
     case 'passwords':
       return /^[\w.-]{1,64}$/.test(value)

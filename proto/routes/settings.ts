@@ -1,7 +1,7 @@
 /** The cluster's settings for routes and their certificates: labels of its spec, set by `shoal swarm update`. Pure. */
 import type { Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { formatSubnet, parseAddress, parseSubnet } from '../syntax/ip-address.ts';
+import { normalSubnet } from '../syntax/ip-address.ts';
 
 export const httpPort = 80;
 export const httpsPort = 443;
@@ -53,17 +53,11 @@ export function isPrivateName({ directory }: AcmeSettings, host: string): boolea
 
 /** Returns the trusted proxies in CIDR form. */
 export function trustedProxiesOf(labels: Labels): string[] {
-  return proxyTexts(labels).flatMap((text) => parseProxy(text) ?? []);
+  return proxyTexts(labels).flatMap((text) => normalSubnet(text) ?? []);
 }
 
 function proxyTexts(labels: Labels): string[] {
   return labels[trustedProxiesLabel]?.split(',').map((text) => text.trim()) ?? [];
-}
-
-function parseProxy(text: string): string | undefined {
-  const address = parseAddress(text);
-  const subnet = parseSubnet(address ? `${text}/${address.family === 4 ? 32 : 128}` : text);
-  return subnet && formatSubnet(subnet);
 }
 
 const settingLabels = [acmeEmailLabel, acmeDirectoryLabel, acmeAgreedLabel, acmeCaLabel, trustedProxiesLabel];
@@ -99,7 +93,7 @@ export function checkRouteSettings(
   );
   check(
     trustedProxiesLabel,
-    () => proxyTexts(labels).every(parseProxy),
+    () => proxyTexts(labels).every(normalSubnet),
     'IP addresses or subnets, separated by commas',
   );
 }

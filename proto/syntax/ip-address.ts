@@ -84,6 +84,13 @@ export function parseSubnet(text: string, parseHost = parseAddress): Subnet | un
   return { family: address.family, base: (address.value / size) * size, prefixBits };
 }
 
+/** Returns a subnet or a single address in the normal form of a subnet; undefined when `text` is neither. */
+export function normalSubnet(text: string): string | undefined {
+  const address = parseAddress(text);
+  const subnet = parseSubnet(address ? `${text}/${bitsOf[address.family]}` : text);
+  return subnet && formatSubnet(subnet);
+}
+
 export function formatSubnet({ family, base, prefixBits }: Subnet): string {
   return `${formatAddress({ family, value: base })}/${prefixBits}`;
 }

@@ -4,7 +4,7 @@ import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts'
 import { routeSecretsOf } from '../../../proto/options/service-options.ts';
 import { routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
-import { routeSecrets } from '../routes/certificate-secrets.ts';
+import { routeSecrets } from '../routes/route-secrets.ts';
 import type { View } from '../view.ts';
 import type { Need } from './grants.ts';
 import { grantFor, hasStack, stackOf } from './ownership.ts';
