@@ -1,0 +1,35 @@
+/** Tells from a node's reported addresses whether it is behind NAT, and which addresses are public. Pure. */
+import { dataPathLabel } from '../objects/node-labels.ts';
+import type { ClusterNode } from '../objects/objects.ts';
+import { contains, hostOf, parseSubnet, parseUnmapped } from '../syntax/ip-address.ts';
+
+/** The ranges that the internet doesn't route. They include 100.64.0.0/10, which carriers and Tailscale use. */
+const privateRanges = [
+  ...['0.0.0.0/8', '10.0.0.0/8', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16', '172.16.0.0/12'],
+  ...['192.168.0.0/16', '198.18.0.0/15', '224.0.0.0/3', '::/127', 'fc00::/7', 'fe80::/10', 'ff00::/8'],
+].map((range) => parseSubnet(range)!);
+
+/** Whether `text` is an IP address outside of the private ranges. The ranges for documentation count as public, and host names don't. */
+export function isPublicAddress(text: string): boolean {
+  const address = parseUnmapped(text);
+  return address !== undefined && !privateRanges.some((range) => contains(range, address));
+}
+
+/** Returns the addresses of the node's host, without those of the engine's and Shoal's interfaces. Stock engines and older agents report none. */
+export function ownAddresses({ HostNetworks = [] }: ClusterNode): string[] {
+  return HostNetworks.flatMap(({ Kind, Address }) => (Kind === 'address' ? [hostOf(Address)] : []));
+}
+
+/** Returns the address to which other nodes send the traffic of networks. */
+export function dataPathAddress({ Description, Status }: ClusterNode): string {
+  return Description.Engine.Labels?.[dataPathLabel] || Status.Addr;
+}
+
+/** Whether the node's host lacks the address that other nodes use for it. False if the node reports no addresses. */
+export function isBehindNat(node: ClusterNode): boolean {
+  const own = ownAddresses(node);
+  const address = dataPathAddress(node);
+  // A node that reaches its own manager through loopback is recorded with that address.
+  const isLoopback = address.startsWith('127.') || address === '::1';
+  return own.length > 0 && parseUnmapped(address) !== undefined && !isLoopback && !own.includes(address);
+}
