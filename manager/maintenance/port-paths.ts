@@ -1,8 +1,8 @@
 /** Decides which ports are tested between which nodes. Pure. */
 
 import { canEncrypt, dataPlaneOf } from '../../proto/networks/data-plane.ts';
+import { dataPathAddress } from '../../proto/networks/nat.ts';
 import type { HostCheck, PortPath } from '../../proto/objects/host-checks.ts';
-import { dataPathLabel } from '../../proto/objects/node-labels.ts';
 import { type ClusterNode, isEncrypted } from '../../proto/objects/objects.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort, trustedProxiesOf } from '../../proto/routes/settings.ts';
@@ -48,15 +48,14 @@ export function tcpPath(
 }
 
 function udpPaths(nodes: readonly ClusterNode[], Port: number, Use: PortPath['Use']): PortPath[] {
-  const addressOf = (node: ClusterNode) => node.Description.Engine.Labels[dataPathLabel] || node.Status.Addr;
   return nodes.flatMap((from, at) =>
     Array.from({ length: Math.min(maxPeers, nodes.length - 1) }, (_, step): PortPath => {
       const to = nodes[(at + step + 1) % nodes.length]!;
       return {
         From: from.ID,
-        FromAddress: addressOf(from),
+        FromAddress: dataPathAddress(from),
         To: to.ID,
-        Address: addressOf(to),
+        Address: dataPathAddress(to),
         Port,
         Protocol: 'udp',
         Use,
