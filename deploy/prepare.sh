@@ -4,4 +4,4 @@ if [ "$npm_config_global" = true ] && [ ! -d node_modules ]; then
   echo 'With --global, npm does not install the tools that build Shoal. Run: npm install --global "$(npm pack --silent GIT-URL)"' >&2
   exit 1
 fi
-exec npm run -s build
+npm run -s build && exec node dist/deploy/package/package.js release

@@ -1,4 +1,4 @@
-/** The HTTP client for the daemon that -H or SHOAL_HOST selects. API errors become ShoalErrors with the daemon's message. */
+/** The HTTP client for the daemon that saved-connection.ts chooses. API errors become ShoalErrors with the daemon's message. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import {
@@ -75,11 +75,20 @@ export class ApiClient {
   /** True until a response has shown that the daemon's release is supported. */
   #mustCheckRelease: boolean;
 
+  /** A line for connection errors that says where the host came from. */
+  readonly #origin: string;
+
   /**
    * `prefix` is the API version at the start of every path. Daemons other than Shoal's may need a different prefix. With
    * `checksRelease`, the client sends no writes to a daemon that is too old for it.
    */
-  constructor(host: Host, prefix = apiPrefix, notice?: WaitNotice, { checksRelease = false } = {}) {
+  constructor(
+    host: Host,
+    prefix = apiPrefix,
+    notice?: WaitNotice,
+    { checksRelease = false, origin = '' } = {},
+  ) {
+    this.#origin = origin;
     this.#mustCheckRelease = checksRelease;
     this.#host = host;
     this.#prefix = prefix;
@@ -280,7 +289,7 @@ export class ApiClient {
 
   #unreachable(error: Error & { code?: string }): ShoalError {
     const message = `cannot connect to the Shoal daemon at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
-    return new ShoalError('unavailable', message, { cause: error });
+    return new ShoalError('unavailable', `${message}\n${this.#origin}`.trimEnd(), { cause: error });
   }
 }
 

@@ -5,6 +5,7 @@ import { Command, CommanderError } from 'commander';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { ApiClient, defaultHost, parseHost } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
+import { type ChosenHost, chooseHost } from '../client/saved-connection.ts';
 import { relayCommand, relayStandardStreams } from '../client/ssh-connection.ts';
 import { addCompletionCommands } from '../completion/completion-command.ts';
 import { addDashboardCommand } from '../dashboard/dashboard-command.ts';
@@ -39,7 +40,10 @@ export function makeProgram(): Command {
   const program = new Command('shoal')
     .description('a Docker Swarm compatible cluster scheduler')
     .version(packageVersion(), '-v, --version')
-    .option('-H, --host <host>', `daemon to connect to (default: $SHOAL_HOST or ${defaultHost})`)
+    .option(
+      '-H, --host <host>',
+      `daemon to connect to (default: $SHOAL_HOST, ${defaultHost} if it exists, or the host in ~/.shoal/host)`,
+    )
     .enablePositionalOptions()
     .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
   let client: ApiClient | undefined;
@@ -47,7 +51,7 @@ export function makeProgram(): Command {
     clock: realClock,
     client: () => {
       // All requests of a command share one client, so that they reuse its connection.
-      client ??= clientOf(program.opts<{ host?: string }>().host ?? (process.env.SHOAL_HOST || defaultHost));
+      client ??= clientOf(chooseHost(program.opts<{ host?: string }>().host));
       return client;
     },
   };
@@ -75,17 +79,21 @@ export function makeProgram(): Command {
   program
     .command(relayCommand, { hidden: true })
     .description("forward standard input and output to this machine's daemon, for ssh:// hosts")
+    // The relay never uses the saved connection, which would forward the client to yet another machine.
     .action(() => relayStandardStreams((process.env.SHOAL_HOST || defaultHost).replace('unix://', '')));
   addDockerHints(program);
   for (const command of allCommands(program)) finish(command);
   return program;
 }
 
-function clientOf(text: string): ApiClient {
+function clientOf({ text, origin }: ChosenHost): ApiClient {
   const host = parseHost(text, process.env.SHOAL_CERT_PATH ?? join(homedir(), '.shoal'));
   const print = (line: string) => void process.stderr.write(`${line}\n`);
-  if (host) return new ApiClient(host, undefined, { clock: realClock, print }, { checksRelease: true });
-  throw new UsageError(`"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT`);
+  if (host)
+    return new ApiClient(host, undefined, { clock: realClock, print }, { checksRelease: true, origin });
+  throw new UsageError(
+    `"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT${origin ? `\n${origin}` : ''}`,
+  );
 }
 
 /** Applies the settings of every command: help is grouped, errors are thrown, and a hint about --help follows each error. */

@@ -1,6 +1,6 @@
 /**
  * Turns a built git clone into the folder that all packages install: the bundled programs, their data files, manual pages and
- * shell completion.
+ * shell completion. The folder also gets an archive of itself, from which clients make the Debian package.
  */
 import {
   chmodSync,
@@ -10,12 +10,15 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { makeProgram as makeClient } from '../../cli/commands/commands.ts';
 import { scripts, shells } from '../../cli/completion/shell-scripts.ts';
 import { makeProgram as makeDaemon } from '../../cli/daemon/daemon-flags.ts';
+import { fileOf, packFiles } from '../../cli/setup/package/archives.ts';
+import { releaseArchive } from '../../cli/setup/package/release.ts';
 import { bundle, bundleFolder, bundlePage, mainPrograms } from './bundling.ts';
 import { collectLicences } from './licences.ts';
 import { manualPages } from './manual.ts';
@@ -40,6 +43,10 @@ const copied = [
   'SECURITY.md',
   'deploy/firewalld/service.xml',
   'deploy/firewalld/zone.xml',
+  'deploy/node/package-lock.json',
+  'deploy/package/postinst',
+  'deploy/package/postrm',
+  'deploy/package/prerm',
   'deploy/run-daemon',
   'deploy/shoald',
   'deploy/shoald.service',
@@ -93,5 +100,18 @@ export async function writeContents(root: string, target: string): Promise<Manif
   write('licences.txt', collectLicences(root, [...modules]));
   for (const { file, text } of pages) write(join('man', file), text);
   for (const shell of shells) write(join('completion', `shoal.${shell}`), scripts[shell]);
+  const { mtime } = statSync(join(root, 'CHANGELOG.md'));
+  writeFileSync(join(target, releaseArchive), await archiveOf(target, mtime));
   return manifest;
+}
+
+function archiveOf(folder: string, mtime: Date): Promise<Uint8Array> {
+  const files = readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name))
+    .map(
+      (path) =>
+        [relative(folder, path), fileOf(readFileSync(path), (statSync(path).mode & 0o100) !== 0)] as const,
+    );
+  return packFiles(new Map(files), mtime);
 }

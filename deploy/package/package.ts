@@ -1,21 +1,21 @@
 /**
  * `npm run package [-- npm] [deb] [image]` builds packages into dist/packages. The default is npm and deb. The image is built by
  * the engine that `docker` uses. BASE names the base image, and ARCHITECTURES lists the Debian architectures (amd64,arm64).
- * COMPRESS=no builds Debian packages without compression, which is quicker.
+ * `release` writes only the archive that an installation from a git URL needs to make Debian packages.
  */
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, mkdirSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdirSync, renameSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { type Architecture, architectures, makePackage } from '../../cli/setup/package/debian-package.ts';
+import { type Release, readRelease, releaseArchive } from '../../cli/setup/package/release.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Manifest, writeContents } from './contents.ts';
-import { type Architecture, architectures, buildDebian } from './debian.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..');
 const folder = join(root, 'dist', 'packages');
 const contents = join(folder, 'contents');
-const kinds = ['npm', 'deb', 'image'] as const;
-const isCompressed = process.env.COMPRESS !== 'no';
+const kinds = ['npm', 'deb', 'image', 'release'] as const;
 
 function say(path: string): void {
   console.log(relative(process.cwd(), path));
@@ -39,16 +39,13 @@ function wantedArchitectures(): Architecture[] {
   });
 }
 
-function buildImage(manifest: Manifest): void {
+async function buildImage(release: Release): Promise<void> {
   const context = join(folder, 'image');
   mkdirSync(context, { recursive: true });
   copyFileSync(join(root, 'deploy/package/Dockerfile'), join(context, 'Dockerfile'));
-  const architecture = ownArchitecture();
-  const built = buildDebian({ root, contents, folder: context, manifest, architecture, isCompressed });
-  copyFileSync(built, join(context, 'shoal.deb'));
-  rmSync(built);
+  renameSync(await makePackage(release, ownArchitecture(), context), join(context, 'shoal.deb'));
   const base = process.env.BASE ? ['--build-arg', `BASE=${process.env.BASE}`] : [];
-  const tag = `shoal:${manifest.version}`;
+  const tag = `shoal:${release.version}`;
   execFileSync('docker', ['build', '--quiet', ...base, '--tag', tag, context], { stdio: 'inherit' });
   console.log(tag);
 }
@@ -58,13 +55,15 @@ async function main(names: readonly string[]): Promise<void> {
   if (unknown) throw new Error(`${unknown} is no package: the packages are ${kinds.join(', ')}`);
   const wanted = names.length > 0 ? names : ['npm', 'deb'];
   const manifest = await writeContents(root, contents);
+  const release = await readRelease(contents);
+  if (wanted.includes('release')) copyFileSync(join(contents, releaseArchive), join(root, releaseArchive));
   if (wanted.includes('npm')) buildNpm(manifest);
   if (wanted.includes('deb')) {
     for (const architecture of wantedArchitectures()) {
-      say(buildDebian({ root, contents, folder, manifest, architecture, isCompressed }));
+      say(await makePackage(release, architecture, folder));
     }
   }
-  if (wanted.includes('image')) buildImage(manifest);
+  if (wanted.includes('image')) await buildImage(release);
 }
 
 try {

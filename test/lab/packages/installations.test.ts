@@ -150,7 +150,6 @@ describe('lab: installations', () => {
           ...process.env,
           DOCKER_HOST: `unix://${host.dockerSocket}`,
           BASE: 'debian:lab',
-          COMPRESS: 'no',
         },
       });
       const image = built.stdout.trim().split('\n').at(-1)!;

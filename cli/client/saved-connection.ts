@@ -1,0 +1,64 @@
+/** Chooses the daemon that the client talks to, and keeps the connection that `shoal setup` saves for later commands. */
+import { readFileSync, statSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { replaceFile } from '../../proto/runtime/durable-file.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { defaultHost } from './api-client.ts';
+
+/** The file has one line, with a value as for -H. */
+export function savedHostFile(): string {
+  return join(homedir(), '.shoal', 'host');
+}
+
+export function savedHost(): string | undefined {
+  try {
+    return readFileSync(savedHostFile(), 'utf8').trim() || undefined;
+  } catch (error) {
+    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return undefined;
+    throw new ShoalError(
+      'failed-precondition',
+      `can't read the saved connection in ${savedHostFile()}: ${messageOf(error)}. Correct or remove the file, or select a manager with -H or SHOAL_HOST`,
+    );
+  }
+}
+
+/** Never replaces another host unless `replace` is set. */
+export async function saveHost(
+  host: string,
+  options: { replace: boolean },
+): Promise<{ kind: 'saved' | 'unchanged' } | { kind: 'other'; host: string }> {
+  const saved = savedHost();
+  if (saved === host) return { kind: 'unchanged' };
+  if (saved !== undefined && !options.replace) return { kind: 'other', host: saved };
+  await mkdir(dirname(savedHostFile()), { recursive: true, mode: 0o700 });
+  await replaceFile(savedHostFile(), `${host}\n`);
+  return { kind: 'saved' };
+}
+
+export interface ChosenHost {
+  readonly text: string;
+  /** For the saved connection, the sentences that errors add. Otherwise it is empty. */
+  readonly origin: string;
+}
+
+/** The order is `flag` (the value of -H), SHOAL_HOST, the local socket if it exists, and the saved connection. */
+export function chooseHost(flag: string | undefined, localHost = defaultHost): ChosenHost {
+  const named = flag ?? (process.env.SHOAL_HOST || undefined);
+  const saved = named === undefined && isAbsent(localHost.replace('unix://', '')) ? savedHost() : undefined;
+  if (saved === undefined) return { text: named ?? localHost, origin: '' };
+  return {
+    text: saved,
+    origin: `This host is the saved connection in ${savedHostFile()}. To use another manager, pass -H ssh://USER@HOST, set SHOAL_HOST, or edit that file.`,
+  };
+}
+
+/** A socket in a folder that the user may not enter counts as present, so that the command doesn't go to another cluster. */
+function isAbsent(path: string): boolean {
+  try {
+    return statSync(path, { throwIfNoEntry: false }) === undefined;
+  } catch {
+    return false;
+  }
+}
