@@ -15,7 +15,7 @@ import { firewallScript, readmeCommands } from './documented-commands.ts';
 import { Reader, useLabImages } from './reader.ts';
 
 const minuteMs = 60_000;
-const lab = new DebianLab('shoal-debian', 3);
+const lab = new DebianLab('shoal-debian', ['full', 'full', 'full']);
 const [h1, h2, h3] = lab.hosts as [DebianHost, DebianHost, DebianHost];
 /** This subnet contains the hosts but not the switch, which acts as the client. */
 const nodesSubnet = '10.0.0.8/29';

@@ -15,26 +15,31 @@ const bootTimeoutMs = 180_000;
 
 /** Returns why these hosts can't run on this machine; undefined when they can. */
 export function debianLabMissing(): string | undefined {
-  const missing = ['mmdebstrap', 'systemd-nspawn', 'pebble'].filter(
+  const missing = ['mmdebstrap', 'dpkg-scanpackages', 'systemd-nspawn', 'pebble'].filter(
     (program) => !existsSync(`/usr/bin/${program}`),
   );
   return labMissing() ?? (missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined);
 }
+
+/** A `bare` host is a new server. A `full` host also has Docker, firewalld and the programs that Shoal needs. */
+export type Root = 'bare' | 'full';
 
 /** One host. h1 has the address 10.0.0.11, h2 has 10.0.0.12, and so on. */
 export class DebianHost {
   readonly name: string;
   readonly address: string;
   readonly #lab: DebianLab;
+  readonly #root: Root;
 
-  constructor(lab: DebianLab, number: number) {
+  constructor(lab: DebianLab, number: number, root: Root, name = `h${number}`) {
     this.#lab = lab;
-    this.name = `h${number}`;
+    this.#root = root;
+    this.name = name;
     this.address = `10.0.0.${10 + number}`;
   }
 
-  /** Runs a shell script as root and returns its trimmed output. Rejects with all output when a command fails. */
-  async shell(script: string): Promise<string> {
+  /** Returns the command of this machine that runs a shell script on the host. */
+  command(script: string, user = 'root'): string[] {
     // The host's systemd is the only child of systemd-nspawn.
     // A shell waits for the command in place of nsenter. A shutdown sends SIGSTOP to every process, and nsenter stops with its child.
     // It would then never reap the child, and the host could not end.
@@ -43,13 +48,21 @@ export class DebianHost {
     const environment = [
       'env',
       '-i',
-      'HOME=/root',
-      'PATH=/usr/sbin:/usr/bin',
+      'PATH=/usr/local/bin:/usr/sbin:/usr/bin',
       'DEBIAN_FRONTEND=noninteractive',
     ];
-    const command = [...environment, 'bash', '-eo', 'pipefail', '-c', `cd\n${script}`];
+    const login =
+      user === 'root'
+        ? ['HOME=/root']
+        : [`HOME=/home/${user}`, 'setpriv', '--reuid', user, '--regid', user, '--init-groups'];
+    const shell = ['bash', '-eo', 'pipefail', '-c', `cd\n${script}`];
+    return [...this.#lab.enterSwitch, 'sh', '-ec', enter, this.#pidFile, ...environment, ...login, ...shell];
+  }
+
+  /** Runs a shell script and returns its trimmed output. Rejects with all output when a command fails. */
+  async shell(script: string, user?: string): Promise<string> {
     try {
-      return (await this.#lab.onSwitch('sh', '-ec', enter, this.#pidFile, ...command)).stdout.trim();
+      return (await runWords(this.command(script, user))).stdout.trim();
     } catch (error) {
       const { stdout, stderr } = error as Output;
       throw new Error(`${this.name}$ ${script}\n${stdout}${stderr}`);
@@ -72,7 +85,8 @@ export class DebianHost {
 
   async powerOn(): Promise<void> {
     const log = openSync(join(this.#lab.dataDir, `${this.name}.log`), 'a');
-    const host = [join(folder, 'run-host.sh'), this.name, `${this.address}/16`, await buildRoot()];
+    const root = join(await buildRoots(), this.#root);
+    const host = [join(folder, 'run-host.sh'), this.name, `${this.address}/16`, root];
     const [program, ...words] = [...this.#lab.enterSwitch, ...host];
     spawn(program!, words, { stdio: ['ignore', log, log], detached: true }).unref();
     closeSync(log);
@@ -93,10 +107,10 @@ export class DebianHost {
   }
 }
 
-/** Returns the hosts' root file system. The first call on a machine builds it, which takes about a minute. */
-async function buildRoot(): Promise<string> {
+/** Returns the folder with the hosts' roots and their apt repository. The first call on a machine builds them, which takes two minutes. */
+export async function buildRoots(): Promise<string> {
   const cache = join(repositoryRoot, 'node_modules/.cache/shoal-debian-13');
-  return (await run(join(folder, 'build-root.sh'), [cache])).stdout.trim();
+  return (await run(join(folder, 'build-roots.sh'), [cache])).stdout.trim();
 }
 
 export class DebianLab {
@@ -106,14 +120,14 @@ export class DebianLab {
   readonly enterSwitch: readonly string[];
   readonly #labCommand: readonly string[];
 
-  constructor(name: string, count: number) {
+  constructor(name: string, roots: readonly Root[]) {
     this.name = `${name}${process.env.SHOAL_LAB_SUFFIX ?? ''}`;
-    this.hosts = Array.from({ length: count }, (_, index) => new DebianHost(this, index + 1));
+    this.hosts = roots.map((root, index) => new DebianHost(this, index + 1, root));
     const settings = [
       `LAB_NAME=${this.name}`,
       'LAB_NET=10.0.0',
       'LAB_PREFIX=16',
-      `LAB_CPU_SHARES=${1024 * count}`,
+      `LAB_CPU_SHARES=${1024 * roots.length}`,
     ];
     this.#labCommand = ['env', ...settings, labScript];
     this.enterSwitch = [...this.#labCommand, 'exec', 'sw'];
@@ -158,7 +172,7 @@ export class DebianLab {
 }
 
 function runWords([program, ...words]: readonly string[]): Promise<Output> {
-  const running = run(program!, words, { maxBuffer: 64 * 1024 * 1024, timeout: 300_000 });
+  const running = run(program!, words, { maxBuffer: 64 * 1024 * 1024, timeout: 600_000 });
   running.child.stdin?.end();
   return running;
 }

@@ -6,6 +6,7 @@
 set -euo pipefail
 name=$1 address=$2 root=$3
 data=$LAB_DATA/debian/$name
+number=${address%/*} number=${number##*.}
 # Each host has a mount namespace of its own.
 [[ ${4:-} == unshared ]] || exec unshare --mount --propagation private "$0" "$@" unshared
 
@@ -33,7 +34,7 @@ echo $$ >"$cgroup/supervisor/cgroup.procs"
 # Each boot gets a new network namespace, so that no link or firewall rule outlasts a reboot.
 boot() {
   ip netns add "$name"
-  ip link add "d-$name" type veth peer name eth0 address "02:13:00:00:00:$(printf %02x "${name#h}")" netns "$name"
+  ip link add "d-$name" type veth peer name eth0 address "02:13:00:00:00:$(printf %02x "$number")" netns "$name"
   ip link set "d-$name" master br0 up
   find "$cgroup/boot" -depth -type d -delete 2>/dev/null || true
   mkdir -p "$cgroup/boot"
