@@ -143,6 +143,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/service-upkeep': { seconds: 219 },
   'lab/services/services': { seconds: 51, feature: 'services' },
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
+  'lab/setup/setup': { seconds: 120 },
   'lab/upgrade/feature-version': { seconds: 118 },
   'lab/upgrade/rolling-upgrade': { seconds: 250 },
   'lab/volumes/backups': { seconds: 153 },

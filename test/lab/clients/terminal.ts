@@ -36,6 +36,10 @@ export class Terminal {
     this.ended = new Promise((resolve) => this.#child.once('exit', resolve));
   }
 
+  get shown(): string {
+    return this.#shown;
+  }
+
   type(keys: string): void {
     this.#child.stdin.write(keys);
   }

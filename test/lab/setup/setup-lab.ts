@@ -19,8 +19,8 @@ export interface SetupHost {
   readonly needsSudo?: true;
 }
 
-/** The workstation also has this password in the file ~/sudo-password. */
-export const sudoPassword = 'two o’clock $HOME "quoted" \\n';
+/** The password has characters that shells treat specially. The workstation has it in the file ~/sudo-password. */
+export const sudoPassword = 'swordfish $HOME "quoted" \\n é';
 
 /** An unprivileged user on a machine that has Node with npm, ssh and Shoal's npm package, but none of Debian's tools and no Docker. */
 export class SetupWorkstation {
