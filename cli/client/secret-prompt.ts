@@ -14,7 +14,7 @@ export async function askSecret(prompt: string, missing: string): Promise<string
 }
 
 /** Reads input in raw mode, so that the terminal doesn't echo it. */
-function askUnseen(prompt: string): Promise<string> {
+export function askUnseen(prompt: string): Promise<string> {
   const { stdin, stderr } = process;
   // Turn off echo before printing the prompt, because a script may type the secret as soon as the prompt appears.
   stdin.setRawMode(true);

@@ -1,5 +1,5 @@
 /** Connects to the daemon on another machine by running that machine's `shoal` through `ssh`. */
-import { spawn } from 'node:child_process';
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { Agent } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -15,6 +15,8 @@ export interface SshHost {
   /** HOST or USER@HOST. */
   readonly destination: string;
   readonly port: string | undefined;
+  /** Starts the remote relay in another way, such as through sudo. */
+  readonly startRelay?: () => ChildProcessWithoutNullStreams;
 }
 
 /** Parses `ssh://[USER@]HOST[:PORT]`. Returns undefined for anything else, including destinations that look like ssh options. */
@@ -51,9 +53,9 @@ export class SshAgent extends Agent {
 }
 
 /** Starts ssh. If ssh fails, the stream's error contains ssh's error output. */
-function connectBySsh({ destination, port }: SshHost): Duplex {
+function connectBySsh({ destination, port, startRelay }: SshHost): Duplex {
   const options = ['-o', `ConnectTimeout=${connectTimeoutSeconds}`, ...(port ? ['-p', port] : []), '-T'];
-  const child = spawn('ssh', [...options, '--', destination, 'shoal', relayCommand]);
+  const child = startRelay?.() ?? spawn('ssh', [...options, '--', destination, 'shoal', relayCommand]);
   const errors = readText(child.stderr);
   const stream = new Duplex({
     allowHalfOpen: false,

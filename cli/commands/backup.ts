@@ -34,7 +34,11 @@ const maxNames = 8;
 const nanosPerMillisecond = 1_000_000;
 
 interface KeyFlags {
-  keyFile?: string;
+  keyFile?: string | undefined;
+}
+
+interface CreateFlags extends KeyFlags {
+  force?: boolean;
 }
 
 export function addBackupCommands(program: Command, context: Context): void {
@@ -56,45 +60,45 @@ function addCreate(backup: Command, context: Context): void {
       'file with the encryption key (default: the unlock key if autolock is on, otherwise a new key that is printed once)',
     )
     .option('--force', 'replace an existing file')
-    .action(async (file: string, flags: KeyFlags & { force?: boolean }) => {
-      if (existsSync(file) && !flags.force) {
-        throw new ShoalError('already-exists', `${file} already exists: choose another file, or add --force`);
-      }
-      if (!existsSync(dirname(file)))
-        throw new ShoalError(
-          'not-found',
-          `the directory ${dirname(file)} does not exist: create it, or choose another file`,
-        );
-      const client = context.client();
-      const key = await keyForCreate(context, flags);
-      const headers = key.isUnlockKey
-        ? {}
-        : { [keyHeader]: Buffer.from(key.text, 'utf8').toString('base64') };
-      const response = await client.open('POST', '/swarm/backup', {}, undefined, headers);
-      let outcome = `the backup failed, and ${file} was not changed`;
-      try {
-        const bytes = await buffer(withProgress(response));
-        const { head, facts } = await openBackup(bytes, key.text);
-        // As soon as the old backup is replaced, print the new backup's key, because a later step may fail.
-        const onReplaced = (): void => {
-          outcome = `${file} was written, but may not survive a power failure`;
-          print(
-            `Backup of cluster ${head.clusterId} as of ${head.createdAt} (index ${facts.index}) in ${file}: ${binarySize(bytes.length)}.`,
-          );
-          if (key.note) print(key.note);
-        };
-        await replaceFile(file, bytes, { onReplaced });
-      } catch (cause) {
-        throw new ShoalError('unavailable', `${outcome}: ${messageOf(cause)}`, { cause });
-      }
-      // The backup is already complete, so if this request fails, only the note about images is skipped.
-      const images = await client.get<unknown[]>('/swarm/images').catch(() => []);
-      if (images.length > 0)
-        print(
-          'The backup does not contain the layers of the images stored in the cluster. After a restore on another host, build or push those images again.',
-        );
-      print(`To verify it without changing anything: shoal backup verify ${file}`);
-    });
+    .action((file: string, flags: CreateFlags) => createBackup(context, file, flags));
+}
+
+export async function createBackup(context: Context, file: string, flags: CreateFlags): Promise<void> {
+  if (existsSync(file) && !flags.force) {
+    throw new ShoalError('already-exists', `${file} already exists: choose another file, or add --force`);
+  }
+  if (!existsSync(dirname(file)))
+    throw new ShoalError(
+      'not-found',
+      `the directory ${dirname(file)} does not exist: create it, or choose another file`,
+    );
+  const client = context.client();
+  const key = await keyForCreate(context, flags);
+  const headers = key.isUnlockKey ? {} : { [keyHeader]: Buffer.from(key.text, 'utf8').toString('base64') };
+  const response = await client.open('POST', '/swarm/backup', {}, undefined, headers);
+  let outcome = `the backup failed, and ${file} was not changed`;
+  try {
+    const bytes = await buffer(withProgress(response));
+    const { head, facts } = await openBackup(bytes, key.text);
+    // As soon as the old backup is replaced, print the new backup's key, because a later step may fail.
+    const onReplaced = (): void => {
+      outcome = `${file} was written, but may not survive a power failure`;
+      print(
+        `Backup of cluster ${head.clusterId} as of ${head.createdAt} (index ${facts.index}) in ${file}: ${binarySize(bytes.length)}.`,
+      );
+      if (key.note) print(key.note);
+    };
+    await replaceFile(file, bytes, { onReplaced });
+  } catch (cause) {
+    throw new ShoalError('unavailable', `${outcome}: ${messageOf(cause)}`, { cause });
+  }
+  // The backup is already complete, so if this request fails, only the note about images is skipped.
+  const images = await client.get<unknown[]>('/swarm/images').catch(() => []);
+  if (images.length > 0)
+    print(
+      'The backup does not contain the layers of the images stored in the cluster. After a restore on another host, build or push those images again.',
+    );
+  print(`To verify it without changing anything: shoal backup verify ${file}`);
 }
 
 /** Chooses the key for a new backup. The result's `note` tells the user which key that is. */

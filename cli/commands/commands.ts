@@ -28,6 +28,7 @@ import { addRouteCommands } from './route/route.ts';
 import { addSecretConfigCommands } from './secret-config.ts';
 import { addServiceCommands } from './service/service.ts';
 import { addTaskCommands } from './service/why.ts';
+import { addSetupCommand } from './setup.ts';
 import { addStackCommands } from './stack/stack.ts';
 import { addSwarmCommands } from './swarm.ts';
 import { addSystemCommands } from './system.ts';
@@ -55,6 +56,7 @@ export function makeProgram(): Command {
       return client;
     },
   };
+  addSetupCommand(program, context);
   addSwarmCommands(program, context);
   addNodeCommands(program, context);
   addServiceCommands(program, context);

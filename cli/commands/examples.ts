@@ -1,5 +1,19 @@
 /** Examples for the most used commands, keyed by command path. `--help` and the reference show them. */
 export const examples: Record<string, readonly { comment: string; command: string }[]> = {
+  setup: [
+    {
+      comment: 'Make three hosts a cluster',
+      command: 'shoal setup root@192.0.2.11 root@192.0.2.12 admin@192.0.2.13',
+    },
+    {
+      comment: 'Add a host to the cluster of the first host',
+      command: 'shoal setup --open-ports root@192.0.2.11 root@192.0.2.14',
+    },
+    {
+      comment: "Upgrade to this client's release",
+      command: 'shoal setup --upgrade root@192.0.2.11 root@192.0.2.12 admin@192.0.2.13',
+    },
+  ],
   'swarm init': [
     { comment: 'Create a cluster', command: 'shoal swarm init --advertise-addr 192.0.2.11' },
     {

@@ -1,0 +1,144 @@
+/** shoal setup: installs or upgrades a cluster over ssh. */
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { homedir, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Command } from 'commander';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
+import type { ApiClient } from '../client/api-client.ts';
+import { type Context, collect } from '../client/command-context.ts';
+import { parseSshHost } from '../client/ssh-connection.ts';
+import { parseCount } from '../flags/value-parsers.ts';
+import { print } from '../output/output.ts';
+import { Fleet } from '../setup/fleet.ts';
+import {
+  type Architecture,
+  architectures,
+  describePackage,
+  makeOwnPackage,
+} from '../setup/package/debian-package.ts';
+import { Questions } from '../setup/questions.ts';
+import { RemoteHost } from '../setup/remote-host.ts';
+import { setUp } from '../setup/setup.ts';
+import { upgrade } from '../setup/upgrade.ts';
+import { UsageError } from '../usage-error.ts';
+import { createBackup } from './backup.ts';
+
+interface SetupFlags {
+  readonly dryRun?: true;
+  readonly upgrade?: true;
+  readonly package?: string[];
+  readonly openPorts?: true;
+  readonly managers?: string;
+  readonly yes?: true;
+  readonly ignoreDoctor?: true;
+  readonly backupKeyFile?: string;
+  readonly sudoPasswordStdin?: true;
+  readonly replaceConnection?: true;
+}
+
+export function addSetupCommand(program: Command, context: Context): void {
+  program
+    .command('setup')
+    .description('make Debian or Ubuntu hosts a cluster over ssh, add hosts to it, or upgrade it')
+    .argument('<host...>', 'the hosts as [USER@]HOST[:PORT]; USER is root or may use sudo')
+    .option('--dry-run', 'check the hosts and show the plan, and change nothing')
+    .option('--open-ports', 'add the rules that the cluster needs to ufw or firewalld, where one is active')
+    .option('--managers <count>', 'number of managers (default 3, or 1 with fewer than three hosts)')
+    .option(
+      '--package <file>',
+      "Debian package to install, once for each architecture (default: this client's release)",
+      collect,
+    )
+    .option('--sudo-password-stdin', "read sudo's password from standard input")
+    .option('--replace-connection', 'save the connection to this cluster even if another is saved')
+    .option('--upgrade', 'make a backup, and upgrade the hosts one at a time')
+    .option('-y, --yes', 'with --upgrade: upgrade the last manager without asking')
+    .option('--ignore-doctor', 'with --upgrade: begin even if doctor finds problems')
+    .option(
+      '--backup-key-file <path>',
+      "with --upgrade: file with the backup's key (default: as for backup create)",
+    )
+    .action(async (hosts: string[], flags: SetupFlags) => {
+      // A socket's path may have about 100 bytes, and the temporary directory of macOS takes half of that.
+      const folder = await mkdtemp(join(tmpdir().length > 30 ? '/tmp' : tmpdir(), 'shoal-setup-'));
+      try {
+        await run(context, remoteHosts(hosts, folder), folder, flags);
+      } finally {
+        await rm(folder, { recursive: true, force: true });
+      }
+    });
+}
+
+function remoteHosts(words: readonly string[], folder: string): RemoteHost[] {
+  const hosts = words.map((word, index) => {
+    const url = `ssh://${word.replace(/^ssh:\/\/|\/$/g, '')}`;
+    const ssh = parseSshHost(url);
+    if (!ssh) throw new UsageError(`"${word}" is not a host: write [USER@]HOST[:PORT]`);
+    return new RemoteHost(url, ssh, join(folder, String(index)));
+  });
+  const twice = hosts.find((host, index) => hosts.findIndex(({ name }) => name === host.name) !== index);
+  if (twice) throw new UsageError(`${twice.name} is named twice`);
+  return hosts;
+}
+
+async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: string, flags: SetupFlags) {
+  const managers = flags.managers === undefined ? undefined : parseCount(flags.managers, '--managers');
+  if (managers === 0) throw new UsageError('--managers: a cluster needs at least 1');
+  if (flags.upgrade && (managers || flags.openPorts))
+    throw new UsageError(
+      '--upgrade changes neither managers nor firewalls: leave out --managers and --open-ports',
+    );
+  if (!flags.upgrade && (flags.ignoreDoctor || flags.backupKeyFile))
+    throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
+  const packages = await packagesOf(flags.package ?? [], folder);
+  const [fleet, questions] = [new Fleet(hosts, clock), new Questions()];
+  const shared = {
+    fleet,
+    ...packages,
+    isDryRun: !!flags.dryRun,
+    replacesConnection: !!flags.replaceConnection,
+  };
+  const backUp = async (manager: ApiClient) => {
+    const backups = join(homedir(), '.shoal', 'backups');
+    await mkdir(backups, { recursive: true, mode: 0o700 });
+    const time = new Date(clock.now()).toISOString().replace(/[-:]|\.\d+/g, '');
+    const file = join(backups, `before-${packages.release.version}-${time}.backup`);
+    await createBackup({ clock, client: () => manager }, file, { keyFile: flags.backupKeyFile });
+  };
+  try {
+    await fleet.connect(questions, !!flags.sudoPasswordStdin);
+    if (flags.upgrade)
+      await upgrade(shared, {
+        questions,
+        backUp,
+        isConfirmed: !!flags.yes,
+        ignoresDoctor: !!flags.ignoreDoctor,
+      });
+    else await setUp(shared, { release: packages.release, managers, opensPorts: !!flags.openPorts });
+  } finally {
+    for (const host of hosts) host.close();
+  }
+}
+
+async function packagesOf(files: readonly string[], folder: string) {
+  const given = await Promise.all(files.map(async (path) => ({ path, ...(await describePackage(path)) })));
+  const version = given[0]?.version ?? packageVersion();
+  const kinds = given.map(({ architecture }) => architecture);
+  if (given.some((one) => one.version !== version) || new Set(kinds).size < kinds.length)
+    throw new ShoalError(
+      'invalid-argument',
+      '--package: give one file for each architecture, all of the same version',
+    );
+  const paths = new Map(given.map(({ architecture, path }) => [architecture, path]));
+  return {
+    release: { version, architectures: given.length > 0 ? kinds : architectures },
+    packageFor: async (architecture: string) => {
+      if (!paths.has(architecture)) {
+        print(`Making the package of Shoal ${version} for ${architecture}.`);
+        paths.set(architecture, await makeOwnPackage(architecture as Architecture, folder));
+      }
+      return paths.get(architecture)!;
+    },
+  };
+}

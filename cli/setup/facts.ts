@@ -1,0 +1,135 @@
+/** What `shoal setup` knows about hosts and their cluster. In: the output of the script for facts. Pure. */
+import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
+import type { DroppingChain } from '../../proto/objects/host-checks.ts';
+import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
+
+export type Firewall =
+  | { readonly kind: 'ufw' | 'firewalld'; readonly rules: readonly string[] }
+  /** Rules of iptables or nftables that drop by default. */
+  | { readonly kind: 'other'; readonly chains: readonly DroppingChain[] };
+
+export interface HostFacts {
+  /** The host as the command line names it. */
+  readonly name: string;
+  readonly sshAddress: string | undefined;
+  readonly user: string;
+  /** Whether the user can use the API's socket without sudo. */
+  readonly mayUseSocket: boolean;
+  readonly system: string;
+  readonly release: string;
+  readonly architecture: string;
+  readonly hostname: string;
+  readonly machineId: string;
+  readonly clockAheadMs: number;
+  readonly freeBytes: number;
+  /** Programs, and other things that the script looks for. */
+  readonly has: readonly string[];
+  /** Undefined without an engine, or if its installation was interrupted. */
+  readonly dockerVersion: string | undefined;
+  readonly shoal: { readonly version: string; readonly isComplete: boolean } | undefined;
+  /** The host's IPv4 addresses with their prefix lengths. */
+  readonly networks: readonly string[];
+  /** Such as `2377/tcp`. */
+  readonly usedPorts: readonly string[];
+  readonly firewall: Firewall | undefined;
+  /** Undefined if no daemon answers. */
+  readonly swarm?: SwarmInfo | undefined;
+}
+
+export interface ClusterFacts {
+  /** The name of the manager that was asked. */
+  readonly manager: string;
+  readonly nodes: readonly ListedNode[];
+  readonly isEncrypted: boolean;
+  readonly hasAutolock: boolean;
+  readonly dataPathPort: number;
+}
+
+export interface Facts {
+  readonly hosts: readonly HostFacts[];
+  readonly cluster: ClusterFacts | undefined;
+}
+
+const containerInterface = /^(docker|br-|veth|shoal|shwg|virbr|cni|flannel)/;
+
+export function parseFacts(
+  output: string,
+  known: Pick<HostFacts, 'name' | 'sshAddress'>,
+  nowMs: number,
+): HostFacts {
+  const lines = output.split('\n');
+  const all = (key: string) =>
+    lines.filter((line) => line.startsWith(`${key} `)).map((line) => line.slice(key.length + 1).trim());
+  const one = (key: string) => all(key).at(-1) ?? '';
+  const rows = (key: string) => all(key).map((line) => line.split(/\s+/));
+  const packageOf = (wanted: string) => {
+    const [, status, version] = rows('package').find(([name]) => name === wanted) ?? [];
+    if (!version || status === 'config-files' || status === 'not-installed') return undefined;
+    return { version, isComplete: status === 'installed' };
+  };
+  const portsOf = (protocol: string) =>
+    rows(protocol).map(([, local = '']) => `${Number.parseInt(local.split(':')[1] ?? '', 16)}/${protocol}`);
+  return {
+    ...known,
+    user: one('user'),
+    mayUseSocket:
+      one('user') === 'root' || rows('groups').some((row) => row.includes('docker') || row.includes('shoal')),
+    system: one('system'),
+    release: one('release'),
+    architecture: one('architecture'),
+    hostname: one('hostname'),
+    machineId: one('machine'),
+    clockAheadMs: Number(one('time')) * 1000 - nowMs,
+    freeBytes: Number(rows('disk').at(-1)?.[3]) * 1024,
+    has: all('has'),
+    dockerVersion:
+      packageOf('docker.io')?.isComplete === false ? undefined : /\d+\.\d+/.exec(one('docker'))?.[0],
+    shoal: packageOf('shoal'),
+    networks: [
+      ...rows('link').flatMap(([, link = '', , address = '']) =>
+        containerInterface.test(link) ? [] : address,
+      ),
+      ...rows('addresses').flatMap((row) => row.filter((address) => /^[\d.]+$/.test(address))),
+    ].map((address) => (address.includes('/') ? address : `${address}/32`)),
+    usedPorts: [...portsOf('tcp'), ...portsOf('udp')],
+    firewall: firewallOf(all),
+  };
+}
+
+function firewallOf(all: (key: string) => string[]): Firewall | undefined {
+  const [kind] = all('firewall');
+  if (kind === 'ufw' || kind === 'firewalld') return { kind, rules: all('rule') };
+  const chains: DroppingChain[] = [];
+  let [table, chain] = ['', ''];
+  for (const line of all('chain')) {
+    table = /^table (.+) \{/.exec(line)?.[1] ?? table;
+    chain = /^chain (\S+)/.exec(line)?.[1] ?? chain;
+    if (chain !== 'INPUT' && / input .* drop;/.test(line))
+      chains.push({ Name: `${table} ${chain}`, Hook: 'input', AcceptsBridges: false, AcceptsTunnels: false });
+  }
+  const drops = all('input').some((rule) => /^-P INPUT DROP|^-A INPUT -j (DROP|REJECT)/.test(rule));
+  return drops || chains.length > 0 ? { kind: 'other', chains } : undefined;
+}
+
+/** Whether the host belongs to some cluster. */
+export function isMember({ swarm, has }: HostFacts): boolean {
+  return swarm ? swarm.LocalNodeState !== 'inactive' : has.includes('state');
+}
+
+export function nodeOf({ swarm }: HostFacts, cluster: ClusterFacts | undefined): ListedNode | undefined {
+  return cluster?.nodes.find(({ ID }) => ID === swarm?.NodeID);
+}
+
+/** Undefined for stock engines. */
+export function versionOf(node: ListedNode): string | undefined {
+  return node.Description.Engine?.Labels?.[daemonVersionLabel];
+}
+
+export function isHealthy({ Status, Spec, ManagerStatus }: ListedNode): boolean {
+  return Status.State === 'ready' && (Spec.Role !== 'manager' || ManagerStatus?.Reachability === 'reachable');
+}
+
+/** Compares the numbers in two versions. The result is negative if `a` is older. */
+export function compareVersions(a: string, b: string): number {
+  return a.localeCompare(b, 'en', { numeric: true });
+}

@@ -1,0 +1,232 @@
+/** The hosts of one run of `shoal setup`: logs in to them, gathers their facts, and runs the steps that setups and upgrades share. */
+import { createHash } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
+import type { Cluster } from '../../proto/objects/objects.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { counted } from '../../proto/syntax/wording.ts';
+import { throwAll } from '../client/command-context.ts';
+import { print } from '../output/output.ts';
+import { type Probe, probesOf } from './addresses.ts';
+import { type ClusterFacts, type Facts, type HostFacts, isHealthy, parseFacts, versionOf } from './facts.ts';
+import { defaultDataPathPort } from './host-faults.ts';
+import {
+  awaitIdleScript,
+  factsScript,
+  isBusyScript,
+  listenScript,
+  probeScript,
+  uploadScript,
+} from './host-scripts.ts';
+import type { Questions } from './questions.ts';
+import type { RemoteHost } from './remote-host.ts';
+
+const answerTimeoutMs = 30_000;
+const settleMs = 20_000;
+const readyTimeoutMs = 120_000;
+const pollMs = 300;
+const doctorAttempts = 3;
+const doctorPauseMs = 3_000;
+
+export class Fleet {
+  readonly #hosts: readonly RemoteHost[];
+  readonly #clock: Clock;
+  /** The hosts that can't be examined, with the reasons. */
+  readonly #failed = new Map<RemoteHost, string>();
+
+  constructor(hosts: readonly RemoteHost[], clock: Clock) {
+    this.#hosts = hosts;
+    this.#clock = clock;
+  }
+
+  host(name: string): RemoteHost {
+    return this.#hosts.find((host) => host.name === name)!;
+  }
+
+  /** Logs in to one host at a time, so that the questions of ssh and sudo don't mix. */
+  async connect(questions: Questions, readsPassword: boolean): Promise<void> {
+    let password = readsPassword ? await questions.secret('Password for sudo: ') : '';
+    for (const host of this.#hosts) {
+      print(`${host.name}: connecting`);
+      try {
+        const access = await host.connect();
+        if (access === 'none') throw new Error('it has no sudo: log in as root');
+        if (access !== 'password') continue;
+        let refusal = password ? await host.tryPassword(password) : 'no password was given';
+        if (refusal !== undefined && questions.hasTerminal) {
+          password = await questions.secret(`Password for sudo on ${host.name}: `);
+          if (password) refusal = await host.tryPassword(password);
+        }
+        if (refusal === undefined) continue;
+        throw new Error(
+          password
+            ? `sudo refused the password or the user: ${refusal}`
+            : 'sudo needs a password: enter it in a terminal, or pass it with --sudo-password-stdin',
+        );
+      } catch (error) {
+        this.#failed.set(host, messageOf(error));
+      }
+    }
+  }
+
+  /** Throws one error with the faults of the logins and `faults`, if there are any. */
+  refuse(faults: readonly string[], outcome = 'nothing was changed'): void {
+    const all = [...[...this.#failed].map(([{ name }, reason]) => `${name}: ${reason}`), ...faults];
+    if (all.length === 0) return;
+    const lines = all.map((fault) => `  ${fault.replace(/\r?\n(?! )/g, '\n    ')}`);
+    throw new ShoalError(
+      'failed-precondition',
+      [`${counted(all.length, 'fault')}; ${outcome}:`, ...lines].join('\n'),
+    );
+  }
+
+  async survey(): Promise<Facts> {
+    const examined = await Promise.all(
+      this.#hosts
+        .filter((host) => !this.#failed.has(host))
+        .map((host) => this.#factsOf(host).catch((error) => void this.#failed.set(host, messageOf(error)))),
+    );
+    const hosts = examined.filter((host) => host !== undefined);
+    const manager = hosts.find(({ swarm }) => swarm?.Cluster);
+    return { hosts, cluster: manager && (await this.#clusterOf(manager.name, hosts)) };
+  }
+
+  async #factsOf(host: RemoteHost): Promise<HostFacts> {
+    if ((await host.attempt(isBusyScript)).status === 0) {
+      print(`${host.name}: waiting for a step of an earlier run`);
+      await host.run(awaitIdleScript);
+    }
+    const known = { name: host.name, sshAddress: await host.address() };
+    const facts = parseFacts(await host.run(factsScript), known, this.#clock.now());
+    if (!facts.shoal?.isComplete) return facts;
+    const ask = () =>
+      host.api.getWithin<Info>(answerTimeoutMs, '/info', {}).then(
+        ({ Swarm }) => Swarm,
+        () => undefined,
+      );
+    // An earlier run may have begun a join, or restarted a manager.
+    const isSettled = (swarm: SwarmInfo | undefined) =>
+      swarm?.LocalNodeState !== 'pending' && !(swarm?.ControlAvailable && swarm.Error);
+    return { ...facts, swarm: await this.#poll(settleMs, ask, isSettled) };
+  }
+
+  async #clusterOf(manager: string, hosts: readonly HostFacts[]): Promise<ClusterFacts> {
+    const { api } = this.host(manager);
+    const { Spec, DataPathPort } = await api.get<Cluster>('/swarm');
+    const isSettled = (node: ListedNode) =>
+      isHealthy(node) || !hosts.some(({ swarm }) => swarm?.NodeID === node.ID);
+    return {
+      manager,
+      nodes: await this.#poll(
+        settleMs,
+        () => api.get<ListedNode[]>('/nodes'),
+        (all) => all.every(isSettled),
+      ),
+      isEncrypted: Spec.Labels?.['shoal.encrypt'] === 'true',
+      hasAutolock: Spec.EncryptionConfig.AutoLockManagers === true,
+      dataPathPort: DataPathPort || defaultDataPathPort,
+    };
+  }
+
+  /** Returns the test connections that succeed. Each host answers with its name, because private addresses are not unique. */
+  async probe(facts: Facts): Promise<Probe[]> {
+    const probes = probesOf(facts);
+    const listeners = new Set(probes.filter(({ isManager }) => !isManager).map(({ to }) => to));
+    const ends = await Promise.all([...listeners].map((name) => this.host(name).hold(listenScript(name))));
+    const answered = await Promise.all(
+      facts.hosts.map(async ({ name }) => {
+        const own = probes.filter(({ from }) => from === name);
+        if (own.length === 0) return [];
+        const script = probeScript(own.map((one) => (one.isManager ? one : { ...one, answer: one.to })));
+        const lines = (await this.host(name).attempt(script)).stdout.split('\n');
+        return own.filter((_, index) => lines.includes(`answered ${index}`));
+      }),
+    );
+    await Promise.all(ends.map((end) => end()));
+    return answered.flat();
+  }
+
+  /** Shows a step, and names the host and the step if it fails. */
+  async step<T>(name: string, doing: string, work: (host: RemoteHost) => Promise<T>): Promise<T> {
+    print(`${name}: ${doing}`);
+    try {
+      return await work(this.host(name));
+    } catch (cause) {
+      const message = `${name}: ${doing} failed: ${messageOf(cause)}\nCorrect that, and run the same command again to continue.`;
+      throw new ShoalError('unavailable', message, { cause });
+    }
+  }
+
+  /** Sends each host the package for its architecture. */
+  async upload(
+    hosts: readonly HostFacts[],
+    packageFor: (architecture: string) => Promise<string>,
+  ): Promise<void> {
+    for (const architecture of new Set(hosts.map((host) => host.architecture))) {
+      const bytes = await readFile(await packageFor(architecture));
+      const script = uploadScript(createHash('sha256').update(bytes).digest('hex'));
+      await together(
+        hosts
+          .filter((host) => host.architecture === architecture)
+          .map(({ name }) => this.step(name, 'sending the package', (host) => host.run(script, bytes))),
+      );
+    }
+  }
+
+  /** Waits until `manager` lists the host's node as Ready, as Reachable if it is a manager, and with `version`. */
+  async untilReady(host: RemoteHost, manager: RemoteHost, version: string): Promise<void> {
+    const lack = async () => {
+      const { Swarm } = await host.api.getWithin<Info>(answerTimeoutMs, '/info', {});
+      // A manager answers only once it has caught up with the leader.
+      const { api } = Swarm.ControlAvailable ? host : manager;
+      if (Swarm.Error || !Swarm.NodeID) return Swarm.Error || 'it is in no cluster';
+      const node = await api.getWithin<ListedNode>(answerTimeoutMs, `/nodes/${Swarm.NodeID}`, {});
+      if (!isHealthy(node)) return 'it is not Ready or not Reachable; "shoal doctor" may say why';
+      return versionOf(node) === version
+        ? undefined
+        : `it runs Shoal ${versionOf(node)}; try "systemctl restart shoald"`;
+    };
+    const reason = await this.#poll(
+      readyTimeoutMs,
+      () => lack().catch(messageOf),
+      (one) => one === undefined,
+    );
+    if (reason !== undefined) throw new ShoalError('timeout', reason);
+  }
+
+  /** Runs the manager's own `shoal doctor`, which suits its release, and returns whether all is well. */
+  async doctor(manager: string, hasChanged: boolean): Promise<boolean> {
+    print(`${manager}: running shoal doctor`);
+    for (let attempt = 1; ; attempt++) {
+      const { status, stdout, stderr } = await this.host(manager).attempt('shoal doctor');
+      // Nodes that have just started may still be setting up their networks.
+      if (status === 0 || !hasChanged || attempt === doctorAttempts) {
+        print(`${stdout}${stderr}`.trim());
+        return status === 0;
+      }
+      await delay(this.#clock, doctorPauseMs);
+    }
+  }
+
+  /** Returns the first result that is done, or the last result when the time is up. */
+  async #poll<T>(timeoutMs: number, ask: () => Promise<T>, isDone: (result: T) => boolean): Promise<T> {
+    const endMs = this.#clock.monotonicMs() + timeoutMs;
+    for (;;) {
+      const result = await ask();
+      if (isDone(result) || this.#clock.monotonicMs() > endMs) return result;
+      await delay(this.#clock, pollMs);
+    }
+  }
+}
+
+/** Lets all steps finish, and then throws their failures together. */
+export async function together(steps: readonly Promise<unknown>[]): Promise<void> {
+  const results = await Promise.allSettled(steps);
+  throwAll(results.flatMap((result) => (result.status === 'rejected' ? result.reason : [])));
+}
+
+export function printPlan(steps: readonly string[], notes: readonly string[]): void {
+  if (steps.length > 0) print(['Plan:', ...steps].join('\n  '));
+  for (const note of notes) print(`Note: ${note}`);
+}

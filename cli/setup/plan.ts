@@ -1,0 +1,233 @@
+/** Decides what `shoal setup` does. In: the hosts' facts, the test connections that succeeded, and the flags. Out: steps or faults. Pure. */
+import { nodeName } from '../../proto/objects/node.ts';
+import { wireguardPorts } from '../../proto/options/ports.ts';
+import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
+import { joinHostPort } from '../../proto/syntax/host-port.ts';
+import { counted, shortList } from '../../proto/syntax/wording.ts';
+import {
+  candidatesOf,
+  chooseAddresses,
+  isIn,
+  isOuter,
+  ownAddresses,
+  type Probe,
+  Reach,
+} from './addresses.ts';
+import { compareVersions, type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
+import { firewallCommands } from './firewall.ts';
+import { clusterFaults, hostFaults, installationOf, installationText, type Release } from './host-faults.ts';
+import { clusterPort, type Installation } from './host-scripts.ts';
+
+export interface Wishes {
+  readonly release: Release;
+  readonly managers: number | undefined;
+  readonly opensPorts: boolean;
+}
+
+export interface Join {
+  readonly host: string;
+  readonly role: 'manager' | 'worker';
+  /** Undefined for a host that the others can't connect to. */
+  readonly address: string | undefined;
+}
+
+export interface Plan {
+  readonly faults: readonly string[];
+  readonly notes: readonly string[];
+  readonly openings: readonly { readonly host: string; readonly commands: readonly string[] }[];
+  readonly installations: readonly ({ readonly host: string } & Installation)[];
+  /** Managers come first. Without a cluster, the first host creates it. Undefined until closed ports are opened. */
+  readonly joins: readonly Join[] | undefined;
+  /** Whether a new cluster is encrypted. */
+  readonly encrypts: boolean;
+}
+
+const firstEncryptingVersion = '0.4.0';
+const ports = `${clusterPort}/tcp and ${wireguardPorts.join(',')}/udp`;
+
+export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wishes): Plan {
+  const { hosts } = facts;
+  const reach = new Reach(facts, answered);
+  const walled = hosts
+    .map((host) => ({ host, commands: firewallCommands(host, facts) }))
+    .filter(({ commands }) => commands.length > 0);
+  const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
+  const closed = walled.filter(
+    ({ host }) => reach.failing(host.name).length > 0 && !host.has.includes('port-rule'),
+  );
+  const advice = ({ host, commands }: (typeof walled)[number]) => {
+    const how =
+      host.firewall?.kind === 'other'
+        ? 'run these commands there, and add the rules to the file that sets them at boot'
+        : 'add --open-ports, or run these commands there';
+    return [`${how}:`, ...commands].join('\n    ');
+  };
+  const faults = [
+    ...hostFaults(facts, wishes.release, false),
+    ...clusterFaults(facts),
+    ...versionFaults(facts, wishes.release),
+    ...closed
+      .filter((one) => !opened.includes(one))
+      .map((one) => `${one.host.name}: its firewall blocks the other hosts: ${advice(one)}`),
+  ];
+  const isKnown =
+    closed.length === 0 && hosts.every((host) => !isMember(host) || nodeOf(host, facts.cluster));
+  const layout = isKnown ? planJoins(facts, reach, wishes) : undefined;
+  const isGrowing = !hosts.every(isMember);
+  return {
+    faults: [...faults, ...(layout?.faults ?? [])],
+    notes: [
+      ...(layout?.notes ?? []),
+      ...hosts.flatMap((host) => hostNotes(host, wishes.release)),
+      ...walled
+        .filter((one) => isGrowing && !opened.includes(one) && !closed.includes(one))
+        .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${advice(one)}`),
+    ],
+    openings: opened.map(({ host, commands }) => ({ host: host.name, commands })),
+    installations: hosts.flatMap((host) => {
+      const installation = installationOf(host, wishes.release, !isMember(host));
+      return installation ? { host: host.name, ...installation } : [];
+    }),
+    joins: layout?.joins,
+    encrypts: layout?.encrypts ?? false,
+  };
+}
+
+function versionFaults({ hosts, cluster }: Facts, { version }: Release): string[] {
+  const added = hosts.filter((host) => !isMember(host));
+  const other = cluster?.nodes.find((node) => node.ManagerStatus && (versionOf(node) ?? version) !== version);
+  const remedy =
+    other && compareVersions(versionOf(other)!, version) < 0
+      ? 'first upgrade the cluster with --upgrade'
+      : 'use the client of that release';
+  return [
+    ...(other && added.length > 0
+      ? [
+          `${nodeName(other)}: this manager runs Shoal ${versionOf(other)}, and new hosts would get ${version}: ${remedy}, or give that release with --package`,
+        ]
+      : []),
+    ...added
+      .filter(({ shoal }) => shoal && compareVersions(shoal.version, version) > 0)
+      .map(
+        ({ name, shoal }) =>
+          `${name}: it has Shoal ${shoal?.version}, which is newer than ${version}: run "apt-get purge shoal" on it`,
+      ),
+  ];
+}
+
+function hostNotes(host: HostFacts, { version }: Release): string[] {
+  const { name, shoal, system, release, usedPorts } = host;
+  if (isMember(host))
+    return shoal && compareVersions(shoal.version, version) < 0
+      ? [`${name}: it runs Shoal ${shoal.version}; --upgrade installs ${version}`]
+      : [];
+  return [
+    [httpPort, httpsPort].some((port) => usedPorts.includes(`${port}/tcp`)) &&
+      'another program uses port 80 or 443, so this host can’t serve routes',
+    system === 'ubuntu' && release === '22.04' && 'routes need HAProxy 2.6, and Ubuntu 22.04 has 2.4',
+  ].flatMap((note) => (note ? `${name}: ${note}` : []));
+}
+
+function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
+  const { hosts, cluster } = facts;
+  const addresses = chooseAddresses(facts, reach);
+  const added = [...addresses.keys()];
+  const open = added.filter((host) => addresses.get(host));
+  const hidden = added.filter((host) => !addresses.get(host));
+  const present = cluster?.nodes.filter(({ Spec }) => Spec.Role === 'manager').length ?? 0;
+  const possible = present + open.length;
+  // Two managers survive no more failures than one does.
+  const managers = wishes.managers ?? Math.max(present, possible >= 3 ? 3 : 1);
+  const joins = [...open, ...hidden].map(
+    (host, index): Join => ({
+      host: host.name,
+      role: present + index < managers ? 'manager' : 'worker',
+      address: addresses.get(host),
+    }),
+  );
+  const isExposed = hidden.length > 0 || open.some((host) => isOuter(host, addresses.get(host)!));
+  const encrypts = !cluster && isExposed;
+  const faults = [
+    ...reach.managers
+      .filter(({ to }) => reach.failing(to).length > 0)
+      .map(
+        ({ to, address, port }) =>
+          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in its firewall and in that of its provider`,
+      ),
+    ...hidden.flatMap((host) => hiddenFaults(host, hidden, possible > 0, facts, reach)),
+    ...added
+      .filter(
+        ({ has }) =>
+          (encrypts || cluster?.isEncrypted) && !has.includes('kernel-wireguard') && !has.includes('tun'),
+      )
+      .map(
+        ({ name }) =>
+          `${name}: it can’t encrypt, because it has neither WireGuard in its kernel nor /dev/net/tun`,
+      ),
+  ];
+  if (possible > 0 && (managers > possible || managers < present))
+    faults.push(
+      `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and can get ${possible - present} from the new hosts that all others reach. Setup changes no roles: use "shoal node promote" or "shoal node demote"`,
+    );
+  if (encrypts && compareVersions(wishes.release.version, firstEncryptingVersion) < 0)
+    faults.push(
+      `--package: these hosts need an encrypted cluster, which needs Shoal ${firstEncryptingVersion}`,
+    );
+  const unnamed =
+    cluster?.nodes.filter((node) => !hosts.some((host) => nodeOf(host, cluster) === node)) ?? [];
+  const notes = [
+    ...hidden.map(
+      ({ name }) =>
+        `${name}: ${shortList(reach.failing(name)) || 'some hosts'} can’t connect to it, so it becomes a worker. If it is not behind a home router, open ${ports} in its provider’s firewall`,
+    ),
+    isExposed && `a provider’s firewall must let ${ports} through between the hosts`,
+    isExposed &&
+      cluster?.isEncrypted === false &&
+      'traffic between the nodes leaves private networks unencrypted: "shoal swarm update --encrypt" changes that',
+    managers === 1 &&
+      added.length > 0 &&
+      'the cluster can’t be changed while its only manager is down. With three hosts, "shoal node promote" adds two more',
+    added.length > 0 &&
+      unnamed.length > 0 &&
+      `the firewalls of ${shortList(unnamed.map(nodeName))} were not checked, because the command does not name them`,
+  ].flatMap((note) => note || []);
+  return { joins, encrypts, faults, notes };
+}
+
+/** A host that others can't connect to works only behind NAT, in an encrypted cluster, and with peers that it can connect to. */
+function hiddenFaults(
+  host: HostFacts,
+  hidden: readonly HostFacts[],
+  hasManager: boolean,
+  facts: Facts,
+  reach: Reach,
+) {
+  const { name } = host;
+  const failing = facts.hosts.filter((other) => reach.failing(name).includes(other.name));
+  const isPublic = ownAddresses(host).some((address) => isOuter(host, address));
+  const hasNeighbour = failing.some((other) => ownAddresses(other).some((one) => isIn(host.networks, one)));
+  if (!hasManager || isPublic || (hasNeighbour && !failing.some((other) => hidden.includes(other))))
+    return `${name}: the other hosts don’t all reach port ${clusterPort} at any of its addresses (${candidatesOf(host).join(', ')}): open ${ports} in its provider’s firewall, or forward them in its router`;
+  const apart = failing.find((other) => hidden.includes(other) && reach.failing(other.name).includes(name));
+  if (apart)
+    return `${name}: neither it nor ${apart.name} can connect to the other, as if NAT hid both: forward ${ports} in the router or the provider’s firewall of one of them, or connect them with a VPN`;
+  return facts.cluster?.isEncrypted === false
+    ? `${name}: other hosts can’t connect to it, and behind NAT its networks work only in an encrypted cluster: first run "shoal swarm update --encrypt", or open its ports`
+    : [];
+}
+
+/** Returns one line for each step. */
+export function planLines(plan: Plan, { cluster }: Facts, release: Release): string[] {
+  const joins = plan.joins?.map(({ host, role, address }, index) => {
+    const step =
+      !cluster && index === 0
+        ? `create ${plan.encrypts ? 'an encrypted' : 'a'} cluster`
+        : `join as a ${role}`;
+    return `${host}: ${step}${address ? ` at ${address}` : ''}`;
+  });
+  return [
+    ...plan.openings.map(({ host, commands }) => [`${host}: open ports`, ...commands].join('\n      ')),
+    ...plan.installations.map((one) => `${one.host}: install ${installationText(one, release)}`),
+    ...(joins ?? ['choose addresses and managers once the ports are open, and join the hosts']),
+  ];
+}

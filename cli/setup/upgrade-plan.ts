@@ -1,0 +1,83 @@
+/** Decides which hosts `shoal setup --upgrade` upgrades, and in which order. Pure. */
+import { nodeName } from '../../proto/objects/node.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import {
+  compareVersions,
+  type Facts,
+  type HostFacts,
+  isHealthy,
+  isMember,
+  nodeOf,
+  versionOf,
+} from './facts.ts';
+import { clusterFaults, hostFaults, type Release } from './host-faults.ts';
+
+export interface UpgradePlan {
+  readonly faults: readonly string[];
+  readonly notes: readonly string[];
+  /** Hosts that an interrupted run left half installed or locked. The cluster may not answer before they are repaired. */
+  readonly interrupted: readonly HostFacts[];
+  /** Workers, then managers, with the leader last. */
+  readonly hosts: readonly HostFacts[];
+  /** Whether the last of `hosts` is the last manager with the old release. */
+  readonly isFinal: boolean;
+}
+
+export function planUpgrade(facts: Facts, release: Release): UpgradePlan {
+  const { cluster } = facts;
+  const { version } = release;
+  const interrupted = facts.hosts.filter(
+    (host) => isMember(host) && (host.shoal?.isComplete === false || host.swarm?.LocalNodeState === 'locked'),
+  );
+  const rank = (host: HostFacts) => {
+    const status = nodeOf(host, cluster)?.ManagerStatus;
+    return status ? (status.Leader ? 2 : 1) : 0;
+  };
+  const hosts = facts.hosts
+    .filter(({ shoal }) => shoal?.version !== version)
+    .sort((a, b) => rank(a) - rank(b));
+  const nodes = cluster?.nodes ?? [];
+  const isNamed = (node: (typeof nodes)[number]) =>
+    facts.hosts.some((host) => nodeOf(host, cluster) === node);
+  const left = nodes.filter((node) => !isNamed(node) && (versionOf(node) ?? version) !== version);
+  const unwell = nodes.filter((node) => !isHealthy(node) && (isNamed(node) || node.Spec.Role === 'manager'));
+  const faults = [
+    ...hostFaults(facts, release, true),
+    ...facts.hosts.flatMap(({ name, shoal }) => (shoal ? stepFaults(name, shoal.version, version) : [])),
+    ...left.flatMap((node) => stepFaults(nodeName(node), versionOf(node)!, version)),
+  ];
+  if (interrupted.length === 0) faults.push(...clusterFaults(facts));
+  if (interrupted.length === 0 && hosts.length > 0)
+    faults.push(
+      ...unwell.map(
+        (node) =>
+          `${nodeName(node)}: it is not Ready or not Reachable, so the upgrade is not safe: see "shoal doctor"`,
+      ),
+    );
+  return {
+    faults,
+    notes:
+      left.length > 0
+        ? [`the command does not name ${shortList(left.map(nodeName))}, so the old release stays there`]
+        : [],
+    interrupted,
+    hosts,
+    isFinal: hosts.some((host) => rank(host) > 0) && !left.some(({ ManagerStatus }) => ManagerStatus),
+  };
+}
+
+function stepFaults(name: string, from: string, to: string): string[] {
+  if (compareVersions(from, to) > 0)
+    return [
+      `${name}: it runs Shoal ${from}, and setup does not go back to ${to} (docs/upgrade.md#going-back)`,
+    ];
+  const [[major = 0, minor = 0], [toMajor = 0, toMinor = 0]] = [from, to].map((one) =>
+    one.split('.').map(Number),
+  ) as [number[], number[]];
+  const isNext = toMajor === major ? toMinor <= minor + 1 : toMajor === major + 1 && toMinor === 0;
+  return isNext
+    ? []
+    : [
+        `${name}: it runs Shoal ${from}, and only consecutive releases work together: upgrade to each release before ${to} in turn`,
+      ];
+}

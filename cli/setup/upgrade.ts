@@ -1,0 +1,130 @@
+/** Upgrades a cluster over ssh, one host at a time. Containers keep running, so no node is drained. */
+import type { Info, ListedNode } from '../../proto/api/docker.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import type { ApiClient } from '../client/api-client.ts';
+import { print } from '../output/output.ts';
+import type { HostFacts } from './facts.ts';
+import { printPlan } from './fleet.ts';
+import { installationOf } from './host-faults.ts';
+import { installScript } from './host-scripts.ts';
+import type { Questions } from './questions.ts';
+import type { RemoteHost } from './remote-host.ts';
+import { finish, type Run } from './setup.ts';
+import { planUpgrade } from './upgrade-plan.ts';
+
+export interface UpgradeOptions {
+  readonly questions: Questions;
+  readonly isConfirmed: boolean;
+  readonly ignoresDoctor: boolean;
+  readonly backUp: (manager: ApiClient) => Promise<void>;
+}
+
+export async function upgrade(run: Run, options: UpgradeOptions): Promise<void> {
+  const { fleet, release } = run;
+  const unlockKey = askOnce(options.questions);
+  let facts = await fleet.survey();
+  let plan = planUpgrade(facts, release);
+  fleet.refuse(plan.faults);
+  if (plan.interrupted.length > 0) {
+    printPlan(
+      plan.interrupted.map(({ name }) => `${name}: finish the interrupted step, and then plan the rest`),
+      [],
+    );
+    if (run.isDryRun) return;
+    await fleet.upload(
+      plan.interrupted.filter(({ shoal }) => !shoal?.isComplete),
+      run.packageFor,
+    );
+    for (const host of plan.interrupted)
+      await fleet.step(host.name, 'finishing the interrupted step', (remote) =>
+        restart(run, remote, host.shoal?.isComplete ? undefined : host, unlockKey),
+      );
+    facts = await fleet.survey();
+    plan = planUpgrade(facts, release);
+    fleet.refuse(plan.faults, 'the upgrade has stopped');
+  }
+  const { hosts, isFinal } = plan;
+  const steps = hosts.map(
+    ({ name, shoal }) => `${name}: upgrade from ${shoal?.version} to ${release.version}`,
+  );
+  printPlan(hosts.length > 0 ? ['run doctor, and make a backup', ...steps] : [], plan.notes);
+  if (hosts.length === 0) print(`These hosts already run Shoal ${release.version}.`);
+  if (run.isDryRun) return;
+
+  const manager = fleet.host(facts.cluster!.manager);
+  if (hosts.length > 0) {
+    // The cluster could tell the key, but a user without it could not unlock a manager after an interruption.
+    if (facts.cluster!.hasAutolock) await checkUnlockKey(manager, await unlockKey());
+    if (!(await fleet.doctor(manager.name, true)) && !options.ignoresDoctor)
+      throw new ShoalError(
+        'failed-precondition',
+        'no host was upgraded: correct the problems above, or add --ignore-doctor',
+      );
+    await fleet.upload(hosts, run.packageFor);
+    await fleet.step(manager.name, 'making a backup', ({ api }) => options.backUp(api));
+  }
+  for (const left = [...hosts]; left.length > 0; ) {
+    const host = await takeNext(left, manager);
+    if (isFinal && left.length === 0) await confirmLast(host, options);
+    await fleet.step(host.name, `upgrading to ${release.version}`, async (remote) => {
+      await restart(run, remote, host, unlockKey);
+      await fleet.untilReady(remote, manager, release.version);
+    });
+    print(`${host.name}: upgraded`);
+  }
+  await finish(
+    run,
+    facts.hosts.filter(({ swarm }) => swarm?.ControlAvailable),
+    hosts.length > 0,
+  );
+}
+
+/** The leader may have changed since the plan was made. */
+async function takeNext(left: HostFacts[], manager: RemoteHost): Promise<HostFacts> {
+  const nodes = await manager.api.get<ListedNode[]>('/nodes');
+  const leader = nodes.find(({ ManagerStatus }) => ManagerStatus?.Leader);
+  return left.splice(left.length > 1 && left[0]!.swarm?.NodeID === leader?.ID ? 1 : 0, 1)[0]!;
+}
+
+/** Installs the package if `outdated` is given, and unlocks the daemon if it is locked. */
+async function restart(
+  run: Run,
+  remote: RemoteHost,
+  outdated: HostFacts | undefined,
+  unlockKey: () => Promise<string>,
+) {
+  if (outdated) await remote.run(installScript(installationOf(outdated, run.release, true)!));
+  const { Swarm } = await remote.api.get<Info>('/info');
+  if (Swarm.LocalNodeState === 'locked')
+    await remote.api.post('/swarm/unlock', { UnlockKey: await unlockKey() });
+}
+
+function askOnce(questions: Questions): () => Promise<string> {
+  let key = '';
+  return async () => {
+    key ||= (await questions.secret('Unlock key of the cluster: ')).trim();
+    if (key) return key;
+    throw new ShoalError(
+      'invalid-argument',
+      'the cluster has autolock, so the upgrade needs its unlock key: enter it in a terminal, or pass it on standard input',
+    );
+  };
+}
+
+async function checkUnlockKey({ api }: RemoteHost, key: string): Promise<void> {
+  if ((await api.get<{ UnlockKey: string }>('/swarm/unlockkey')).UnlockKey === key) return;
+  throw new ShoalError(
+    'invalid-argument',
+    'no host was upgraded: that is not the key that "shoal swarm unlock-key" prints',
+  );
+}
+
+async function confirmLast({ name }: HostFacts, { questions, isConfirmed }: UpgradeOptions): Promise<void> {
+  if (isConfirmed) return;
+  print(`${name} is the last manager with the old release. After its upgrade, only the backup leads back.`);
+  if (questions.hasTerminal && (await questions.confirm('Upgrade it?'))) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `${name} was not upgraded, and the cluster works as it is. To finish, run the same command with --yes`,
+  );
+}
