@@ -31,6 +31,7 @@ import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
 import { NetworkReadiness, type Problem, whyNotReady } from './network-readiness.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
+import { PeerAddresses } from './overlay/peer-addresses.ts';
 import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.ts';
 import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
@@ -94,9 +95,10 @@ export class DataPlane {
   readonly #reconciler: DataPlaneReconciler;
   readonly #stateFile: StateFile;
   readonly #guard: HostGuard;
+  readonly #addresses: PeerAddresses;
   /** Resolves when the DNS server uses the newest state, or on a timeout. */
   #dnsUpdated: Promise<void> = Promise.resolve();
-  /** The desired state as received from the managers. */
+  /** The desired state as received from the managers, with the peers' addresses that answer. */
   #received: DesiredDataPlane = emptyDataPlane;
   /** The received state without the networks that would harm the host. */
   #desired: DesiredDataPlane = emptyDataPlane;
@@ -115,6 +117,7 @@ export class DataPlane {
     this.#options = options;
     this.#stateFile = new StateFile(options);
     this.#guard = new HostGuard(options);
+    this.#addresses = new PeerAddresses(options, () => this.#onPeerAddress());
     this.#readiness = new NetworkReadiness(
       options.clock,
       (id) => this.#desired.networks.find((network) => network.id === id),
@@ -144,13 +147,17 @@ export class DataPlane {
       keyring: this.#keyring,
       planOptions: () => this.#planOptions(),
     });
-    const onHostRoute = () => this.#guard.onRoute(() => this.onEngine());
+    const onHostRoute = () =>
+      this.#guard.onRoute(() => {
+        this.#addresses.probeAll();
+        this.onEngine();
+      });
     this.#monitor = new KernelMonitor({ kernel, clock, log, onChange: () => this.#onKernel(), onHostRoute });
   }
 
   /** Restores the state that the previous process saved, so that connections keep working. */
   async start(): Promise<void> {
-    this.#received = (await this.#stateFile.read()) ?? emptyDataPlane;
+    this.#received = this.#addresses.choose((await this.#stateFile.read()) ?? emptyDataPlane);
     await this.#guard.read();
     this.#desired = this.#guard.accept(this.#received);
     this.#updates.programmedState = this.#desired;
@@ -172,6 +179,7 @@ export class DataPlane {
     this.#updates.stop();
     this.#monitor.stop();
     this.#guard.stop();
+    this.#addresses.stop();
     this.#keyring?.stop();
     await this.#running;
     if ((await this.#options.hasContainers?.(this.#desired)) ?? true) this.#dns.stop();
@@ -191,6 +199,7 @@ export class DataPlane {
     this.#timer?.cancel();
     this.#updates.stop();
     this.#monitor.stop();
+    this.#addresses.stop();
     await this.#running;
     this.#received = emptyDataPlane;
     this.#desired = emptyDataPlane;
@@ -212,7 +221,7 @@ export class DataPlane {
   follow(update: EndpointsUpdate): void {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
     const [before, accepted] = [this.#received, this.#desired];
-    this.#received = withUpdate(before, update);
+    this.#received = this.#addresses.choose(withUpdate(before, update));
     this.#desired = this.#guard.accept(this.#received);
     this.#latency.received(this.#desired.revision, update.complete === true);
     const haveNetworksChanged =
@@ -238,6 +247,12 @@ export class DataPlane {
   /** To be called when a network that was ready is missing from the engine, for example after `docker network prune`. */
   onMissingNetwork(): void {
     this.#readiness.suspend();
+    this.onEngine();
+  }
+
+  #onPeerAddress(): void {
+    this.#received = this.#addresses.choose(this.#received);
+    this.#desired = this.#guard.accept(this.#received);
     this.onEngine();
   }
 
@@ -376,7 +391,13 @@ export class DataPlane {
 
   #planOptions(): PlanOptions {
     const { nodeId, local, rules = {} } = this.#options;
-    return { ...rules, nodeId: nodeId(), local, keys: this.#keyring?.keys() ?? [] };
+    return {
+      ...rules,
+      nodeId: nodeId(),
+      local,
+      keys: this.#keyring?.keys() ?? [],
+      givenEndpoints: this.#keyring?.givenEndpoints,
+    };
   }
 
   #settle(desired: DesiredDataPlane, problems: readonly Problem[]): void {

@@ -13,8 +13,12 @@ import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
 export interface Peer {
   readonly nodeId: string;
   readonly hostname: string;
-  /** The source address of the peer's vxlan packets. */
+  /** The address to which this node sends the peer's packets. */
   readonly underlay: string;
+  /** The addresses at which the peer may answer, and from which it may send. Absent if both nodes have only one. */
+  readonly addresses?: readonly string[];
+  /** Whether a router between the nodes may forget idle flows or change their ports. */
+  readonly isRemote?: true;
   /** The peer's own addresses on the network, without prefix length. */
   readonly gateways: readonly string[];
   /** The peer's keys in the format of encodePublicKeys. Empty when the peer can't encrypt. */
@@ -30,6 +34,8 @@ export interface DesiredNetwork {
   /** This node's own addresses on the network, in CIDR form. */
   readonly gateways: readonly string[];
   readonly mtu: number;
+  /** The largest TCP segment between hosts. Absent if the MTU has room for all headers. */
+  readonly maxSegment?: number;
   readonly isInternal: boolean;
   readonly isEncrypted: boolean;
   readonly isIngress: boolean;
@@ -184,6 +190,7 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
     subnets: wire.subnets ?? [],
     gateways: wire.gateways ?? [],
     mtu: wire.mtu ?? 0,
+    ...(wire.max_segment ? { maxSegment: wire.max_segment } : {}),
     isInternal: wire.internal === true,
     isEncrypted: wire.encrypted === true,
     isIngress: wire.ingress === true,
@@ -192,6 +199,8 @@ function networkOf(wire: OverlayNetwork): DesiredNetwork {
       nodeId: peer.node_id ?? '',
       hostname: peer.hostname ?? '',
       underlay: peer.underlay ?? '',
+      ...(peer.addresses?.length ? { addresses: peer.addresses } : {}),
+      ...(peer.is_remote ? { isRemote: true } : {}),
       gateways: peer.gateways ?? [],
       wireguardPublicKey: peer.wireguard_public_key ?? '',
     })),
@@ -240,6 +249,11 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
     ...(Object.keys(wire.route_ports ?? {}).length > 0 ? { routePorts: wire.route_ports! } : {}),
     ...(wire.host_address ? { host: { address: wire.host_address, ports: wire.host_ports ?? {} } } : {}),
   };
+}
+
+/** Returns the peers with which this node exchanges probes of addresses. */
+export function peersWithChoice({ networks }: Pick<DesiredDataPlane, 'networks'>): Peer[] {
+  return networks.flatMap(({ peers }) => peers.filter(({ addresses }) => addresses !== undefined));
 }
 
 /** Returns the address of this node's DNS server on a network, which is the node's own IPv4 address on that network. */

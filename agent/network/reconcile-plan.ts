@@ -12,6 +12,7 @@ import { buildRuleset, type RulesetOptions } from './nftables/ruleset.ts';
 import { type LinkOptions, type Links, linkCommands, planLinks } from './overlay/vxlan-links.ts';
 import {
   describeTunnelOperation,
+  type GivenEndpoints,
   planTunnels,
   type TunnelOperation,
   type Tunnels,
@@ -50,7 +51,8 @@ export type Operation =
   | { readonly kind: 'settings'; readonly settings: ReadonlyMap<string, string> }
   | { readonly kind: 'firewall'; readonly family: 'ipv4' | 'ipv6'; readonly commands: readonly string[] };
 
-export type PlanOptions = RulesetOptions & LinkOptions;
+export type PlanOptions = RulesetOptions &
+  LinkOptions & { readonly givenEndpoints?: GivenEndpoints | undefined };
 
 /** The host-wide settings that the desired state needs. */
 export function hostSettingsOf(desired: DesiredDataPlane): Map<string, string> {
@@ -171,7 +173,7 @@ export function planWithoutRules(
 ): Operation[] {
   const operations: Operation[] = [];
   const tunnels = planTunnels(desired, options.keys ?? []);
-  operations.push(...tunnelOperations(actual.tunnels, tunnels));
+  operations.push(...tunnelOperations(actual.tunnels, tunnels, options.givenEndpoints));
   const links = linkCommands(actual.links, planLinks(desired, actual.bridges, options));
   // Keep placeholder interfaces while the node has networks. Without them, the engine would recreate its stale bridges at each start.
   const holders = desired.networks.length === 0 ? [...(actual.holders ?? [])] : [];

@@ -42,7 +42,7 @@ export interface StateFileOptions extends ClockAndLog {
 export class StateFile {
   readonly #options: StateFileOptions;
   #latest: DesiredDataPlane | undefined;
-  #writtenRevision = '';
+  #written: DesiredDataPlane | undefined;
   #timer: Timer | undefined;
   readonly #inTurn = pLimit(1);
   #problem: string | undefined;
@@ -66,7 +66,7 @@ export class StateFile {
   /** Saves `desired` after a short delay. */
   keep(desired: DesiredDataPlane): void {
     this.#latest = desired;
-    if (desired.revision === this.#writtenRevision) return;
+    if (this.#isWritten(desired)) return;
     this.#timer ??= this.#options.clock.after(gatherMs, () => void this.flush());
   }
 
@@ -84,16 +84,21 @@ export class StateFile {
     await rm(this.#file, { force: true });
   }
 
+  /** The networks change without a new revision when a peer announces a key or answers at another address. */
+  #isWritten({ revision, networks }: DesiredDataPlane): boolean {
+    return revision === '' || (revision === this.#written?.revision && networks === this.#written.networks);
+  }
+
   get #file(): string {
     return join(this.#options.folder, 'network.json');
   }
 
   async #write(): Promise<void> {
     const state = this.#latest;
-    if (state === undefined || state.revision === this.#writtenRevision) return;
+    if (state === undefined || this.#isWritten(state)) return;
     try {
       await writeJsonFile(this.#file, toStored(state), { flush: false });
-      this.#writtenRevision = state.revision;
+      this.#written = state;
       this.#problem = undefined;
     } catch (error) {
       this.#problem = `the network state can't be saved: ${messageOf(error)}`;

@@ -23,7 +23,7 @@ export async function printCleanupPlans(
 ): Promise<void> {
   if (Object.keys(others).length > 0)
     throw new UsageError(
-      '--dry-run only shows the cleanup policy: combine it only with --cleanup-after and --cleanup-min-free',
+      '--dry-run only shows the cleanup policy and the change of encryption: combine it only with --cleanup-after, --cleanup-min-free and --encrypt',
     );
   const client = context.client();
   const query = { after: cleanupAfter ?? '', 'min-free': cleanupMinFree ?? '' };

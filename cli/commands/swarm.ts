@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
+import { requireEncryptingNodes, whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
@@ -10,10 +11,13 @@ import {
   cleanupMinFreeLabel,
   defaultMaxReplicas,
   defaultRestartGraceMs,
+  encryptLabel,
+  encryptsTraffic,
   maxReplicasLabel,
   restartGraceLabel,
   returnWithinLabel,
 } from '../../proto/options/cluster-settings.ts';
+import { wireguardPorts } from '../../proto/options/ports.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
@@ -56,6 +60,7 @@ interface InitFlags extends RouteSettingFlags {
   listenAddr?: string;
   availability: string;
   autolock?: boolean;
+  encrypt?: string | true;
   forceNewCluster?: boolean;
   defaultAddrPool?: string[];
   dataPathPort?: string;
@@ -111,11 +116,36 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   );
   if (routeSettings) print(agreementNote(flags, cluster.Spec.Labels));
   if (flags.autolock) await printUnlockKey(context);
+  const obstacle = encrypts(flags) && whyCannotEncrypt(await client.get<ClusterNode>(`/nodes/${nodeId}`));
+  if (obstacle)
+    printWarnings([`Warning: this node can't encrypt, so it gets no tasks with networks: ${obstacle}`]);
+}
+
+function encrypts({ encrypt }: Pick<InitFlags, 'encrypt'>): boolean | undefined {
+  return encrypt === undefined ? undefined : parseBoolean(String(encrypt), '--encrypt');
+}
+
+/** Says what a change of `--encrypt` does, or throws if a node can't encrypt. */
+async function announceEncryption(context: Context, isOn: boolean): Promise<void> {
+  const client = context.client();
+  if (encryptsTraffic(await client.get<Cluster>('/swarm')) === isOn)
+    return print(`Encryption is ${isOn ? 'on' : 'off'} already.`);
+  if (isOn) requireEncryptingNodes(await client.get<ClusterNode[]>('/nodes'));
+  const need = isOn
+    ? `Firewalls between the nodes must allow ${wireguardPorts.join(' and ')}/udp`
+    : 'Networks will no longer reach nodes behind a router that forwards no port';
+  print(
+    `No container restarts. Connections between nodes stay open, and may pause for a few seconds.\n${need}; \`shoal doctor\` checks that afterwards.`,
+  );
 }
 
 /** Adds the options that init and update share. */
 function settingOptions(command: Command): Command {
   return addRouteSettingFlags(command)
+    .option(
+      '--encrypt [true|false]',
+      'encrypt all traffic between nodes with WireGuard, which also lets it pass NAT',
+    )
     .option('--task-history-limit <count>', 'task history retention limit (default 5)')
     .option('--cert-expiry <duration>', 'validity period for node certificates (default 2160h)')
     .option(
@@ -145,7 +175,11 @@ function initBody(flags: InitFlags) {
     ForceNewCluster: flags.forceNewCluster ?? false,
     AutoLockManagers: autolock,
     Availability: parseAvailability(flags.availability),
-    Spec: { EncryptionConfig: { AutoLockManagers: autolock }, ...specOf(flags) },
+    Spec: {
+      EncryptionConfig: { AutoLockManagers: autolock },
+      ...specOf(flags),
+      ...(encrypts(flags) && { Labels: { [encryptLabel]: 'true' } }),
+    },
   };
 }
 
@@ -317,7 +351,10 @@ function addUpdate(swarm: Command, context: Context): void {
       '--cleanup-min-free <percent>',
       'remove unused images and stopped containers, oldest first, while free disk space is below this percentage (default 0%: off)',
     )
-    .option('--dry-run', 'show what the cleanup policy would remove on each node, and change nothing');
+    .option(
+      '--dry-run',
+      'show what the cleanup policy would remove or what --encrypt would do, and change nothing',
+    );
   addBackupFlags(command);
   settingOptions(command).action((flags: UpdateFlags) =>
     Object.keys(flags).length === 0 ? command.outputHelp() : update(context, flags),
@@ -337,7 +374,13 @@ interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags {
 }
 
 async function update(context: Context, flags: UpdateFlags): Promise<void> {
-  if (flags.dryRun) return printCleanupPlans(context, flags);
+  const encrypt = encrypts(flags);
+  if (encrypt !== undefined) await announceEncryption(context, encrypt);
+  const { encrypt: _, ...others } = flags;
+  if (flags.dryRun)
+    return encrypt !== undefined && Object.keys(others).length === 1
+      ? undefined
+      : printCleanupPlans(context, others);
   const autolock =
     flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');
   const { allowPrivileges, returnWithin, maxReplicas, restartGrace, cleanupAfter, cleanupMinFree } = flags;
@@ -348,6 +391,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
     ...(restartGrace !== undefined && { [restartGraceLabel]: restartGrace }),
     ...(cleanupAfter !== undefined && { [cleanupAfterLabel]: cleanupAfter }),
     ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
+    ...(encrypt !== undefined && { [encryptLabel]: String(encrypt) }),
     ...backupLabelsOf(flags),
   };
   const changes = specOf(flags);

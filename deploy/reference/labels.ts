@@ -18,6 +18,7 @@ const clusterFlags = {
   'shoal.backup.timezone': '--backup-timezone',
   'shoal.cleanup.after': '--cleanup-after',
   'shoal.cleanup.min-free': '--cleanup-min-free',
+  'shoal.encrypt': '--encrypt',
   'shoal.max-replicas': '--max-replicas',
   'shoal.restart-grace': '--restart-grace',
   'shoal.return-within': '--return-within',

@@ -3,6 +3,7 @@
  * published in ingress mode need a node with a routing mesh.
  */
 
+import { whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
 import { hasAddress, obeysAddresses } from '../../proto/networks/node-addresses.ts';
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
@@ -12,6 +13,7 @@ import { nodeName } from '../../proto/objects/node.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { isEncrypted, type PortConfig, type Service } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -122,7 +124,10 @@ export function locality({ view, table, spec }: PlacementRequest): NodeFilter | 
   if (attachments.length === 0) return undefined;
   // The node is looked up on every call, because one filter places all tasks of a global service.
   const firstNodeOf = ({ network }: Attachment) => table.nodeOfNetwork(network.ID);
+  const encryptsAll = encryptsTraffic(view.cluster());
   const problem = (entry: NodeEntry): string | undefined => {
+    if (encryptsAll && whyCannotEncrypt(entry.node) !== undefined)
+      return 'the cluster encrypts all traffic, which is not possible';
     const unencrypted = attachments.find(
       (attachment) => isEncrypted(attachment.network) && !canKeepEncrypted(entry, attachment),
     );

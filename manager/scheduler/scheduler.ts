@@ -10,6 +10,7 @@ import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { isActive, isTerminal } from '../../proto/objects/task-state.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
@@ -89,6 +90,8 @@ function mayUnblock(event: StoreEvent): boolean {
           event.op === 'remove' ? undefined : event.object.Endpoint.VirtualIPs,
         )
       );
+    case 'cluster':
+      return encryptsTraffic(event.object) !== encryptsTraffic(event.previous);
     case 'network':
       return event.op !== 'remove' && event.object.IPAMOptions !== event.previous?.IPAMOptions;
     case 'task': {

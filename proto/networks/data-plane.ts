@@ -24,10 +24,12 @@ export interface DataPlane {
   readonly key: string;
 }
 
+export type DescribedNode = Pick<ClusterNode, 'ID' | 'Description'>;
+
 const vxlan: DataPlane = { kind: 'vxlan', key: 'vxlan' };
 const docker: DataPlane = { kind: 'docker', key: 'docker' };
 
-export function dataPlaneOf(node: ClusterNode): DataPlane {
+export function dataPlaneOf(node: DescribedNode): DataPlane {
   const { Labels, Plugins } = node.Description.Engine;
   const engine = Labels[engineIdLabel];
   if (engine !== undefined && Labels[dataPlaneLabel] === 'vxlan') return vxlan;
@@ -75,7 +77,7 @@ export function whyNotQueryable(node: ClusterNode): string {
 }
 
 /** Identifies a node's engine by the id that the node reports, or else by the node itself. */
-export function engineOf(node: ClusterNode): string {
+export function engineOf(node: DescribedNode): string {
   return node.Description.Engine.Labels[engineIdLabel] || `node:${node.ID}`;
 }
 
@@ -85,7 +87,7 @@ export function hasRoutingMesh(plane: DataPlane): boolean {
 }
 
 /** Whether the node can encrypt its overlay network traffic. Also true for a node that has no such traffic. */
-export function canEncrypt(node: ClusterNode, plane: DataPlane): boolean {
+export function canEncrypt(node: DescribedNode, plane: DataPlane): boolean {
   return plane.kind !== 'vxlan' || node.Description.Engine.Labels[encryptionLabel] !== undefined;
 }
 

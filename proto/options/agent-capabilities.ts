@@ -26,6 +26,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `host-directories`: treats the directories that Compose projects use in place as volumes
  * - `container-streams`: attaches to containers, and relays the managers' requests about them
  * - `route-options`: enforces the options of routes, and keeps a log of their requests
+ * - `cluster-encryption`: encrypts networks whose MTU has no room for WireGuard's headers
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -44,6 +45,7 @@ export const agentCapabilities = [
   'host-directories',
   'container-streams',
   'route-options',
+  'cluster-encryption',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

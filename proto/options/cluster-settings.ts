@@ -17,6 +17,8 @@ export const restartGraceLabel = 'shoal.restart-grace';
 export const cleanupAfterLabel = 'shoal.cleanup.after';
 /** The label for the minimum free disk space, e.g. 20%. Below it, unused images and containers are removed early. 0% turns this off. */
 export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
+/** The label that is `true` while all traffic between nodes is encrypted. */
+export const encryptLabel = 'shoal.encrypt';
 
 export const defaultMaxReplicas = 100_000;
 export const defaultRestartGraceMs = 90_000;
@@ -37,6 +39,10 @@ export function restartGraceMsOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): n
   return parseRestartGraceMs(spec?.Labels[restartGraceLabel]) ?? defaultRestartGraceMs;
 }
 
+export function encryptsTraffic(cluster: { Spec: Pick<SwarmSpec, 'Labels'> } | undefined): boolean {
+  return cluster?.Spec.Labels[encryptLabel] === 'true';
+}
+
 /** Returns the cleanup policy that is sent to agents. A rule is disabled if its label is missing or invalid. */
 export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): CleanupPolicy {
   return {
@@ -52,6 +58,8 @@ export function checkClusterSettings(labels: Labels): void {
   if (replicas !== undefined && parseMaxReplicas(replicas) === undefined) {
     throw invalid(maxReplicasLabel, `a whole number from 1 to ${highestMaxReplicas}`, replicas);
   }
+  const encrypts = labels[encryptLabel] ?? 'false';
+  if (encrypts !== 'true' && encrypts !== 'false') throw invalid(encryptLabel, 'true or false', encrypts);
   const grace = labels[restartGraceLabel];
   if (grace !== undefined && parseRestartGraceMs(grace) === undefined) {
     throw invalid(restartGraceLabel, 'a duration of at most 24h, such as 90s (0s: no grace period)', grace);

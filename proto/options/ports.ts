@@ -12,6 +12,9 @@ export const wireguardPorts = [51840, 51841] as const;
  */
 export const dnsServerPort = 61053;
 
+/** The port to which a rule redirects the probes of a node's addresses. Firewalls need no rule for it. */
+export const addressProbePort = 61054;
+
 /** The default ports of ssh, the API, the cluster, vxlan, metrics and the dashboard, plus the ports defined above. */
 export const usualHostPorts: readonly number[] = [
   22,

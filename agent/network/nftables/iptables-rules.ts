@@ -5,8 +5,8 @@
  * behind.
  */
 
-import { dnsServerPort } from '../../../proto/options/ports.ts';
-import { bridgeName, type DesiredDataPlane } from '../desired-state.ts';
+import { addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
+import { bridgeName, type DesiredDataPlane, peersWithChoice } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
 
 const forwardChain = 'SHOAL-FORWARD';
@@ -63,7 +63,7 @@ function forwardChainOf(lines: readonly string[], { networks }: DesiredDataPlane
 }
 
 /**
- * Builds the chain that accepts internal traffic to undocumented ports of the host: containers' DNS queries, and vxlan packets
+ * Builds the chain that accepts internal traffic to undocumented ports of the host: containers' DNS queries, peers' probes of addresses, and vxlan packets
  * that come out of a WireGuard tunnel.
  */
 function inputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv4' | 'ipv6'): OwnChain {
@@ -73,7 +73,9 @@ function inputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv
   );
   const tunnelled = [`-i ${tunnelPattern.replace('*', '+')} -p udp -m udp --dport ${dataPathPort} -j ACCEPT`];
   const isNeeded = family === 'ipv4' ? networks.length > 0 : networks.some(({ isEncrypted }) => isEncrypted);
-  const rules = family === 'ipv4' ? dns : tunnelled;
+  const probes = `-p udp -m udp --dport ${addressProbePort} -m conntrack --ctstate DNAT -j ACCEPT`;
+  const hasProbes = peersWithChoice({ networks }).length > 0;
+  const rules = family === 'ipv4' ? [...dns, ...(hasProbes ? [probes] : [])] : tunnelled;
   return { name: inputChain, parent: 'INPUT', position: 0, rules: isNeeded ? rules : [] };
 }
 

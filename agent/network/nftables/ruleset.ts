@@ -11,7 +11,7 @@
  * kernel's.
  */
 
-import { dnsServerPort } from '../../../proto/options/ports.ts';
+import { addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   bridgeName,
@@ -20,6 +20,7 @@ import {
   type DesiredService,
   nameserversOf,
   type PublishedPort,
+  peersWithChoice,
   vxlanName,
 } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
@@ -76,6 +77,8 @@ const vxlanIdField = '@th,96,24';
 /** The payload size of a `shoal doctor` probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
 export const portProbeBytes = 12;
 export const isPortProbe = `udp length ${8 + portProbeBytes}`;
+/** The payload size of the probes of peer-addresses.ts, which is too small for a frame as well. */
+export const addressProbeBytes = 20;
 const isLocalAddress = 'fib daddr type 2';
 /** Matches only new connections. The host may send its own requests from a published port, and the replies must pass. */
 const toPublished = `ct state 0x8 ${isLocalAddress} meta l4proto . th dport @shoal_published`;
@@ -170,7 +173,7 @@ export function buildRuleset(desired: DesiredDataPlane, options: RulesetOptions)
   }
   return new Map([
     [inetTable, inetRules(draft, desired, options)],
-    [bridgeTable, bridgeRules(draft)],
+    [bridgeTable, bridgeRules(draft, desired)],
   ]);
 }
 
@@ -278,7 +281,11 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const { lacksBridgeFilter, tcpTimeouts } = options;
   const timeouts = timeoutsOf(tcpTimeouts);
   const tunnelled = timeouts.vxlan.map((words) => `udp dport ${desired.dataPathPort} ${words}`);
-  const underlays = [...new Set(desired.networks.flatMap(({ peers }) => peers.map((peer) => peer.underlay)))];
+  const underlays = desired.networks.flatMap(({ peers }) =>
+    peers.flatMap((peer) => peer.addresses ?? peer.underlay),
+  );
+  const isAddressProbe = `udp dport ${desired.dataPathPort} udp length ${8 + addressProbeBytes}`;
+  const probes = peersWithChoice(desired).length > 0 ? [isAddressProbe] : [];
   const peersOf = (family: 0 | 1) =>
     new Map(underlays.filter((address) => familyOf(address) === family).map((address) => [address, '']));
   const ingress = desired.networks.find(({ isIngress }) => isIngress);
@@ -330,13 +337,19 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const retried = timeouts.tcp.length > 0 ? keepsRetrying : [];
   const destinations = [
     ...toDnsServer,
+    ...probes.map(
+      (probe) => `${probe} ${isLocalAddress} ip saddr @shoal_peers4 redirect to :${addressProbePort}`,
+    ),
     'iifname . ip daddr vmap @shoal_vips4',
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
   ];
   const chains = new Map<string, Chain>([
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
-    ['shoal_guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort) }],
+    [
+      'shoal_guard',
+      { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort, probes) },
+    ],
     [
       'shoal_leave',
       { hook: hook('filter', 'output', -300), rules: [dropUnencrypted('oifname', desired.dataPathPort)] },
@@ -360,7 +373,7 @@ export function hook(type: string, point: string, priority: number): string {
   return `type ${type} hook ${point} priority ${priority}; policy accept;`;
 }
 
-function guardRules(port: number): string[] {
+function guardRules(port: number, addressProbes: readonly string[]): string[] {
   return [
     loopbackGuard,
     dropUnencrypted('iifname', port),
@@ -368,6 +381,8 @@ function guardRules(port: number): string[] {
     `iifname "${tunnelPattern}" accept`,
     // Port probes are accepted from any host, because nodes test the port before they share a network.
     `udp dport ${port} ${isPortProbe} accept`,
+    // A peer also tries paths on which its address is unknown. That is no fault, so it is not counted.
+    ...addressProbes.map((probe) => `${probe} ip saddr != @shoal_peers4 drop`),
     `udp dport ${port} ip saddr != @shoal_peers4 ${counted(counters.strangers)} drop`,
     `udp dport ${port} ip6 saddr != @shoal_peers6 ${counted(counters.strangers)} drop`,
   ];
@@ -446,12 +461,19 @@ function refusalRules(): string[] {
   ];
 }
 
-function bridgeRules(draft: Draft): Table {
+function bridgeRules(draft: Draft, { networks }: DesiredDataPlane): Table {
   const all = (family: 0 | 1) => [...draft.allVips[family].keys()];
   const rules = ['iifname', 'oifname'].flatMap((side) => [
     `${side} "${vxlanPattern}" arp daddr ip @shoal_vips4 drop`,
     `${side} "${vxlanPattern}" ${solicitation} @th,64,128 @shoal_vips6 drop`,
   ]);
+  const chains = new Map([['shoal_forward', { hook: hook('filter', 'forward', -200), rules }]]);
+  // Larger packets pass too, but as fragments. The kernel only ever lowers the size that a SYN announces.
+  const clamps = networks.flatMap((one) =>
+    one.maxSegment ? [`oifname "${vxlanName(one)}" tcp option maxseg size set ${one.maxSegment}`] : [],
+  );
+  if (clamps.length > 0)
+    chains.set('shoal_clamp', { hook: hook('filter', 'postrouting', -200), rules: clamps });
   return {
     collections: new Map<string, NftObject>([
       [
@@ -467,7 +489,7 @@ function bridgeRules(draft: Draft): Table {
         },
       ],
     ]),
-    chains: new Map([['shoal_forward', { hook: hook('filter', 'forward', -200), rules }]]),
+    chains,
   };
 }
 

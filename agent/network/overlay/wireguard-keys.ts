@@ -19,10 +19,12 @@ import type { Kernel } from '../kernel/kernel.ts';
 import {
   encodePublicKeys,
   formatTunnelConfig,
+  type GivenEndpoints,
   interfaceCommands,
   type KeySlot,
   type PublicKeys,
   parseHandshakes,
+  type Tunnel,
   type TunnelOperation,
   tunnelName,
 } from './wireguard.ts';
@@ -115,6 +117,7 @@ export class WireguardKeyring {
   #stageSinceMs = 0;
   #timer: Timer | undefined;
   #isStopped = false;
+  readonly #given = new Map<string, Tunnel['peers']>();
 
   constructor(options: KeyringOptions) {
     this.#options = options;
@@ -157,6 +160,10 @@ export class WireguardKeyring {
     return encodePublicKeys(this.#ordered(this.#first).slice(0, 1));
   }
 
+  get givenEndpoints(): GivenEndpoints {
+    return this.#given;
+  }
+
   get #isNextAnnounced(): boolean {
     return this.#stage === 'announced' || this.#stage === 'used';
   }
@@ -175,7 +182,7 @@ export class WireguardKeyring {
   /** Creates or changes an interface. Throws 'unavailable' with the tool's message. */
   async apply(operation: Extract<TunnelOperation, { kind: 'tunnel' }>): Promise<void> {
     const { kernel, kind } = this.#options;
-    const { tunnel, isNew, replaces } = operation;
+    const { tunnel, isNew, replaces, learned } = operation;
     const pair = [...this.#pairs.values()].find(({ publicKey }) => publicKey === tunnel.publicKey);
     if (pair === undefined) throw new ShoalError('unavailable', `the key of ${tunnel.name} has changed`);
     if (replaces) await kernel.ip([`link delete ${tunnel.name}`]);
@@ -186,7 +193,8 @@ export class WireguardKeyring {
     await kernel.ip(interfaceCommands(tunnel));
     // Set the key last, because the interface starts answering as soon as it has a key. `cat` provides a real pipe, which wg can open by path.
     const script = 'cat | wg syncconf "$0" /dev/stdin';
-    await kernel.run('sh', ['-c', script, tunnel.name], formatTunnelConfig(tunnel, pair.privateKey));
+    await kernel.run('sh', ['-c', script, tunnel.name], formatTunnelConfig(tunnel, pair.privateKey, learned));
+    this.#given.set(tunnel.name, tunnel.peers);
   }
 
   get #lingerMs(): number {

@@ -46,11 +46,16 @@ export interface TunnelPeer {
   /** The source address of the peer's packets. */
   readonly address: string;
   /**
-   * Whether this node starts handshakes with the peer. This is needed for a peer's new key, because the peer sends from that key only after the
-   * handshakes.
+   * The interval of keepalives, or 0. They keep a remote peer's path through routers open. They also start the handshake with a peer's new key, because
+   * the peer sends from that key only after the handshakes.
    */
-  readonly startsHandshake: boolean;
+  readonly keepaliveSeconds: number;
+  /** Whether NAT may change the endpoint. Unknown for a peer that was read from the kernel. */
+  readonly isRemote?: boolean;
 }
+
+/** The peers as this process last configured them, by interface name. The kernel can't tell, because it updates endpoints from received packets. */
+export type GivenEndpoints = ReadonlyMap<string, Tunnel['peers']>;
 
 /** An interface's address, the metric of that address's route, and the interface's MTU. */
 export interface GivenAddress {
@@ -63,11 +68,20 @@ export interface GivenAddress {
 export type Tunnels = ReadonlyMap<string, Tunnel>;
 
 export type TunnelOperation =
-  | { readonly kind: 'tunnel'; readonly tunnel: Tunnel; readonly isNew: boolean; readonly replaces: boolean }
+  | {
+      readonly kind: 'tunnel';
+      readonly tunnel: Tunnel;
+      readonly isNew: boolean;
+      readonly replaces: boolean;
+      /** The keys of the peers that keep their endpoint, because only WireGuard knows the port that a router has chosen. */
+      readonly learned?: ReadonlySet<string>;
+    }
   | { readonly kind: 'tunnel-removal'; readonly name: string };
 
-/** WireGuard's headers and an IPv4 header take 60 of Ethernet's 1500 bytes; vxlan over IPv6 takes 70 more. */
+/** WireGuard's headers and an IPv4 header take 60 of Ethernet's 1500 bytes. A tunnel with a higher MTU sends its largest packets as fragments. */
 const tunnelMtu = 1440;
+/** The headers of vxlan over IPv6. */
+const vxlanBytes = 70;
 export const tunnelPattern = 'shwg*';
 const prefixLength = 48;
 /** The metrics of the two tunnels' routes to the peers. The route with the lower metric is used. */
@@ -78,6 +92,8 @@ const keyPattern = /^([01]):([A-Za-z0-9+/]{43}=)$/;
 const prefix = 'fd73:686f:616c';
 /** The keepalive interval. Keepalives start a handshake, and repeat it if it is lost. */
 const handshakeRetrySeconds = 5;
+/** Routers forget an idle UDP flow after 30 s at the earliest. */
+const remoteKeepaliveSeconds = 20;
 const groupCount = 5;
 const slots: readonly KeySlot[] = [0, 1];
 /** Fields of a peer's line in the output of `wg show all dump`. */
@@ -122,13 +138,14 @@ export function planTunnels(desired: DesiredDataPlane, keys: PublicKeys): Tunnel
   if (encrypted.length === 0) return new Map();
   const peers = encrypted
     .flatMap((network) => network.peers)
-    .flatMap(({ underlay, wireguardPublicKey }) =>
+    .flatMap(({ underlay, wireguardPublicKey, isRemote = false }) =>
       decodePublicKeys(wireguardPublicKey).map(({ slot, key }, at, { length }) => {
         return {
           key,
           endpoint: endpointOf(underlay, slot),
           address: tunnelAddress(key),
           isNew: at === 0 && length > 1,
+          isRemote,
         };
       }),
     );
@@ -140,14 +157,16 @@ export function planTunnels(desired: DesiredDataPlane, keys: PublicKeys): Tunnel
         port: tunnelPort(own.slot),
         publicKey: own.key,
         address: tunnelAddress(own.key),
-        mtu: tunnelMtu,
+        mtu: Math.max(tunnelMtu, ...encrypted.map(({ mtu }) => mtu + vxlanBytes)),
         isSentFrom: at === 0,
         peers: new Map(
-          peers.map(({ key, endpoint, address, isNew }) => {
+          peers.map(({ key, endpoint, address, isNew, isRemote }) => {
             // Only one side starts a handshake, because two simultaneous handshakes both fail and are retried only after five
             // seconds.
             const startsHandshake = isNew && !(own.startsHandshake === true && own.key > key);
-            return [key, { endpoint, address, startsHandshake }];
+            const usualSeconds = isRemote ? remoteKeepaliveSeconds : 0;
+            const keepaliveSeconds = startsHandshake ? handshakeRetrySeconds : usualSeconds;
+            return [key, { endpoint, address, keepaliveSeconds, isRemote }];
           }),
         ),
       },
@@ -160,14 +179,27 @@ function endpointOf(underlay: string, slot: KeySlot): string {
 }
 
 /** The operations that create or change tunnels; they run before vxlan interfaces are bound to them. */
-export function tunnelOperations(actual: Tunnels, desired: Tunnels): TunnelOperation[] {
-  const made = [...desired.values()].flatMap((tunnel): TunnelOperation[] => {
+export function tunnelOperations(
+  actual: Tunnels,
+  desired: Tunnels,
+  given?: GivenEndpoints,
+): TunnelOperation[] {
+  return [...desired.values()].flatMap((tunnel): TunnelOperation[] => {
     const before = actual.get(tunnel.name);
-    if (before !== undefined && isSame(before, tunnel)) return [];
+    const last = given?.get(tunnel.name);
+    const peers = [...tunnel.peers];
+    const hasMoved = ([key, { endpoint }]: [string, TunnelPeer]) =>
+      (last?.get(key)?.endpoint ?? endpoint) !== endpoint;
+    // A new process configures each tunnel once, so that it notices later changes of endpoints.
+    const isKnown = given === undefined || (last !== undefined && !peers.some(hasMoved));
+    if (before !== undefined && isKnown && isSame(before, tunnel)) return [];
     const replaces = before !== undefined && before.publicKey !== tunnel.publicKey;
-    return [{ kind: 'tunnel', tunnel, isNew: before === undefined, replaces }];
+    const kept = peers.filter(
+      (peer) => peer[1].isRemote && !hasMoved(peer) && before?.peers.get(peer[0])?.endpoint,
+    );
+    const learned = new Set(replaces ? [] : kept.map(([key]) => key));
+    return [{ kind: 'tunnel', tunnel, isNew: before === undefined, replaces, learned }];
   });
-  return made;
 }
 
 /** The operations that remove tunnels; they run once no vxlan interface is bound to the tunnels. */
@@ -190,7 +222,7 @@ function isSame(a: Tunnel, b: Tunnel): boolean {
       return (
         before !== undefined &&
         before.address === peer.address &&
-        before.startsHandshake === peer.startsHandshake &&
+        before.keepaliveSeconds === peer.keepaliveSeconds &&
         before.endpoint !== ''
       );
     })
@@ -224,7 +256,7 @@ export function parseTunnels(dump: string, addresses: ReadonlyMap<string, GivenA
     const peer = {
       endpoint: endpoint === '(none)' ? '' : endpoint,
       address: allowed.replace(/\/128$/, ''),
-      startsHandshake: fields[keepaliveField] !== 'off',
+      keepaliveSeconds: Number(fields[keepaliveField]) || 0,
     };
     tunnels.set(name, { ...tunnel, peers: new Map([...tunnel.peers, [key, peer]]) });
   }
@@ -260,10 +292,14 @@ export function interfaceCommands({ name, address, mtu, isSentFrom }: Tunnel): s
 }
 
 /** A tunnel's configuration for `wg syncconf`, with its private key. */
-export function formatTunnelConfig(tunnel: Tunnel, privateKey: string): string {
+export function formatTunnelConfig(
+  tunnel: Tunnel,
+  privateKey: string,
+  learned?: ReadonlySet<string>,
+): string {
   const peers = [...tunnel.peers].map(
-    ([key, { endpoint, address, startsHandshake }]) =>
-      `[Peer]\nPublicKey = ${key}\nEndpoint = ${endpoint}\nAllowedIPs = ${address}/128\nPersistentKeepalive = ${startsHandshake ? handshakeRetrySeconds : 'off'}\n`,
+    ([key, { endpoint, address, keepaliveSeconds }]) =>
+      `[Peer]\nPublicKey = ${key}\n${learned?.has(key) ? '' : `Endpoint = ${endpoint}\n`}AllowedIPs = ${address}/128\nPersistentKeepalive = ${keepaliveSeconds || 'off'}\n`,
   );
   return `[Interface]\nPrivateKey = ${privateKey}\nListenPort = ${tunnel.port}\n${peers.join('')}`;
 }

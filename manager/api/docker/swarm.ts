@@ -1,13 +1,15 @@
 /** /swarm: the cluster's settings, and this node's membership in it. */
+
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
+import { requireEncryptingNodes } from '../../../proto/networks/cluster-encryption.ts';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
 import {
   backupSettingLabels,
   backupSettingsOf,
   checkBackupSettings,
 } from '../../../proto/options/backup-options.ts';
-import { checkClusterSettings } from '../../../proto/options/cluster-settings.ts';
+import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
@@ -16,6 +18,7 @@ import type { Random } from '../../../proto/runtime/runtime.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
 import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
+import { requireFeatureVersion } from '../../model/feature-version.ts';
 import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
@@ -181,6 +184,10 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
   const Spec = mergedSpec(cluster.Spec, change);
   checkSwarmSpec(cluster.Spec, Spec);
   checkBackupTarget(managed.store, cluster.Spec.Labels, Spec.Labels);
+  if (encryptsTraffic({ Spec }) && !encryptsTraffic(cluster)) {
+    requireFeatureVersion(managed.store, 3, 'encrypting all traffic');
+    requireEncryptingNodes(managed.store.list('node'));
+  }
   const changed = withLockKey({ ...cluster, Spec, Version: { Index: version } }, rotation, host.random);
   const object = rotatesRoot(cluster.Spec, Spec)
     ? await beginRotation(changed, { now: host.clock.now(), random: host.random })

@@ -5,14 +5,10 @@
  */
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
+import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { canEncrypt, dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
-import {
-  type ClusterNode,
-  type ContainerAttachment,
-  isEncrypted,
-  type Network,
-} from '../../../proto/objects/objects.ts';
+import type { ClusterNode, ContainerAttachment, Network } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { View } from '../../model/view.ts';
 import type { StatusChange } from '../status-batch.ts';
@@ -124,7 +120,7 @@ function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest
     const reason = `rpc error: code = PermissionDenied desc = network ${Name} not manually attachable`;
     throw new ShoalError('permission-denied', `Could not attach to network ${Name}: ${reason}`);
   }
-  requireCapabilities(node, network);
+  requireCapabilities(view, node, network);
   return {
     ID: request.id ?? '',
     NetworkID: network.ID,
@@ -141,7 +137,7 @@ function withNames(stored: ContainerAttachment, Names: string[]): ContainerAttac
   return Names.length === 0 || Names.join() === stored.Names.join() ? stored : { ...stored, Names };
 }
 
-function requireCapabilities(node: ClusterNode, { Spec }: Network): void {
+function requireCapabilities(view: View, node: ClusterNode, { Spec }: Network): void {
   const plane = dataPlaneOf(node);
   const host = node.Description.Hostname;
   if (plane.kind !== 'vxlan') {
@@ -150,7 +146,7 @@ function requireCapabilities(node: ClusterNode, { Spec }: Network): void {
       `node ${host} has no overlay networks: its containers can't join network ${Spec.Name}; "node inspect" shows what is missing`,
     );
   }
-  if (isEncrypted({ Spec }) && !canEncrypt(node, plane)) {
+  if (isEncryptedIn(view.cluster(), { Spec }) && !canEncrypt(node, plane)) {
     throw new ShoalError(
       'permission-denied',
       `node ${host} can't encrypt, which network ${Spec.Name} requires`,

@@ -14,6 +14,7 @@ import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/object
 import { nodeName } from '../../../proto/objects/node.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
+import { encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import type { DuplexHandle, Sink } from '../../../proto/rpc/grpc-stream.ts';
 import { asShoalError, type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
@@ -201,6 +202,11 @@ export class EndpointPublisher {
         services.add(event.object.ID);
         for (const { ID } of servicesAffectedByOptions(event, store)) services.add(ID);
         return;
+      case 'cluster':
+        if (encryptsTraffic(event.object) === encryptsTraffic(event.previous)) return;
+        for (const { ID } of store.list('network')) networks.add(ID);
+        for (const { ID } of store.find('service', 'ingress', 'true')) services.add(ID);
+        return;
       case 'network':
         networks.add(event.object.ID);
         return;
@@ -309,6 +315,7 @@ function hasSamePeerState(before: ClusterNode, after: ClusterNode): boolean {
   return (
     before.Attachments === after.Attachments &&
     before.Problems === after.Problems &&
+    before.HostNetworks === after.HostNetworks &&
     before.ContainerAttachments === after.ContainerAttachments &&
     before.ContainerAddresses === after.ContainerAddresses &&
     before.Status.Addr === after.Status.Addr &&

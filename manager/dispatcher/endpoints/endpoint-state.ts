@@ -10,11 +10,11 @@ import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayE
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
 import type { OverlayPeer } from '../../../proto/generated/shoal/v1/OverlayPeer.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
+import { isEncryptedIn } from '../../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
-import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import {
   type ClusterNode,
   isEncrypted,
@@ -36,11 +36,14 @@ import { hostsWithheldFrom } from '../../model/routes/route-servers.ts';
 import { differenceTest, dirtyTest } from '../../model/services/dirty-task.ts';
 import { hostnameOf, shortIdLength } from '../../model/services/host-name.ts';
 import type { View } from '../../model/view.ts';
+import { pathsTo } from './peer-paths.ts';
 
 /** Ethernet's usual MTU of 1500 bytes, minus 50 bytes for the vxlan headers. */
 const defaultMtu = 1450;
 /** 1500 bytes minus 60 for the WireGuard and IPv4 headers, and 70 for vxlan over IPv6. */
 const encryptedMtu = 1370;
+/** The headers of IPv6 and TCP. */
+const segmentHeaderBytes = 60;
 const mtuOption = 'com.docker.network.driver.mtu';
 const optionPrefix = 'shoal.';
 
@@ -88,24 +91,29 @@ export function buildNetworkState(
   const vxlanId = Number(network?.DriverState?.Options?.[vxlanIdListOption]?.split(',')[0]);
   if (network === undefined || gateways.length === 0 || !(vxlanId > 0)) return undefined;
   const { Spec, IPAMOptions } = network;
+  const mtu =
+    Number(Spec.DriverConfiguration.Options?.[mtuOption]) ||
+    (isEncrypted(network) ? encryptedMtu : defaultMtu);
+  const encrypted = isEncryptedIn(view.cluster(), network);
+  // The cluster's setting leaves the MTU alone, because an engine can change it only after all containers have left the network.
+  const lacksRoom = encrypted && !isEncrypted(network);
   return {
     id,
     name: Spec.Name,
     vxlan_id: vxlanId,
     subnets: IPAMOptions.Configs.flatMap(({ Subnet }) => (Subnet ? [Subnet] : [])),
     gateways,
-    mtu:
-      Number(Spec.DriverConfiguration.Options?.[mtuOption]) ||
-      (isEncrypted(network) ? encryptedMtu : defaultMtu),
+    mtu,
+    ...(lacksRoom && { max_segment: mtu - (defaultMtu - encryptedMtu) - segmentHeaderBytes }),
     internal: Spec.Internal === true,
-    encrypted: isEncrypted(network),
+    encrypted,
     ingress: Spec.Ingress === true,
     attachable: Spec.Attachable === true,
     labels: Spec.Labels,
     peers: view
       .find('node', 'network', id)
       .filter((peer) => peer.ID !== node.ID && dataPlaneOf(peer).kind === 'vxlan')
-      .map((peer) => peerOf(peer, id, publicKey)),
+      .map((peer) => ({ ...peerOf(peer, id, publicKey), ...pathsTo(node, peer) })),
     containers: view.find('node', 'network', id).flatMap((one) => containersOn(one, id)),
   };
 }
@@ -124,7 +132,6 @@ function peerOf(peer: ClusterNode, id: NetworkId, publicKey: (nodeId: string) =>
   return {
     node_id: peer.ID,
     hostname: peer.Description.Hostname,
-    underlay: peer.Description.Engine.Labels[dataPathLabel] || peer.Status.Addr,
     gateways: addressesOn(peer, id).map(hostOf),
     wireguard_public_key: publicKey(peer.ID),
   };
@@ -289,7 +296,7 @@ function hostPortsOf(
   node: ClusterNode,
 ): Record<string, number> {
   const ingress = ingressNetwork(view);
-  if (ingress === undefined || isEncrypted(ingress)) return {};
+  if (ingress === undefined || isEncryptedIn(view.cluster(), ingress)) return {};
   const ports = all.filter(
     (port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp' && port.PublishedPort,
   );
