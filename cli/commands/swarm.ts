@@ -97,9 +97,13 @@ function addInit(swarm: Command, context: Context): void {
 }
 
 async function init(context: Context, flags: InitFlags): Promise<void> {
+  if (flags.forceNewCluster && flags.encrypt !== undefined)
+    throw new UsageError(
+      '--force-new-cluster keeps the settings: run `shoal swarm update --encrypt` afterwards',
+    );
   const client = context.client();
   const routeSettings = readRouteSettings(flags);
-  if (routeSettings) await requireRoutes(client);
+  if (routeSettings || encrypts(flags)) await requireRoutes(client);
   const nodeId = await client.post<string>('/swarm/init', initBody(flags));
   if (routeSettings)
     await updateSwarm(context, (spec) => ({

@@ -101,6 +101,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/monitoring/alerts': { seconds: 160 },
   'lab/monitoring/problems': { seconds: 140 },
   'lab/nat/joins': { seconds: 90 },
+  'lab/nat/traffic': { seconds: 150 },
   'lab/networks/data-plane': {
     seconds: 73,
     feature: 'overlay networks and published ports',

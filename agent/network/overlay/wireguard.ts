@@ -7,7 +7,7 @@
  */
 
 import { wireguardPorts } from '../../../proto/options/ports.ts';
-import { joinHostPort } from '../../../proto/syntax/host-port.ts';
+import { joinHostPort, splitHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DesiredDataPlane } from '../desired-state.ts';
 
 /** A key occupies one of two slots. Each slot has its own interface and UDP port. */
@@ -185,19 +185,22 @@ export function tunnelOperations(
   given?: GivenEndpoints,
 ): TunnelOperation[] {
   return [...desired.values()].flatMap((tunnel): TunnelOperation[] => {
-    const before = actual.get(tunnel.name);
-    const last = given?.get(tunnel.name);
-    const peers = [...tunnel.peers];
-    const hasMoved = ([key, { endpoint }]: [string, TunnelPeer]) =>
-      (last?.get(key)?.endpoint ?? endpoint) !== endpoint;
+    const [before, last, peers] = [actual.get(tunnel.name), given?.get(tunnel.name), [...tunnel.peers]];
+    const hasMoved = (key: string, endpoint: string) => (last?.get(key)?.endpoint ?? endpoint) !== endpoint;
     // A new process configures each tunnel once, so that it notices later changes of endpoints.
-    const isKnown = given === undefined || (last !== undefined && !peers.some(hasMoved));
-    if (before !== undefined && isKnown && isSame(before, tunnel)) return [];
+    const isCurrent = last
+      ? !peers.some(([key, { endpoint }]) => hasMoved(key, endpoint))
+      : given === undefined;
+    if (before !== undefined && isCurrent && isSame(before, tunnel)) return [];
     const replaces = before !== undefined && before.publicKey !== tunnel.publicKey;
-    const kept = peers.filter(
-      (peer) => peer[1].isRemote && !hasMoved(peer) && before?.peers.get(peer[0])?.endpoint,
-    );
-    const learned = new Set(replaces ? [] : kept.map(([key]) => key));
+    const kept = peers.filter(([key, { endpoint, isRemote }]) => {
+      const present = isRemote && !replaces && before?.peers.get(key)?.endpoint;
+      // The peer's packets may have arrived from its new address before the managers reported that address.
+      return (
+        present && (!hasMoved(key, endpoint) || splitHostPort(present).host === splitHostPort(endpoint).host)
+      );
+    });
+    const learned = new Set(kept.map(([key]) => key));
     return [{ kind: 'tunnel', tunnel, isNew: before === undefined, replaces, learned }];
   });
 }
