@@ -14,6 +14,8 @@ export const dnsServerPort = 61053;
 
 /** The port to which a rule redirects the probes of a node's addresses. Firewalls need no rule for it. */
 export const addressProbePort = 61054;
+/** The size of such a probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
+export const addressProbeBytes = 20;
 
 /** The default ports of ssh, the API, the cluster, vxlan, metrics and the dashboard, plus the ports defined above. */
 export const usualHostPorts: readonly number[] = [

@@ -11,7 +11,7 @@
  * kernel's.
  */
 
-import { addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
+import { addressProbeBytes, addressProbePort, dnsServerPort } from '../../../proto/options/ports.ts';
 import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   bridgeName,
@@ -77,8 +77,6 @@ const vxlanIdField = '@th,96,24';
 /** The payload size of a `shoal doctor` probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
 export const portProbeBytes = 12;
 export const isPortProbe = `udp length ${8 + portProbeBytes}`;
-/** The payload size of the probes of peer-addresses.ts, which is too small for a frame as well. */
-export const addressProbeBytes = 20;
 const isLocalAddress = 'fib daddr type 2';
 /** Matches only new connections. The host may send its own requests from a published port, and the replies must pass. */
 const toPublished = `ct state 0x8 ${isLocalAddress} meta l4proto . th dport @shoal_published`;
@@ -284,8 +282,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const underlays = desired.networks.flatMap(({ peers }) =>
     peers.flatMap((peer) => peer.addresses ?? peer.underlay),
   );
-  const isAddressProbe = `udp dport ${desired.dataPathPort} udp length ${8 + addressProbeBytes}`;
-  const probes = peersWithChoice(desired).length > 0 ? [isAddressProbe] : [];
+  const probes = addressProbeRules(desired);
   const peersOf = (family: 0 | 1) =>
     new Map(underlays.filter((address) => familyOf(address) === family).map((address) => [address, '']));
   const ingress = desired.networks.find(({ isIngress }) => isIngress);
@@ -337,9 +334,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
   const retried = timeouts.tcp.length > 0 ? keepsRetrying : [];
   const destinations = [
     ...toDnsServer,
-    ...probes.map(
-      (probe) => `${probe} ${isLocalAddress} ip saddr @shoal_peers4 redirect to :${addressProbePort}`,
-    ),
+    ...probes.redirect,
     'iifname . ip daddr vmap @shoal_vips4',
     'iifname . ip6 daddr vmap @shoal_vips6',
     published,
@@ -348,7 +343,7 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     // This chain runs before connection tracking, because a packet from an unknown host must not create a conntrack entry.
     [
       'shoal_guard',
-      { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort, probes) },
+      { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort, probes.guard) },
     ],
     [
       'shoal_leave',
@@ -373,6 +368,16 @@ export function hook(type: string, point: string, priority: number): string {
   return `type ${type} hook ${point} priority ${priority}; policy accept;`;
 }
 
+/** Returns the rules for the probes of overlay/peer-addresses.ts. A peer also tries paths on which its address is unknown, so those drops are not counted. */
+function addressProbeRules(desired: DesiredDataPlane): { guard: string[]; redirect: string[] } {
+  if (peersWithChoice(desired).length === 0) return { guard: [], redirect: [] };
+  const isProbe = `udp dport ${desired.dataPathPort} udp length ${8 + addressProbeBytes}`;
+  return {
+    guard: [`${isProbe} ip saddr != @shoal_peers4 drop`],
+    redirect: [`${isProbe} ${isLocalAddress} ip saddr @shoal_peers4 redirect to :${addressProbePort}`],
+  };
+}
+
 function guardRules(port: number, addressProbes: readonly string[]): string[] {
   return [
     loopbackGuard,
@@ -381,8 +386,7 @@ function guardRules(port: number, addressProbes: readonly string[]): string[] {
     `iifname "${tunnelPattern}" accept`,
     // Port probes are accepted from any host, because nodes test the port before they share a network.
     `udp dport ${port} ${isPortProbe} accept`,
-    // A peer also tries paths on which its address is unknown. That is no fault, so it is not counted.
-    ...addressProbes.map((probe) => `${probe} ip saddr != @shoal_peers4 drop`),
+    ...addressProbes,
     `udp dport ${port} ip saddr != @shoal_peers4 ${counted(counters.strangers)} drop`,
     `udp dport ${port} ip6 saddr != @shoal_peers6 ${counted(counters.strangers)} drop`,
   ];

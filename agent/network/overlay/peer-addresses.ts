@@ -7,11 +7,10 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { createSocket, type Socket } from 'node:dgram';
-import { addressProbePort } from '../../../proto/options/ports.ts';
+import { addressProbeBytes, addressProbePort } from '../../../proto/options/ports.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, type DesiredNetwork, type Peer, peersWithChoice } from '../desired-state.ts';
-import { addressProbeBytes } from '../nftables/ruleset.ts';
 
 /** How long a round of probes waits for its answers. */
 const roundMs = 500;

@@ -2,8 +2,8 @@
  * Measures the data plane between two hosts, which are network namespaces without an engine. Throughput and latency through a
  * virtual address and a published port are compared with a direct connection (the limit is nine tenths of its result) and with
  * docker-proxy. The bench also measures how long it takes to program 1,000 services of 10 endpoints each, and to change one
- * service. Swarm's ingress needs IPVS, and is reported as not measured on kernels without IPVS. DNS lookups are measured in a lab
- * with real engines (dns-lookups.ts).
+ * service. Swarm's ingress needs IPVS, and is reported as not measured on kernels without IPVS. DNS lookups and encryption are measured
+ * in labs with real engines (dns-lookups.ts, encrypted.ts).
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,6 +23,7 @@ import { labMissing, waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Metric } from '../report.ts';
 import { dnsLookups } from './dns-lookups.ts';
+import { encryptedPath } from './encrypted.ts';
 import { type StreamResult, streamProgram } from './stream.ts';
 
 const defaultRuns = 11;
@@ -38,7 +39,7 @@ const bridge = bridgeName(network);
 export const dataplane: Bench = {
   name: 'dataplane',
   description:
-    'throughput through virtual address and published port; 1,000 services programmed; DNS look-ups',
+    'throughput through virtual address, published port and WireGuard; 1,000 services programmed; DNS look-ups',
   missing: () => {
     if (process.getuid?.() !== 0) return 'network namespaces need root';
     return proxies.some((path) => existsSync(path)) ? labMissing() : 'there is no docker-proxy';
@@ -47,7 +48,12 @@ export const dataplane: Bench = {
     if (!existsSync('/proc/net/ip_vs')) {
       options.progress('the kernel has no IPVS (or it is not loaded): Swarm’s ingress is not measured');
     }
-    return [...(await traffic(options)), ...(await programming(options)), await dnsLookups(options)];
+    return [
+      ...(await traffic(options)),
+      ...(await programming(options)),
+      await dnsLookups(options),
+      await encryptedPath(options),
+    ];
   },
 };
 

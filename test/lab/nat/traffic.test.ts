@@ -198,6 +198,17 @@ describe('lab: traffic between hosts behind NAT', function () {
     await becomesWhole(lab.hosts);
   });
 
+  it('passes after a worker at home has rotated its key', async () => {
+    const keys = async () => (await h5.exec('wg', 'show', 'all', 'public-key')).stdout;
+    const old = await keys();
+    await h5.killShoald('SIGTERM');
+    await h5.startShoald({ choosesAddresses: true, flags: ['--data-path-key-rotation', '8s'] });
+    await waitFor('the old key to go', boundMs, async () => !(await keys()).includes(old));
+    await waitFor('h5 to be reached', boundMs, () =>
+      Promise.all(lab.hosts.map((host) => assertReaches(host, [h5]))),
+    );
+  });
+
   it('passes unencrypted through 1:1 NAT after encryption is turned off', async () => {
     for (const host of [h4, h5]) await leave(host);
     await h1.shoal('swarm', 'update', '--encrypt=false');

@@ -10,6 +10,7 @@ import {
 } from '../../../proto/objects/node-labels.ts';
 import type { NodeProblem } from '../../../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { makeCluster } from '../orchestrator/world/objects.ts';
 import { type NodeOver, newId, now, type SpecOver, World } from './world.ts';
 
 function run(world: World): void {
@@ -250,6 +251,26 @@ describe('scheduler: data planes', () => {
     world.node('v2', vxlan('v2', { [encryptionLabel]: 'wireguard' }));
     run(world);
     assert.deepEqual(places(world, 'web'), ['v2']);
+  });
+
+  it('a cluster that encrypts all traffic places tasks with networks only on nodes that follow that setting', () => {
+    const world = new World()
+      .node('d1', stock)
+      .node('v1', vxlan('v1'))
+      .node('v2', vxlan('v2', { [encryptionLabel]: 'wireguard', [capabilitiesLabel]: '' }))
+      .network('app', 'overlay')
+      .service('web', on('app'));
+    const object = makeCluster({ Spec: { Labels: { 'shoal.encrypt': 'true' } } });
+    world.apply([{ op: 'create', kind: 'cluster', object }]);
+    world.waiting('web', 1, attached('app'));
+    run(world);
+    assert.match(
+      world.task('web.1').Status.Err!,
+      /the cluster encrypts all traffic, which is not possible from node d1/,
+    );
+    world.node('v3', vxlan('v3', { [encryptionLabel]: 'wireguard' }));
+    run(world);
+    assert.deepEqual(places(world, 'web'), ['v3']);
   });
 });
 

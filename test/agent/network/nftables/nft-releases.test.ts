@@ -14,10 +14,18 @@ import { repositoryRoot } from '../../../lab/lab.ts';
 import { here, network, sample } from '../desired-objects.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
-/** A state that needs every kind of rule: both families, weights, bound ports, and encrypted and internal networks. */
+/** A state that needs every kind of rule: both families, weights, bound ports, a peer behind NAT, and encrypted and internal networks. */
 const complete: DesiredDataPlane = {
   ...sample,
-  networks: [...sample.networks, network(4099, { isEncrypted: true, isInternal: true })],
+  networks: [
+    ...sample.networks,
+    network(4099, {
+      isEncrypted: true,
+      isInternal: true,
+      maxSegment: 1310,
+      peers: [{ ...sample.networks[0]!.peers[0]!, addresses: ['192.0.2.2', '192.168.1.2'] }],
+    }),
+  ],
   services: [
     ...sample.services,
     {
