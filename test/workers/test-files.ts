@@ -144,6 +144,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/service-upkeep': { seconds: 219 },
   'lab/services/services': { seconds: 51, feature: 'services' },
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
+  'lab/setup/killed': { seconds: 80 },
+  'lab/setup/killed-once': { seconds: 400, isCampaign: true },
   'lab/setup/setup': { seconds: 120 },
   'lab/upgrade/feature-version': { seconds: 118 },
   'lab/upgrade/rolling-upgrade': { seconds: 250 },

@@ -1,6 +1,6 @@
 /**
- * Three Debian 13 hosts with systemd and ufw follow docs/getting-started.md, deploy the examples, and run nginx, an
- * application and PostgreSQL from a private registry. The tests build on each other.
+ * Three Debian 13 hosts with systemd and ufw follow docs/install.md and docs/getting-started.md, deploy the examples, and run nginx, an
+ * application and PostgreSQL from a private registry. The tests build on each other. ../setup/setup.test.ts has the tutorial's first two steps.
  */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -244,14 +244,13 @@ describe('lab: Debian 13 with systemd', function () {
   });
 
   describe('an application behind ufw', () => {
-    it('runs after the user follows the tutorial’s first steps and the README’s commands', async () => {
+    it('runs after the user creates the cluster by hand and follows the README’s commands', async () => {
       assert.deepEqual(
         await onAllHosts('findmnt -no OPTIONS /run | grep -o noexec'),
         Array(3).fill('noexec'),
       );
       await onAllHosts(firewallScript('ufw', nodesSubnet).replace('ufw enable', 'ufw --force enable'));
-      await reader.follow(tutorial, '1. Install');
-      await reader.follow(tutorial, '2. Create the cluster');
+      await reader.follow('install.md', 'A cluster by hand');
       for (const line of readmeCommands(/^shoal /)) {
         const command = line
           .replace('nginx:alpine', `${registryAddress}/nginx:1`)

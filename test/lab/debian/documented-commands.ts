@@ -34,6 +34,15 @@ export function readmeCommands(pattern: RegExp): string[] {
   return commands;
 }
 
+/** Returns a step of the tutorial that runs on the user's own machine. The README must begin with the same command. */
+export function firstStep(heading: '1. Install the client' | '2. Create the cluster'): string {
+  const { where, script } = blocksIn('docs/getting-started.md', heading)[0]!;
+  assert.equal(where, 'on your machine');
+  const beginning = readFileSync(join(repositoryRoot, 'README.md'), 'utf8').split(/^## /m)[0]!;
+  assert.ok(beginning.includes(`    ${script.split('\n')[0]}\n`), `the README lacks ${script}`);
+  return script.replaceAll('10.77.0.', '10.0.0.');
+}
+
 /** Returns the README's commands for HTTPS, with flags that select the test's own certificate authority. */
 export function readmeHttpsCommands(authorityFlags: readonly string[]): string[] {
   assert.ok(authorityFlags.includes('--acme-directory'));

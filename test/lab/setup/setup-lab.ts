@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import { writeContents } from '../../../deploy/package/contents.ts';
 import { Terminal } from '../clients/terminal.ts';
 import { DebianHost, DebianLab, type Root } from '../debian/debian-lab.ts';
+import { firstStep } from '../debian/documented-commands.ts';
 import { repositoryRoot } from '../lab.ts';
 import { aptSource, npmRegistry, serveRepositories } from './repositories.ts';
 
@@ -60,7 +61,8 @@ export class SetupWorkstation {
     await this.shell(`printf '%s\\n' registry=${npmRegistry} audit=false update-notifier=false >.npmrc
       printf '%s\\n' '${sudoPassword}' >sudo-password
       mkdir -m 700 .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519
-      npm install --global /mnt/shoal-*.tgz`);
+      mkdir dist; ln -s /mnt dist/packages
+      ${firstStep('1. Install the client')}`);
   }
 }
 

@@ -1,6 +1,8 @@
 /** `shoal setup` turns three new Debian 13 servers into a cluster, and adds a fourth. The tests build on each other. */
 import assert from 'node:assert/strict';
 import { type DebianHost, debianLabMissing } from '../debian/debian-lab.ts';
+import { firstStep } from '../debian/documented-commands.ts';
+import { waitFor } from '../lab.ts';
 import { assertClusterIsComplete, assertNoSecretIsShown, newServers, setupCommand } from './checks.ts';
 import { recordCommandLines } from './command-log.ts';
 import { SetupLab, sudoPassword } from './setup-lab.ts';
@@ -14,7 +16,8 @@ const destinations = lab.destinations.slice(0, 3);
 
 /** Describes the files, daemons and firewall of each host, and the user's saved connection. */
 function describeMachines(hosts: readonly DebianHost[]): Promise<string[]> {
-  const files = "-type f -printf '%p %T@\\n' | sort";
+  // sudo creates that file when it first accepts a password.
+  const files = "-type f ! -name .sudo_as_admin_successful -printf '%p %T@\\n' | sort";
   const script = `find /etc /root /home /opt /usr/local /tmp /var/tmp /var/lib/{apt,dpkg} ${files}
     systemctl show -p InvocationID docker shoald; ufw status`;
   const saved = workstation.shell(`[ ! -e .shoal ] || find .shoal ${files}`);
@@ -37,23 +40,97 @@ describe('lab: shoal setup', function () {
     if (!debianLabMissing()) await lab.down();
   });
 
-  it('changes nothing with --dry-run', async () => {
+  it('reports the faults of all hosts together, and changes nothing', async () => {
+    await h1.shell('systemd-run --unit other --socket-property ListenStream=2377 true');
+    await h4.shell(`hostname h1; docker swarm init --advertise-addr ${h4.address}`);
+    const before = await describeMachines(lab.hosts);
+    const output = await workstation.shell(
+      `echo wrong | shoal setup --sudo-password-stdin ${lab.destinations.join(' ')} root@10.0.0.1 2>&1 || echo status $?`,
+    );
+    for (const fault of [
+      /10.0.0.11: another program uses 2377\/tcp/,
+      /10.0.0.12: its firewall blocks the other hosts: add --open-ports, .*\n +ufw allow /,
+      /10.0.0.13: sudo refused the password/,
+      /10.0.0.14: its Docker is in a Swarm/,
+      /10.0.0.14: it has the host name of 10.0.0.11/,
+      /10.0.0.1: .*Connection refused/,
+      /nothing was changed.*status 1$/s,
+    ])
+      assert.match(output, fault);
+    assert.deepEqual(await describeMachines(lab.hosts), before);
+    await h1.shell('systemctl stop other.socket');
+    await h4.shell('hostname h4; docker swarm leave --force');
+  });
+
+  it('prints its plan and changes nothing with --dry-run', async () => {
     const before = await describeMachines(servers);
-    await workstation.shell(setupCommand('--dry-run', '--open-ports', ...destinations));
+    const output = await workstation.shell(setupCommand('--dry-run', '--open-ports', ...destinations));
+    for (const { address } of servers) assert.match(output, new RegExp(`${address}: install docker.io`));
     assert.deepEqual(await describeMachines(servers), before);
   });
 
-  it('turns three new servers into a cluster, and asks for sudo’s password on the terminal', async () => {
-    const terminal = workstation.terminal(`shoal setup --open-ports ${destinations.join(' ')}`);
-    await terminal.until(/password/i);
+  it('creates the cluster with the tutorial’s command, which asks about a host key and for sudo’s password', async () => {
+    await workstation.shell(`ssh-keygen -R ${h2.address}`);
+    const terminal = workstation.terminal(firstStep('2. Create the cluster'));
+    await terminal.until(/continue connecting/);
+    terminal.type('yes\r');
+    await terminal.until(/Password for sudo/);
     terminal.type(`${sudoPassword}\r`);
     assert.equal(await terminal.ended, 0, terminal.shown);
     await assertClusterIsComplete(lab, servers);
     await assertNoSecretIsShown(lab, terminal.shown);
   });
 
-  it('adds a host', async () => {
-    await workstation.shell(setupCommand(...lab.destinations, '--open-ports'));
-    await assertClusterIsComplete(lab, [...servers, h4]);
+  it('leaves ufw on or off, and opens the cluster’s port only for the nodes', async () => {
+    const states = await Promise.all(servers.map((host) => host.shell('ufw status | sed -n 1p')));
+    assert.deepEqual(states, ['Status: inactive', 'Status: active', 'Status: inactive']);
+    const connect = `timeout 1 bash -c '</dev/tcp/${h2.address}/2377' && echo open || echo closed`;
+    assert.deepEqual([await h1.shell(connect), await workstation.shell(connect)], ['open', 'closed']);
+  });
+
+  it('leaves a cluster that runs a service, on hosts that have the programs for the rest of the tutorial', async () => {
+    const image = `install -D ${lab.share('/bin/busybox')} /srv/image/bin/busybox; mkdir /srv/image/www
+      hostname >/srv/image/www/index.html; tar -C /srv/image -c . | docker import - busybox:lab`;
+    await Promise.all(servers.map((host) => host.shell(image)));
+    await workstation.shell(`shoal service create --name web --constraint node.hostname==h2 --publish 8080:80 \
+      --stop-grace-period 0s busybox:lab busybox httpd -f -h /www`);
+    for (const { address } of servers) {
+      const request = () =>
+        lab.onSwitch('curl', '-sSf', '--noproxy', '*', '-m', '5', `http://${address}:8080/`);
+      assert.equal((await waitFor(`the published port on ${address}`, minuteMs, request)).stdout, 'h2\n');
+    }
+    await h1.shell(
+      'docker compose version; docker buildx version; openssl version; ls /usr/share/doc/shoal/deploy/examples/shop',
+    );
+  });
+
+  it('changes nothing in a second run, which takes under 15 s', async () => {
+    const describeAll = () =>
+      Promise.all([
+        describeMachines(servers),
+        workstation.shell(`shoal node inspect h1 h2 h3 --format '{{.ID}} {{json .Spec}}'
+          shoal info --format '{{json .Swarm.Cluster}}'; shoal service ps --quiet web`),
+      ]);
+    const before = await describeAll();
+    const beganMs = performance.now();
+    const output = await workstation.shell(setupCommand('--open-ports', ...destinations));
+    const tookMs = performance.now() - beganMs;
+    assert.match(output, /Nothing is missing/);
+    assert.ok(tookMs < 15_000, `it took ${tookMs} ms`);
+    assert.deepEqual(await describeAll(), before);
+  });
+
+  it('adds a host that already has Docker as a worker, and restarts no daemon', async () => {
+    const daemons = () =>
+      Promise.all(
+        lab.hosts.map((host) =>
+          host.shell(`systemctl show -p InvocationID docker ${host === h4 ? '' : 'shoald'}`),
+        ),
+      );
+    const before = await daemons();
+    const output = await workstation.shell(setupCommand('--open-ports', ...lab.destinations));
+    await assertClusterIsComplete(lab, lab.hosts);
+    await assertNoSecretIsShown(lab, output);
+    assert.deepEqual(await daemons(), before);
   });
 });
