@@ -7,6 +7,7 @@ import type { Runtime } from '../proto/runtime/runtime.ts';
 import type { ConnectDispatcher } from './dispatcher-client.ts';
 import type { DockerSocketOptions } from './docker-socket/docker-socket.ts';
 import type { Engine } from './engine/engine.ts';
+import type { RebootableHost } from './maintenance/maintenance.ts';
 import type { KernelRules } from './network/capability-probe.ts';
 import type { DataPlaneOptions } from './network/data-plane.ts';
 import type { Kernel } from './network/kernel/kernel.ts';
@@ -49,6 +50,8 @@ export interface AgentOptions extends Runtime {
   readonly genericResources?: readonly GenericResource[];
   /** The ports that the agent reports to the managers in the label `daemonPortsLabel`. */
   readonly daemonPorts?: readonly number[];
+  /** Absent when the daemon can't reboot its host. */
+  readonly rebootableHost?: RebootableHost | undefined;
   /** Settings for overlay networks. Absent when the node has no overlay networks. */
   readonly dataPlane?: {
     readonly kernel: Kernel;

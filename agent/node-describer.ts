@@ -1,5 +1,6 @@
 /** Describes the node to the managers. In: the agent's options, the engine's answers and events. Out: the description. */
 import {
+  bootIdLabel,
   daemonPortsLabel,
   daemonVersionLabel,
   dataPathLabel,
@@ -124,6 +125,7 @@ export class NodeDescriber {
       [capabilitiesLabel]: agentCapabilities.join(','),
       [daemonVersionLabel]: packageVersion(),
       [daemonPortsLabel]: this.#options.daemonPorts?.join(',') || undefined,
+      [bootIdLabel]: this.#options.rebootableHost?.bootId,
       [engineUnavailableLabel]: this.#unavailableBecause,
       [engineUnsupportedLabel]: this.#engine?.unsupported,
       [engineDiskLabel]: this.#fullDisk,

@@ -40,7 +40,12 @@ import { realLog } from './daemon/log.ts';
 import { formatFailure } from './daemon/log-lines.ts';
 import { probeHostNetwork } from './daemon/network-capabilities.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
-import { findShutdownReason, takeReadyNotifier, writesToJournal } from './daemon/service/systemd.ts';
+import {
+  findRebootableHost,
+  findShutdownReason,
+  takeReadyNotifier,
+  writesToJournal,
+} from './daemon/service/systemd.ts';
 import { proxyVariableAdvice, proxyVariableOf } from './proxy-settings.ts';
 import { realClock, realRandom } from './runtime.ts';
 import { UsageError } from './usage-error.ts';
@@ -149,6 +154,7 @@ async function run(flags: Flags): Promise<void> {
     daemonPorts: daemonPortsOf(flags),
     engine: await engineOf(flags.engine, dataDir, log),
     hostNetwork,
+    rebootableHost: enginePath === undefined ? undefined : await findRebootableHost(),
     ...(enginePath !== undefined && { dockerSocket: { program: relayProgram, enginePath } }),
     clock: realClock,
     random: realRandom,

@@ -1,5 +1,5 @@
 /**
- * Checks and cleans up the agent's host. In: the leader's requests and cleanup policy. Out: measurements, and the removal of
+ * Checks and cleans up the agent's host. In: the leader's requests and cleanup policy. Out: measurements, reboots, and the removal of
  * unused images and containers. No timer runs while the policy is off and no request is in progress.
  */
 
@@ -24,7 +24,15 @@ import { ProbeCounter, sendProbes } from './port-probes.ts';
 
 const callTimeoutMs = 10_000;
 
+/** A host that the daemon can reboot. */
+export interface RebootableHost {
+  readonly bootId: string;
+  /** Resolves when the shutdown has begun. */
+  reboot(): Promise<void>;
+}
+
 export interface HostMaintenanceOptions extends ClockAndLog {
+  readonly rebootableHost?: RebootableHost | undefined;
   readonly engine: Pick<Engine, 'storage'>;
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
   readonly routeLog: ((query: NodeRouteLogQuery) => Promise<NodeRouteLog>) | undefined;
@@ -71,7 +79,7 @@ export class HostMaintenance {
   }
 
   async #execute(request: HostRequest): Promise<HostResponse> {
-    const { clock, dataPlane, identity, routeLog } = this.#options;
+    const { clock, dataPlane, identity, routeLog, rebootableHost, log } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
     if (request.read_state) {
       return {
@@ -104,6 +112,13 @@ export class HostMaintenance {
     if (request.read_route_log && routeLog) {
       const query = JSON.parse(request.read_route_log.json ?? '');
       return { route_log_json: JSON.stringify(await routeLog(query)) };
+    }
+    if (request.end_boot && rebootableHost) {
+      // A repeated request may arrive after the reboot.
+      if (request.end_boot !== rebootableHost.bootId) return {};
+      log.info({}, 'rebooting the host, as an admin of the cluster has requested');
+      await rebootableHost.reboot();
+      return {};
     }
     throw new ShoalError('not-supported', 'shoald on the node does not support the request: upgrade it');
   }

@@ -51,6 +51,10 @@ export const examples: Record<string, readonly { comment: string; command: strin
     },
     { comment: "Also move the node's volumes", command: 'shoal node drain --wait --move-volumes h2' },
   ],
+  'node reboot': [
+    { comment: 'Reboot all hosts, one at a time', command: 'shoal node reboot --all' },
+    { comment: 'See which services a reboot would stop', command: 'shoal node reboot --dry-run h2' },
+  ],
   'service create': [
     {
       comment: 'Run three replicas, reachable on port 8080 of every node',

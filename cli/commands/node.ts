@@ -36,6 +36,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../o
 import { listTasks, type TaskListFlags, taskListOptions } from '../output/task-table.ts';
 import { naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
+import { addReboot } from './reboot/reboot.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
 import { noteVolumesLeft, warnOfWaitingServices } from './volume/volume-notes.ts';
@@ -48,6 +49,7 @@ export function addNodeCommands(program: Command, context: Context): void {
   addUpdate(node, context);
   addRoles(node, context);
   addDrain(node, context);
+  addReboot(node, context);
   removeCommand(node, 'remove nodes that have left or are down')
     .argument('<node...>')
     .option('-f, --force', 'remove a node even if it is not down')

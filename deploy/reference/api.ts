@@ -104,6 +104,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /nodes/:id/remove/plan': 'Plans the removal of a node.',
     'GET /nodes/:id/cleanup-plan': 'Lists what the cleanup policy `?after=168h&min-free=20` would remove.',
     'POST /nodes/:id/prune-images': 'Removes the untagged images that nothing needs.',
+    'POST /nodes/:id/reboot':
+      'Reboots the host of a node that has the label `shoal.reboot`. `?force=true` accepts the loss of the quorum.',
     'POST /nodes/:id/renew-certificate': "Renews the node's certificate.",
   },
   Monitoring: {

@@ -27,12 +27,15 @@ const clusterFlags = {
 
 const nodeLabels = {
   'shoal.drain': '`at-once` stops all tasks at once when the node is drained; `node drain --now` sets it',
+  'shoal.reboot':
+    '`AVAILABILITY:BOOT_ID`: the drained node gets this availability when it is back from another boot; `node reboot` sets it',
   'shoal.routes':
     '`false` keeps the node from serving [routes](../routes.md); while any node has `true`, only such nodes serve them',
 };
 
 const engineLabels = {
   'shoal.agent.abilities': 'the features that the daemon supports, separated by commas',
+  'shoal.boot.id': "the ID of the host's current boot, if the daemon can reboot the host",
   'shoal.daemon.ports': 'the ports of the daemon that differ from the defaults',
   'shoal.data-path.address': "the data path address, if it differs from the node's address",
   'shoal.dataplane':

@@ -143,6 +143,7 @@ export interface ManagedCluster {
   readonly maintenance: {
     checkHosts(): Promise<HostChecks>;
     pruneImages(nodeId: NodeId): Promise<number>;
+    reboot(nodeId: NodeId, force: boolean): Promise<void>;
     planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan>;
     readRouteLog(query: RouteLogQuery): Promise<RouteLog>;
   };

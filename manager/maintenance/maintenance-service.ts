@@ -37,6 +37,11 @@ export function registerMaintenance(
       requireCaller(call, 'manager');
       return { route_log_json: JSON.stringify(await maintenance().readRouteLog(JSON.parse(json))) };
     }),
+    Reboot: unaryHandler(async ({ node_id = '', force = false }, call) => {
+      requireCaller(call, 'manager');
+      await maintenance().reboot(asId<NodeId>(node_id), force);
+      return {};
+    }),
     PruneImages: unaryHandler(async ({ node_id = '' }, call) => {
       requireCaller(call, 'manager');
       return { removed_images: await maintenance().pruneImages(asId<NodeId>(node_id)) };

@@ -13,8 +13,9 @@ import { asId, type NodeId, type TaskId } from '../../proto/objects/ids.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
+import { pendingReboot, rebootRefusal } from '../../proto/options/reboot.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { type ErrorCode, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import type { Commit } from '../model/store-event.ts';
 import { nodeNameById, type View } from '../model/view.ts';
@@ -125,14 +126,37 @@ export class Maintenance {
     return JSON.parse(response.cleanup_plan_json ?? '');
   }
 
+  /** Asks the agent of a node that is drained for a reboot to reboot its host. */
+  async reboot(nodeId: NodeId, force: boolean): Promise<void> {
+    const node = this.#store.get('node', nodeId);
+    const name = nodeNameById(this.#store, nodeId);
+    const pending = node && pendingReboot(node.Spec);
+    if (!pending)
+      throw new ShoalError(
+        'failed-precondition',
+        `node ${name} is not drained for a reboot: use "shoal node reboot ${name}"`,
+      );
+    const refusal = rebootRefusal(node, this.#store.list('node'), force);
+    // A repeated request finds the node down, and the client then waits.
+    if (refusal)
+      throw new ShoalError(node.Status.State === 'ready' ? 'failed-precondition' : 'unavailable', refusal);
+    await this.#ask(nodeId, { end_boot: pending.bootId }, checkTimeoutMs, 'failed-precondition');
+  }
+
   readRouteLog(query: RouteLogQuery): Promise<RouteLog> {
     return readRouteLog(this.#store, query, (id, request) => this.#ask(id, request, routeLogTimeoutMs));
   }
 
-  async #ask(nodeId: NodeId, request: HostRequest, timeoutMs = checkTimeoutMs): Promise<HostResponse> {
+  /** An error that the node reports gets the code `failure`. */
+  async #ask(
+    nodeId: NodeId,
+    request: HostRequest,
+    timeoutMs = checkTimeoutMs,
+    failure: ErrorCode = 'unavailable',
+  ): Promise<HostResponse> {
     if (!this.#streams.byNode.has(nodeId)) await this.#streams.awaitOpen(nodeId, streamWaitMs);
     const response = await this.#streams.request(nodeId, (id) => ({ ...request, id }), { timeoutMs });
-    if (response.error) throw new ShoalError('unavailable', response.error);
+    if (response.error) throw new ShoalError(failure, response.error);
     return response;
   }
 

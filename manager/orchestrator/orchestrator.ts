@@ -19,6 +19,7 @@ import { globalJobs, replicatedJobs } from './jobs.ts';
 import { lostTasks } from './lost-tasks.ts';
 import { oneOffLeases } from './one-off-leases.ts';
 import { reaper } from './reaper.ts';
+import { reboots } from './reboots.ts';
 import { replicated } from './replicated.ts';
 
 /** The reconcilers that decide which tasks a service has. Each accepts a service's id as its key. */
@@ -35,4 +36,5 @@ export const reconcilers: readonly Reconciler[] = [
   oneOffLeases,
   evictor,
   reaper,
+  reboots,
 ];

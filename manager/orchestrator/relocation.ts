@@ -8,6 +8,7 @@
 import type { Task } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
 import { isActive } from '../../proto/objects/task-state.ts';
+import { pendingReboot } from '../../proto/options/reboot.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
@@ -78,6 +79,8 @@ function endWait(context: ServiceContext, { serving, next, plan }: Wait): Change
     return [{ op: 'update', kind: 'task', object: { ...serving, Private } }];
   }
   if (serviceOption(context.service.Spec.Labels, 'drain') === 'start-first') return [];
+  // `shoal node reboot` stops such tasks itself, once the other tasks have moved.
+  if (pendingReboot(node.Spec)) return [];
   const why = `${drainReason(context, serving)}, and no other node can run it: ${next.Status.Err}`;
   return [stopTask(context, serving, why)];
 }

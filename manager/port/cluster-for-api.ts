@@ -133,6 +133,11 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
         const response = await channel.call('Maintenance', 'ReadRouteLog', { json }, { deadline });
         return JSON.parse(response.route_log_json ?? '');
       }),
+    reboot: (node_id, force) =>
+      manager.leading()?.maintenance.reboot(node_id, force) ??
+      forward(async (channel, deadline) => {
+        await channel.call('Maintenance', 'Reboot', { node_id, force }, { deadline });
+      }),
     pruneImages: (node_id) =>
       manager.leading()?.maintenance.pruneImages(node_id) ??
       forward(async (channel, deadline) => {

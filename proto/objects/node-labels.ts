@@ -56,3 +56,6 @@ export const daemonVersionLabel = 'shoal.version';
 
 /** The agent label with the daemon's ports that are not among usualHostPorts, separated by commas. */
 export const daemonPortsLabel = 'shoal.daemon.ports';
+
+/** The agent label with the id of the host's current boot. Only a daemon that can reboot its host sets it. */
+export const bootIdLabel = 'shoal.boot.id';

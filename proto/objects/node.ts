@@ -10,6 +10,9 @@ export type NodeRole = 'worker' | 'manager';
 export type NodeAvailability = 'active' | 'pause' | 'drain';
 export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 
+/** A label in a node's spec. With the value `at-once`, draining the node stops all its tasks at once. */
+export const nodeDrainLabel = 'shoal.drain';
+
 export interface NodeSpec {
   Name?: string;
   Labels: Labels;

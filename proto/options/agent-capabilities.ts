@@ -27,6 +27,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `container-streams`: attaches to containers, and relays the managers' requests about them
  * - `route-options`: enforces the options of routes, and keeps a log of their requests
  * - `cluster-encryption`: encrypts networks whose MTU has no room for WireGuard's headers
+ * - `reboot`: reboots its host if systemd runs it, and as a leader ends the drain of a rebooted node
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -46,6 +47,7 @@ export const agentCapabilities = [
   'container-streams',
   'route-options',
   'cluster-encryption',
+  'reboot',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

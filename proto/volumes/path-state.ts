@@ -1,5 +1,6 @@
 /** Determines whether a local path holds data. Clients and agents share this code, so that they reach the same result. */
-import { opendir, readFile, stat } from 'node:fs/promises';
+import { opendir, stat } from 'node:fs/promises';
+import { readBootId } from '../runtime/boot-id.ts';
 import type { PathKind, PathState } from './host-paths.ts';
 
 /** Directory entries that don't count as data: Git's placeholders for empty directories, and files of a new file system. */
@@ -24,8 +25,8 @@ export async function readIdentity(path: string): Promise<Pick<PathState, 'Ident
 /** `file` has the form DEVICE:INODE. */
 export async function identityOfFile(file: string): Promise<Pick<PathState, 'Identity'>> {
   // The boot id is included, because machines cloned from one image have the same devices and inodes.
-  const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => undefined);
-  return boot ? { Identity: `${boot.trim()}:${file}` } : {};
+  const boot = await readBootId();
+  return boot ? { Identity: `${boot}:${file}` } : {};
 }
 
 async function directoryKind(path: string): Promise<PathKind> {

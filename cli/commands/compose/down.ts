@@ -1,6 +1,5 @@
 /** shoal compose down: removes the stack of a project or some of its services, and on request their volumes. */
 
-import { createInterface } from 'node:readline/promises';
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { InspectedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
@@ -9,6 +8,7 @@ import { optionLabel } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
+import { confirm } from '../../client/confirmation.ts';
 import { isAnonymousVolumeOf, type Project } from '../../compose/project/project.ts';
 import {
   declaredVolumes,
@@ -19,7 +19,7 @@ import {
 import { print, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { sizeText } from '../../output/volume-text.ts';
-import { refuseFlags, UsageError } from '../../usage-error.ts';
+import { refuseFlags } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
@@ -85,7 +85,7 @@ async function down(
     return print('Nothing was changed.');
   }
   if (names.length === 0 && !flags.removeOrphans) await requireNoRun(context, stack.name);
-  if (volumes.length > 0) await confirm(volumes, flags);
+  if (volumes.length > 0) await confirmRemoval(volumes, flags);
   await removeServices(context, stack, removed, names);
   if (!project || !flags.volumes) return;
   const gone = volumes.map(({ Name }) => Name);
@@ -134,7 +134,7 @@ export async function removeAnonymousVolumes(
     for (const volume of volumes)
       printNote(`Volume ${volumeText(volume)} will be removed, which the plan below does not show.`);
   if (flags.dryRun) return;
-  await confirm(volumes, flags);
+  await confirmRemoval(volumes, flags);
   await removeServices(
     context,
     stack,
@@ -205,18 +205,10 @@ function volumeText(volume: InspectedVolume): string {
   return `${volume.Name} (${places.map((one) => `on ${one.Node}, size ${sizeText(one)}`).join('; ')})`;
 }
 
-async function confirm(volumes: readonly InspectedVolume[], { yes }: DownFlags): Promise<void> {
+async function confirmRemoval(volumes: readonly InspectedVolume[], { yes }: DownFlags): Promise<void> {
   printNote('These volumes will be removed with their data. Their backups are kept.');
   for (const volume of volumes) printNote(`  ${volumeText(volume)}`);
-  if (yes) return;
-  if (!process.stdin.isTTY)
-    throw new UsageError('nothing was removed: add --yes to remove these volumes without a terminal');
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  const answer = await terminal
-    .question('Remove them? [y/N] ')
-    .catch(() => '')
-    .finally(() => terminal.close());
-  if (!/^y(es)?$/i.test(answer.trim())) throw new ShoalError('failed-precondition', 'nothing was removed');
+  if (!yes) await confirm('Remove them?', 'remove these volumes', 'nothing was removed');
 }
 
 /** Like Compose, returns only after the services' containers have stopped. */

@@ -2,8 +2,10 @@
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
+import { nodeDrainLabel } from '../../../proto/objects/node.ts';
 import type { ClusterNode, NodeSpec, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { rebootLabel } from '../../../proto/options/reboot.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { firstItems } from '../../../proto/syntax/wording.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -14,8 +16,6 @@ import { requireSomeCanLeave, warnOfWaitingServices } from '../volume/volume-not
 const pollIntervalMs = 250;
 /** The maximum number of reasons shown for one service's tasks. */
 const mostReasons = 5;
-/** The node label that makes a drain stop all tasks at once; see docs/scheduling.md. */
-const drainLabel = 'shoal.drain';
 
 interface DrainFlags {
   readonly wait?: boolean;
@@ -40,8 +40,9 @@ export function addDrain(node: Command, context: Context): void {
       if (flags.moveVolumes) await moveVolumesAway(context, (await getNode()).ID);
       const id = await retryOnConflict(async () => {
         const found = await getNode();
-        const { [drainLabel]: _, ...labels } = found.Spec.Labels;
-        const Labels = flags.now ? { ...labels, [drainLabel]: 'at-once' } : labels;
+        // Without the label of an unfinished reboot, the node stays drained after its next boot.
+        const { [nodeDrainLabel]: _drain, [rebootLabel]: _reboot, ...labels } = found.Spec.Labels;
+        const Labels = flags.now ? { ...labels, [nodeDrainLabel]: 'at-once' } : labels;
         const spec: NodeSpec = { ...found.Spec, Labels, Availability: 'drain' };
         await client.post(`/nodes/${found.ID}/update`, spec, { version: String(found.Version.Index) });
         return found.ID;

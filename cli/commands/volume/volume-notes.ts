@@ -47,14 +47,14 @@ async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[
   }));
 }
 
-/** Warns about the services that can't leave a node that is being drained. `isAtOnce` means that the drain stops all tasks at once. */
+/** Warns about the services that can't leave a node that is being drained, and returns their ids. `isAtOnce` means that the drain stops all tasks at once. */
 export async function warnOfWaitingServices(
   client: ApiClient,
   nodeId: string,
   isAtOnce = false,
-): Promise<void> {
+): Promise<Set<string>> {
   const users = await boundUsers(client, nodeId);
-  if (users.length === 0) return;
+  if (users.length === 0) return new Set();
   const { Node } = users[0]!.volumes[0]!;
   for (const user of users) {
     const names = user.volumes.map(({ Name }) => Name);
@@ -68,6 +68,7 @@ export async function warnOfWaitingServices(
   }
   for (const way of await waysToLeave(client, users))
     printNote(`To run ${users.length === 1 ? 'it' : 'them'} on other nodes: ${way}`);
+  return new Set(users.map(({ ServiceID }) => ServiceID));
 }
 
 /** A drain moves neither host directories nor volumes that are mounted together with a host directory. */

@@ -48,6 +48,7 @@ export class Member {
     this.agent = new Agent({
       ...{ identity, engine, clock, random, log, dataDir, runDir, hostname, dockerSocket },
       genericResources: node.genericResources ?? [],
+      rebootableHost: node.rebootableHost,
       daemonPorts: node.daemonPorts ?? [],
       ...agentNetwork(node.hostNetwork, dataPathAddress),
       dataPathAddress,

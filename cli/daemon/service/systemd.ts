@@ -2,7 +2,9 @@
 import { execFile } from 'node:child_process';
 import { existsSync, fstatSync } from 'node:fs';
 import { promisify } from 'node:util';
+import type { RebootableHost } from '../../../agent/maintenance/maintenance.ts';
 import type { OrderlyEnd } from '../../../agent/shutdown-announcement.ts';
+import { readBootId } from '../../../proto/runtime/boot-id.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 
 /** This directory exists only on hosts that run systemd. */
@@ -39,6 +41,37 @@ export function takeReadyNotifier(): () => Promise<void> {
       throw new ShoalError('unavailable', message, { cause: error });
     });
   };
+}
+
+/**
+ * Whether the system's systemd has started this very process as root. A daemon in a container or in a user's session may inherit systemd's
+ * variables or be adopted by process 1, and must not reboot the machine around it.
+ */
+export function isSystemService({
+  pid,
+  ppid,
+  env,
+  getuid,
+}: Pick<NodeJS.Process, 'pid' | 'ppid' | 'env' | 'getuid'>): boolean {
+  return ppid === 1 && env.SYSTEMD_EXEC_PID === String(pid) && getuid?.() === 0;
+}
+
+/** Returns undefined unless the daemon is a service of its host. */
+export async function findRebootableHost(): Promise<RebootableHost | undefined> {
+  const bootId = isSystemService(process) ? await readBootId() : undefined;
+  return bootId === undefined ? undefined : { bootId, reboot };
+}
+
+async function reboot(): Promise<void> {
+  try {
+    await run('systemctl', ['reboot']);
+  } catch (error) {
+    // systemd refuses a second request during the shutdown.
+    if ((await findShutdownReason()) === 'host') return;
+    throw new ShoalError('failed-precondition', `the host did not reboot: ${messageOf(error).trim()}`, {
+      cause: error,
+    });
+  }
 }
 
 /** Asks the service manager whether the whole host is shutting down, or only the daemon. */

@@ -74,6 +74,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'POST /nodes/:id/update': 'admin',
   'POST /nodes/:id/promote': 'admin',
   'POST /nodes/:id/prune-images': 'admin',
+  'POST /nodes/:id/reboot': 'admin',
   'POST /nodes/:id/renew-certificate': 'admin',
   'POST /nodes/:id/remove/plan': 'admin',
   'DELETE /nodes/:id': 'admin',
@@ -236,7 +237,7 @@ export function refusalOfRight(caller: Caller, right: Right, request: string): s
 /** Whether a successful request counts as a change even if it wrote no log entry. */
 export function isChange(method: string, path: string): boolean {
   if (['GET', 'HEAD', 'OPTIONS'].includes(method)) return false;
-  if (/^\/nodes\/[^/]+\/prune-images\/?$/.test(path)) return true;
+  if (/^\/nodes\/[^/]+\/(prune-images|reboot)\/?$/.test(path)) return true;
   if (/^\/(networks|swarm\/volumes)\/[^/]+\/(remove|move|restore)\/plan$/.test(path)) return false;
   // These requests only change the store, and their audit records are part of their log entries.
   if (/^\/((services|stacks|secrets|configs|nodes|users)\/|swarm\/(images|webhooks))/.test(path))

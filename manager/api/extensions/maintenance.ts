@@ -1,4 +1,4 @@
-/** Endpoints for `shoal doctor` (problems, checks of all hosts, safe repairs), and the dry run of the cleanup policy. */
+/** Endpoints for `shoal doctor` (problems, checks of all hosts, safe repairs), the dry run of the cleanup policy, and reboots. */
 import { Router } from 'express';
 import {
   checkClusterSettings,
@@ -9,7 +9,7 @@ import {
 import { askedToRenew } from '../../ca/rotation.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookupNode } from '../http/lookup.ts';
-import { commit, managedCluster, pathParameter, query } from '../http/request.ts';
+import { commit, managedCluster, pathParameter, query, strictFlag } from '../http/request.ts';
 
 export function maintenanceHandlers(host: ApiHost): Router {
   const router = Router();
@@ -28,6 +28,12 @@ export function maintenanceHandlers(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
     response.json({ Removed: await cluster.maintenance.pruneImages(ID) });
+  });
+  router.post('/nodes/:id/reboot', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const { ID } = lookupNode(cluster, pathParameter(request, 'id'));
+    await cluster.maintenance.reboot(ID, strictFlag(request, 'force'));
+    response.status(200).end();
   });
   router.get('/nodes/:id/cleanup-plan', async (request, response) => {
     const cluster = await managedCluster(host, request);

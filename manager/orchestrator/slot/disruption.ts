@@ -3,7 +3,7 @@
  * gracefully, once a replacement serves, when the node is drained normally or the task is moved.
  */
 
-import { nodeName } from '../../../proto/objects/node.ts';
+import { nodeDrainLabel, nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { modeName } from '../../model/tables.ts';
@@ -11,9 +11,6 @@ import { placedSpec } from '../../model/volumes/directories.ts';
 import { mustStopFirst, toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
 import { isAssigned, isServing } from './slot.ts';
-
-/** A node label. With the value `at-once`, draining the node stops all its tasks at once. */
-const nodeDrainLabel = 'shoal.drain';
 
 /**
  * Returns whether tasks leave a drained node start-first or stop-first. The service's label decides, or else its update order.

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SimulatedEngine } from '../../../agent/engine/simulated/simulated-engine.ts';
 import { Daemon } from '../../../cli/daemon/daemon.ts';
+import type { DaemonOptions } from '../../../cli/daemon/daemon-options.ts';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import type { ManagedCluster } from '../../../manager/api/api-host.ts';
 import { type Clock, silentLog } from '../../../proto/runtime/runtime.ts';
@@ -21,7 +22,12 @@ export class Hosts {
     return this.#folder;
   }
 
-  async start(port: number, clock: Clock = realClock, log = silentLog): Promise<Daemon> {
+  async start(
+    port: number,
+    clock: Clock = realClock,
+    log = silentLog,
+    options: Partial<DaemonOptions> = {},
+  ): Promise<Daemon> {
     const engine = new SimulatedEngine({ clock: realClock, random: realRandom, engineId: `engine-${port}` });
     this.engines.set(port, engine);
     const daemon = new Daemon({
@@ -35,6 +41,7 @@ export class Hosts {
       random: realRandom,
       log,
       onFatal: (error) => this.failures.push(error),
+      ...options,
     });
     await daemon.start();
     this.running.set(port, daemon);

@@ -3,7 +3,7 @@
  * every time. The other half use a few keep-alive connections, if any are configured. The file is also the program (`node
  * http-load.js ADDRESS PORT REQUESTS_PER_SECOND KEPT_CONNECTIONS`), which can run on the switch, on a host or in a container's
  * network. It sends until its standard input ends, and then prints a LoadResult as one line of JSON. It uses plain sockets,
- * because an HTTP client would be the bottleneck at thousands of requests a second.
+ * because an HTTP client would be the bottleneck at thousands of requests a second. LOAD_HOST_NAME sets the header Host.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { connect, type Socket } from 'node:net';
@@ -110,7 +110,7 @@ class Connection {
 
   constructor(host: string, port: number, isKept: boolean) {
     this.#isKept = isKept;
-    this.#question = `GET / HTTP/1.1\r\nHost: ${host}\r\n${isKept ? '' : 'Connection: close\r\n'}\r\n`;
+    this.#question = `GET / HTTP/1.1\r\nHost: ${process.env.LOAD_HOST_NAME ?? host}\r\n${isKept ? '' : 'Connection: close\r\n'}\r\n`;
     this.#socket = connect({ host, port, noDelay: true });
     this.#socket.setEncoding('latin1');
     this.#socket.on('connect', () => {

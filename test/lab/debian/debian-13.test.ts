@@ -13,6 +13,7 @@ import { type DebianHost, DebianLab, debianLabMissing } from './debian-lab.ts';
 import { buildDebianPackage } from './debian-package.ts';
 import { firewallScript, readmeCommands } from './documented-commands.ts';
 import { Reader, useLabImages } from './reader.ts';
+import { rebootTests } from './reboots.ts';
 
 const minuteMs = 60_000;
 const lab = new DebianLab('shoal-debian', ['full', 'full', 'full']);
@@ -138,9 +139,8 @@ function tutorialTests(): void {
   before(async () => {
     await lab.setName('shop.example.com', ...lab.hosts.map(({ address }) => address));
     await onAllHosts('mkdir /srv/backups');
-    // Removes the stack to free port 80. The lab has no Alpine image, so its PostgreSQL image supplies the programs that apk would install.
-    await h1.shell(`shoal stack rm app
-      docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'
+    // The lab has no Alpine image, so its PostgreSQL image supplies the programs that apk would install.
+    await h1.shell(`docker run --name base ${registryAddress}/postgres:1 sh -c 'touch /bin/apk; chmod +x /bin/apk'
       docker commit base alpine:3.22`);
   });
 
@@ -389,6 +389,12 @@ describe('lab: Debian 13 with systemd', function () {
       await assert.rejects(as('nogroup'), /permission denied/);
       assert.match(await as('docker'), /Swarm: active/);
     });
+  });
+
+  describe('shoal node reboot', () => {
+    // Routes need the stack's port 80.
+    before(() => h1.shell('shoal stack rm app'));
+    rebootTests(lab, `${registryAddress}/nginx:2`);
   });
 
   describe('getting started', tutorialTests);

@@ -147,6 +147,20 @@ describe('draining without interruption', () => {
       assert.equal(world.active('s').length, 3);
     });
 
+    it('tasks without another node stay during the drain for a reboot, which only another boot ends', () => {
+      const booted = (id: string) => ({ Description: { Engine: { Labels: { 'shoal.boot.id': id } } } });
+      const world = running(spec(1), 1).setNode('n1', booted('first'));
+      const nodeSpec = () => world.store.list('node')[0]!.Spec;
+      const forReboot = { Spec: { ...drain.Spec, Labels: { 'shoal.reboot': 'active:first' } } };
+      world.setNode('n1', forReboot).runFor(3 * drainPatienceMs);
+      assert.equal(world.running('s').length, 1);
+      world.setNode('n1', down).run().setNode('n1', up).run();
+      assert.equal(nodeSpec().Availability, 'drain');
+      world.setNode('n1', booted('second')).newLeader();
+      world.run();
+      assert.deepEqual(nodeSpec(), { Labels: {}, Role: 'worker', Availability: 'active' });
+    });
+
     it('tasks stay without a time limit when the service explicitly requires start-first', () => {
       const world = running(spec(3, { 'shoal.drain': 'start-first' }), 1);
       world

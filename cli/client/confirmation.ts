@@ -1,0 +1,15 @@
+/** Asks the user before a command does something that can't be undone. */
+import { createInterface } from 'node:readline/promises';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import { UsageError } from '../usage-error.ts';
+
+/** Throws an error with the message `declined` unless the user agrees. `action` completes the sentence "add --yes to …". */
+export async function confirm(question: string, action: string, declined: string): Promise<void> {
+  if (!process.stdin.isTTY) throw new UsageError(`${declined}: add --yes to ${action} without a terminal`);
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  const answer = await terminal
+    .question(`${question} [y/N] `)
+    .catch(() => '')
+    .finally(() => terminal.close());
+  if (!/^y(es)?$/i.test(answer.trim())) throw new ShoalError('failed-precondition', declined);
+}
