@@ -1,6 +1,6 @@
 /**
- * The `shoal` command-line client. In: command-line arguments. Out: requests to one daemon, and output for users or scripts. It has no state and decides
- * nothing. Exit status: 0 success, 1 failure, 2 wrong usage.
+ * The `shoal` command-line client. In: command-line arguments. Out: requests to one daemon, and output for users or scripts. Its only state is the saved
+ * connection. Exit status: 0 success, 1 failure, 2 wrong usage.
  */
 import { CommanderError } from 'commander';
 import { messageOf } from '../proto/runtime/errors.ts';

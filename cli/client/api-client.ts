@@ -75,7 +75,7 @@ export class ApiClient {
   /** True until a response has shown that the daemon's release is supported. */
   #mustCheckRelease: boolean;
 
-  /** A line for connection errors that says where the host came from. */
+  /** The end of connection errors, which says where the host came from. */
   readonly #origin: string;
 
   /**
@@ -105,7 +105,7 @@ export class ApiClient {
   notShoalError(): ShoalError {
     return new ShoalError(
       'not-supported',
-      `the daemon at ${nameOf(this.#host)} is not Shoal, which this command needs: select a Shoal manager with -H or SHOAL_HOST`,
+      `the daemon at ${nameOf(this.#host)} is not Shoal, which this command needs: select a Shoal manager with -H or SHOAL_HOST${this.#origin}`,
     );
   }
 
@@ -251,7 +251,7 @@ export class ApiClient {
     if (old !== undefined) {
       return new ShoalError(
         'not-supported',
-        `the daemon at ${nameOf(this.#host)} runs Shoal ${old}, and this client needs 0.3.0 or newer: use the client of Shoal ${old}, or upgrade the cluster one release at a time (docs/upgrade.md)`,
+        `the daemon at ${nameOf(this.#host)} runs Shoal ${old}, and this client needs 0.3.0 or newer: use the client of Shoal ${old}, or upgrade the cluster one release at a time (docs/upgrade.md)${this.#origin}`,
       );
     }
     this.#mustCheckRelease = false;
@@ -282,14 +282,14 @@ export class ApiClient {
     if (this.#host.kind === 'ssh') return httpRequest({ ...options, agent: this.#ssh }, onResponse);
     const { hostname, port, certPath } = this.#host;
     if (certPath === undefined) return httpRequest({ ...options, hostname, port }, onResponse);
-    const pem = (name: string) => readCertificate(certPath, name);
+    const pem = (name: string) => readCertificate(certPath, name, this.#origin);
     const tls = { ca: pem('ca.pem'), cert: pem('cert.pem'), key: pem('key.pem') };
     return httpsRequest({ ...options, hostname, port, ...tls }, onResponse);
   }
 
   #unreachable(error: Error & { code?: string }): ShoalError {
     const message = `cannot connect to the Shoal daemon at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
-    return new ShoalError('unavailable', `${message}\n${this.#origin}`.trimEnd(), { cause: error });
+    return new ShoalError('unavailable', `${message}${this.#origin}`, { cause: error });
   }
 }
 
@@ -348,13 +348,13 @@ function sendStream(body: Readable, request: ClientRequest, fail: (error: unknow
   body.pipe(request);
 }
 
-function readCertificate(directory: string, name: string): Buffer {
+function readCertificate(directory: string, name: string, origin: string): Buffer {
   try {
     return readFileSync(join(directory, name));
   } catch (error) {
     throw new ShoalError(
       'invalid-argument',
-      `a tcp:// host needs client certificates: ${join(directory, name)} can't be read; set SHOAL_CERT_PATH to a directory with ca.pem, cert.pem and key.pem`,
+      `a tcp:// host needs client certificates: ${join(directory, name)} can't be read; set SHOAL_CERT_PATH to a directory with ca.pem, cert.pem and key.pem${origin}`,
       { cause: error },
     );
   }

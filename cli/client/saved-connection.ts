@@ -39,7 +39,7 @@ export async function saveHost(
 
 export interface ChosenHost {
   readonly text: string;
-  /** For the saved connection, the sentences that errors add. Otherwise it is empty. */
+  /** For the saved connection, the line that errors end with. Otherwise it is empty. */
   readonly origin: string;
 }
 
@@ -50,7 +50,7 @@ export function chooseHost(flag: string | undefined, localHost = defaultHost): C
   if (saved === undefined) return { text: named ?? localHost, origin: '' };
   return {
     text: saved,
-    origin: `This host is the saved connection in ${savedHostFile()}. To use another manager, pass -H ssh://USER@HOST, set SHOAL_HOST, or edit that file.`,
+    origin: `\nThis host is the saved connection in ${savedHostFile()}. To use another manager, pass -H ssh://USER@HOST, set SHOAL_HOST, or edit that file.`,
   };
 }
 

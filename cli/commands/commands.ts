@@ -94,7 +94,7 @@ function clientOf({ text, origin }: ChosenHost): ApiClient {
   if (host)
     return new ApiClient(host, undefined, { clock: realClock, print }, { checksRelease: true, origin });
   throw new UsageError(
-    `"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT${origin ? `\n${origin}` : ''}`,
+    `"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT${origin}`,
   );
 }
 

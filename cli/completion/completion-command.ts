@@ -24,8 +24,9 @@ export function addCompletionCommands(program: Command, context: Context): void 
     .passThroughOptions()
     .action(async (words: string[]) => {
       const found = complete(program, words);
-      const host = words.findIndex((word) => word === '-H' || word === '--host');
-      if (host >= 0) program.setOptionValue('host', words[host + 1]);
+      const apart = words.flatMap((word) => /^(-H|--host(?==))=?(.+)/.exec(word)?.slice(1) ?? word);
+      const host = apart.findIndex((word) => word === '-H' || word === '--host');
+      if (host >= 0) program.setOptionValue('host', apart[host + 1]);
       if (found.kind === 'none') return;
       const names =
         found.kind === 'words'

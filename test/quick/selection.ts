@@ -17,6 +17,7 @@ const slowFolders = [
   'cli/daemon/addresses',
   'cli/notify',
   'cli/routes',
+  'cli/setup/package',
   'cli/volume',
   'conformance/clients',
   'conformance/compose',

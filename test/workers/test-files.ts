@@ -127,6 +127,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/nodes/recovery': { seconds: 40 },
   'lab/nodes/returning': { seconds: 46 },
   'lab/operator/operator': { seconds: 253 },
+  'lab/packages/arm64': { seconds: 35, repeatedBecause: 'it downloads Node from npm' },
   'lab/packages/installations': {
     seconds: 436,
     repeatedBecause: 'it downloads packages from npm and Debian',

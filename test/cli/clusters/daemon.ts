@@ -24,11 +24,16 @@ interface RunOptions {
   readonly env?: Record<string, string>;
 }
 
+/** A command that names no host must not use the developer's saved connection. Tests of that connection set HOME. */
+function environmentOf({ env }: RunOptions): NodeJS.ProcessEnv {
+  return { ...process.env, NO_COLOR: '1', SHOAL_HOST: env?.HOME ? '' : 'unix:///nowhere/shoal.sock', ...env };
+}
+
 /** Runs a client command in a reused process. Use `runProgram` to test the process itself. */
 export async function runShoal(args: readonly string[], options: RunOptions = {}): Promise<Result> {
   // Some commands read file descriptor 0, which can only be set for a new process.
   if (options.input) return runProgram('shoal', args, options);
-  const env = { ...process.env, NO_COLOR: '1', ...options.env };
+  const env = environmentOf(options);
   const result = await runWarm({ args, env }, commandBoundMs);
   if (result.status !== null) return result;
   throw new Error(`shoal ${args.join(' ')} did not end; it said: ${result.stdout}\n${result.stderr}`);
@@ -45,7 +50,7 @@ export function runProgram(
   } = {},
 ): Promise<Result> {
   const child = spawn(process.execPath, [join(options.programs ?? programs, `${name}.js`), ...args], {
-    env: { ...process.env, NO_COLOR: '1', ...options.env },
+    env: environmentOf(options),
   });
   let stdout = '';
   let stderr = '';
@@ -100,9 +105,15 @@ export class TestDaemon {
   }
 
   /** Creates a directory for a daemon, which `run` starts. */
-  static async create(name: string, env: Record<string, string> = {}): Promise<TestDaemon> {
+  static async create(
+    name: string,
+    env: Record<string, string> = {},
+    launcher = process.execPath,
+  ): Promise<TestDaemon> {
     const folder = mkdtempSync(join(tmpdir(), 'shoal-cli-'));
-    return new TestDaemon(name, folder, await freePort(), await freePort(), env);
+    const daemon = new TestDaemon(name, folder, await freePort(), await freePort(), env);
+    daemon.#launcher = launcher;
+    return daemon;
   }
 
   /** Creates a directory and starts a daemon in it. `env` is added to its environment; `launcher` replaces Node. */
@@ -112,8 +123,7 @@ export class TestDaemon {
     env: Record<string, string> = {},
     launcher = process.execPath,
   ): Promise<TestDaemon> {
-    const daemon = await TestDaemon.create(name, env);
-    daemon.#launcher = launcher;
+    const daemon = await TestDaemon.create(name, env, launcher);
     try {
       await daemon.run(flags);
     } catch (error) {

@@ -1,7 +1,7 @@
 /**
  * Tests every way to install Shoal outside of a checkout: the npm package, a git URL, the Debian package in a clean Debian
  * without Node, and the container image. Each installation runs a service on one node with a simulated engine. The Debian package
- * also runs under systemd, and the image with a real engine.
+ * also runs under systemd, and the image with a real engine. Each installed client makes the Debian package again.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -9,6 +9,8 @@ import { copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { describePackage } from '../../../cli/setup/package/debian-package.ts';
+import { bundle } from '../../../deploy/package/bundling.ts';
 import { Lab, labMissing, newestEngineFolders, repositoryRoot, waitFor } from '../lab.ts';
 
 const run = promisify(execFile);
@@ -63,12 +65,31 @@ describe('lab: installations', () => {
     run('npm', ['install', '--no-audit', '--no-fund', ...words], { env });
   const withPrograms = (path: string) => apart(oneNodeCluster, `${path}:${process.env.PATH}`);
 
+  /** Makes the Debian package as `shoal setup` does in `installation`. The function is bundled there, because no command only calls it. */
+  async function remake(installation: string, variables = {}): Promise<string> {
+    const programs = ['dist/cli/setup/package/debian-package.js'];
+    await bundle({
+      root: repositoryRoot,
+      target: installation,
+      programs,
+      folder: 'dist/remake',
+      splitting: false,
+      minify: false,
+    });
+    const { architecture } = await describePackage(debianPackage());
+    const script = `import('./dist/remake/debian-package.js').then((made) => made.makeOwnPackage('${architecture}', '${folder}')).then(console.log)`;
+    return (
+      await run(process.execPath, ['-e', script], { cwd: installation, env: { ...env, ...variables } })
+    ).stdout.trim();
+  }
+
   it('the npm package runs a service', async function () {
     this.timeout(2 * minuteMs);
     const prefix = join(folder, 'npm');
     await install('--global', '--prefix', prefix, packageOf('.tgz'));
     assert.equal(await withPrograms(join(prefix, 'bin')), '2/2');
     assert.ok(existsSync(join(prefix, 'share/man/man1/shoal.1')));
+    await run('cmp', [debianPackage(), await remake(join(prefix, 'lib/node_modules/shoal'))]);
   });
 
   it('an installation from a git URL runs a service', async function () {
@@ -76,6 +97,8 @@ describe('lab: installations', () => {
     const prefix = join(folder, 'git');
     await install('--prefix', prefix, `git+file://${repositoryRoot}`);
     assert.equal(await withPrograms(join(prefix, 'node_modules', '.bin')), '2/2');
+    const remade = await remake(join(prefix, 'node_modules/shoal'));
+    assert.deepEqual(await describePackage(remade), await describePackage(debianPackage()));
   });
 
   describe('in a clean Debian', () => {
@@ -102,6 +125,12 @@ describe('lab: installations', () => {
       const inside = `mount -t proc proc "${debian}/proc"\nexec chroot "${debian}" sh -c '${script.replaceAll("'", "'\\''")}'`;
       assert.equal(await apart(inside), '2/2');
       assert.ok(existsSync(join(debian, 'usr/lib/systemd/system/shoald.socket')));
+      // The Debian package has its own Node, so it needs neither npm nor the cache.
+      const installation = join(debian, 'usr/lib/shoal');
+      await run('cmp', [
+        debianPackage(),
+        await remake(installation, { PATH: '/nowhere', XDG_CACHE_HOME: folder }),
+      ]);
     });
 
     it('the Debian package’s daemon runs under systemd', async function () {

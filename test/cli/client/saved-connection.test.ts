@@ -1,0 +1,99 @@
+import assert from 'node:assert/strict';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { defaultHost } from '../../../cli/client/api-client.ts';
+import { chooseHost, savedHost, saveHost } from '../../../cli/client/saved-connection.ts';
+import { runProgram, runShoal } from '../clusters/daemon.ts';
+import { StandInSsh, standInHost } from './stand-in-ssh.ts';
+
+describe('the saved connection', function () {
+  this.timeout(60_000);
+  const { HOME, SHOAL_HOST = '' } = process.env;
+  let home: string;
+  beforeEach(() => {
+    home = mkdtempSync(join(tmpdir(), 'shoal-home-'));
+    Object.assign(process.env, { HOME: home, SHOAL_HOST: '' });
+  });
+  afterEach(() => {
+    Object.assign(process.env, { HOME, SHOAL_HOST });
+    rmSync(home, { recursive: true });
+  });
+  const save = (host: string) => saveHost(host, { replace: true });
+
+  it('is replaced by another host only on request', async () => {
+    assert.equal(savedHost(), undefined);
+    assert.deepEqual(await saveHost('ssh://a', { replace: false }), { kind: 'saved' });
+    assert.deepEqual(await saveHost('ssh://a', { replace: false }), { kind: 'unchanged' });
+    assert.deepEqual(await saveHost('ssh://b', { replace: false }), { kind: 'other', host: 'ssh://a' });
+    assert.equal(savedHost(), 'ssh://a');
+    assert.deepEqual(await saveHost('ssh://b', { replace: true }), { kind: 'saved' });
+    assert.equal(savedHost(), 'ssh://b');
+  });
+
+  it('applies only without -H, SHOAL_HOST and a local socket', async () => {
+    const local = `unix://${home}/shoal.sock`;
+    assert.equal(chooseHost(undefined, local).text, local);
+    await save('ssh://saved');
+    assert.equal(chooseHost(undefined, local).text, 'ssh://saved');
+    assert.deepEqual(chooseHost('ssh://flag', local), { text: 'ssh://flag', origin: '' });
+    process.env.SHOAL_HOST = 'ssh://variable';
+    assert.deepEqual(chooseHost(undefined, local), { text: 'ssh://variable', origin: '' });
+    process.env.SHOAL_HOST = '';
+    writeFileSync(join(home, 'shoal.sock'), '');
+    assert.deepEqual(chooseHost(undefined, local), { text: local, origin: '' });
+  });
+
+  it('names a file that it can’t read, and does not read it when a host is named', () => {
+    mkdirSync(join(home, '.shoal/host'), { recursive: true });
+    assert.throws(
+      () => chooseHost(undefined, `unix://${home}/none`),
+      /\.shoal\/host: EISDIR.*-H or SHOAL_HOST/,
+    );
+    assert.equal(chooseHost('ssh://flag').text, 'ssh://flag');
+  });
+
+  describe('on a machine without a daemon', () => {
+    before(function () {
+      if (existsSync(defaultHost.replace('unix://', ''))) this.skip();
+    });
+    const environment = () => ({ HOME: home, PATH: new StandInSsh(home, join(home, 'remote.sock')).path });
+
+    it('serves commands and completion, unless the line names a host', async () => {
+      const daemon = createServer((_, response) => response.end('[{"ID":"id1","Spec":{"Name":"word"}}]'));
+      await new Promise<void>((resolve) => daemon.listen(join(home, 'remote.sock'), resolve));
+      try {
+        await save(standInHost);
+        const env = environment();
+        const out = async (...words: string[]) => (await runShoal(words, { env })).stdout.trim();
+        assert.equal(await out('secret', 'ls', '-q'), 'id1');
+        assert.equal(await out('__complete', '--', 'secret', 'rm', ''), 'word');
+        const other = `unix://${home}/other.sock`;
+        for (const flag of [['-H', other], [`-H${other}`], [`--host=${other}`]])
+          assert.equal(await out('__complete', '--', ...flag, 'secret', 'rm', ''), '', flag[0]);
+      } finally {
+        daemon.close().closeAllConnections();
+      }
+    });
+
+    for (const [host, reason] of [
+      ['ssh://root@unknown', /at root@unknown: ssh: no route to host/],
+      ['tcp://127.0.0.1:1', /needs client certificates/],
+      ['manager1', /"manager1" is not a host/],
+    ] as const) {
+      it(`says where ${host} came from when it fails`, async () => {
+        await save(host);
+        const { stderr } = await runShoal(['node', 'ls'], { env: environment() });
+        assert.match(stderr, reason);
+        assert.match(stderr, new RegExp(`saved connection in ${home}/.shoal/host.* -H .*SHOAL_HOST`));
+      });
+    }
+
+    it('is ignored by the relay that ssh starts', async () => {
+      await save(`unix://${home}/remote.sock`);
+      const { stderr } = await runProgram('shoal', ['__connect'], { env: environment() });
+      assert.match(stderr, /cannot connect to the Shoal daemon at \/run\/shoal\/shoal\.sock/);
+    });
+  });
+});
