@@ -1,5 +1,6 @@
 /** shoal setup: installs or upgrades a cluster over ssh. */
-import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { rmSync } from 'node:fs';
+import { mkdir, mkdtemp } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Command } from 'commander';
@@ -23,6 +24,8 @@ import { setUp } from '../setup/setup.ts';
 import { upgrade } from '../setup/upgrade.ts';
 import { UsageError } from '../usage-error.ts';
 import { createBackup } from './backup.ts';
+
+const interruptedStatus = 130;
 
 interface SetupFlags {
   readonly dryRun?: true;
@@ -62,11 +65,9 @@ export function addSetupCommand(program: Command, context: Context): void {
     .action(async (hosts: string[], flags: SetupFlags) => {
       // A socket's path may have about 100 bytes, and the temporary directory of macOS takes half of that.
       const folder = await mkdtemp(join(tmpdir().length > 30 ? '/tmp' : tmpdir(), 'shoal-setup-'));
-      try {
-        await run(context, remoteHosts(hosts, folder), folder, flags);
-      } finally {
-        await rm(folder, { recursive: true, force: true });
-      }
+      process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+      process.once('SIGINT', () => process.exit(interruptedStatus));
+      await run(context, remoteHosts(hosts, folder), folder, flags);
     });
 }
 

@@ -43,6 +43,13 @@ export function candidatesOf(host: HostFacts): string[] {
   return [...all].filter((address) => !isIn(localRanges, address));
 }
 
+/** Whether all hosts can take part in the test. A host that can't has a fault. */
+export function canProbe({ hosts }: Facts): boolean {
+  return hosts.every(
+    (host) => host.has.includes('perl') && (isMember(host) || !host.usedPorts.includes(`${clusterPort}/tcp`)),
+  );
+}
+
 /** Returns the connections to test: between each new host and all other hosts, and from new hosts to all managers. */
 export function probesOf({ hosts, cluster }: Facts): Probe[] {
   const managers = (cluster?.nodes ?? []).flatMap((node) => {

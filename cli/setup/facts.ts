@@ -81,7 +81,8 @@ export function parseFacts(
     machineId: one('machine'),
     clockAheadMs: Number(one('time')) * 1000 - nowMs,
     freeBytes: Number(rows('disk').at(-1)?.[3]) * 1024,
-    has: all('has'),
+    // In some releases, the program of this package has another name.
+ has: [...all('has'), ...(packageOf('wireguard-go')?.isComplete ? ['wireguard-go'] : [])],
     dockerVersion:
       packageOf('docker.io')?.isComplete === false ? undefined : /\d+\.\d+/.exec(one('docker'))?.[0],
     shoal: packageOf('shoal'),

@@ -8,7 +8,7 @@ import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import { throwAll } from '../client/command-context.ts';
 import { print } from '../output/output.ts';
-import { type Probe, probesOf } from './addresses.ts';
+import { canProbe, type Probe, probesOf } from './addresses.ts';
 import { type ClusterFacts, type Facts, type HostFacts, isHealthy, parseFacts, versionOf } from './facts.ts';
 import { defaultDataPathPort } from './host-faults.ts';
 import {
@@ -26,6 +26,7 @@ const answerTimeoutMs = 30_000;
 const settleMs = 20_000;
 const readyTimeoutMs = 120_000;
 const pollMs = 300;
+const passwordAttempts = 3;
 const doctorAttempts = 3;
 const doctorPauseMs = 3_000;
 
@@ -47,6 +48,7 @@ export class Fleet {
   /** Logs in to one host at a time, so that the questions of ssh and sudo don't mix. */
   async connect(questions: Questions, readsPassword: boolean): Promise<void> {
     let password = readsPassword ? await questions.secret('Password for sudo: ') : '';
+    let mayAsk = questions.hasTerminal;
     for (const host of this.#hosts) {
       print(`${host.name}: connecting`);
       try {
@@ -54,8 +56,9 @@ export class Fleet {
         if (access === 'none') throw new Error('it has no sudo: log in as root');
         if (access !== 'password') continue;
         let refusal = password ? await host.tryPassword(password) : 'no password was given';
-        if (refusal !== undefined && questions.hasTerminal) {
-          password = await questions.secret(`Password for sudo on ${host.name}: `);
+        for (let asked = 0; refusal !== undefined && mayAsk && asked < passwordAttempts; asked++) {
+          password = await questions.secret(`${asked > 0 ? 'sudo refused that. ' : ''}Password for sudo on ${host.name}: `);
+          mayAsk = password !== '';
           if (password) refusal = await host.tryPassword(password);
         }
         if (refusal === undefined) continue;
@@ -131,7 +134,7 @@ export class Fleet {
 
   /** Returns the test connections that succeed. Each host answers with its name, because private addresses are not unique. */
   async probe(facts: Facts): Promise<Probe[]> {
-    const probes = probesOf(facts);
+    const probes = canProbe(facts) ? probesOf(facts) : [];
     const listeners = new Set(probes.filter(({ isManager }) => !isManager).map(({ to }) => to));
     const ends = await Promise.all([...listeners].map((name) => this.host(name).hold(listenScript(name))));
     const answered = await Promise.all(

@@ -75,6 +75,7 @@ function systemFaults(host: HostFacts, release: Release, installation: Installat
   const neededBytes = (host.dockerVersion ? 500 : 1500) * mebibyte;
   return [
     !host.has.includes('systemd') && 'it does not run systemd, which the package needs (docs/install.md)',
+    !host.has.includes('perl') && 'its essential package perl-base is missing: install it',
     installation?.hasShoal &&
       !release.architectures.includes(architecture) &&
       (['amd64', 'arm64'].includes(architecture)

@@ -6,6 +6,7 @@ import { joinHostPort } from '../../proto/syntax/host-port.ts';
 import { counted, shortList } from '../../proto/syntax/wording.ts';
 import {
   candidatesOf,
+  canProbe,
   chooseAddresses,
   isIn,
   isOuter,
@@ -53,7 +54,7 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
     .filter(({ commands }) => commands.length > 0);
   const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
   const closed = walled.filter(
-    ({ host }) => reach.failing(host.name).length > 0 && !host.has.includes('port-rule'),
+    ({ host }) => canProbe(facts) && reach.failing(host.name).length > 0 && !host.has.includes('port-rule'),
   );
   const advice = ({ host, commands }: (typeof walled)[number]) => {
     const how =
@@ -71,7 +72,7 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
       .map((one) => `${one.host.name}: its firewall blocks the other hosts: ${advice(one)}`),
   ];
   const isKnown =
-    closed.length === 0 && hosts.every((host) => !isMember(host) || nodeOf(host, facts.cluster));
+    canProbe(facts) && closed.length === 0 && hosts.every((host) => !isMember(host) || nodeOf(host, facts.cluster));
   const layout = isKnown ? planJoins(facts, reach, wishes) : undefined;
   const isGrowing = !hosts.every(isMember);
   return {

@@ -7,6 +7,7 @@ import { text as readText } from 'node:stream/consumers';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { ApiClient } from '../client/api-client.ts';
 import { relayCommand, type SshHost } from '../client/ssh-connection.ts';
+import { printNote } from '../output/output.ts';
 import { quoted } from './host-scripts.ts';
 
 export interface Outcome {
@@ -55,6 +56,8 @@ export class RemoteHost {
       else echo ready password; fi
       exec cat >/dev/null`;
     this.#connection = this.#spawn(connectionOptions, `sh -c ${quoted(script)}`);
+    // ssh may ask there for a touch of a hardware key, or show an address at which to log in.
+    if (process.stderr.isTTY) this.#connection.stderr.on('data', (chunk) => printNote(String(chunk).replaceAll('\r', '').trimEnd()));
     const access = (await untilReady(this.#connection)) as 'root' | 'sudo' | 'password' | 'none';
     if (access === 'sudo') this.#sudo = {};
     return access;

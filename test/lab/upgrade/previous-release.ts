@@ -87,3 +87,23 @@ function hasPackagesOf(folder: string): boolean {
   });
   return Object.entries(other!).every(([path, { version }]) => own![path]?.version === version);
 }
+
+/** Returns the path of the previous release's Debian package, which that release's own code builds. */
+export async function buildPreviousPackage(): Promise<string> {
+  const cwd = await buildPreviousRelease();
+  const path = join(
+    cwd,
+    'dist/packages',
+    `shoal_${previousVersion}_${process.arch === 'arm64' ? 'arm64' : 'amd64'}.deb`,
+  );
+  if (existsSync(path)) return path;
+  // With this link, the build needs no download of Node.
+  const node = 'deploy/node/node_modules';
+  if (!existsSync(join(cwd, node)) && existsSync(join(repositoryRoot, node)))
+    symlinkSync(join(repositoryRoot, node), join(cwd, node));
+  await run(process.execPath, ['dist/deploy/package/package.js', 'deb'], {
+    cwd,
+    env: { ...process.env, COMPRESS: 'no' },
+  });
+  return path;
+}

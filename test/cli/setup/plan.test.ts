@@ -1,0 +1,180 @@
+import assert from 'node:assert/strict';
+import { type Probe, probesOf } from '../../../cli/setup/addresses.ts';
+import { type Facts, type HostFacts, parseFacts } from '../../../cli/setup/facts.ts';
+import { firewallCommands } from '../../../cli/setup/firewall.ts';
+import { planLines, planSetup, type Wishes } from '../../../cli/setup/plan.ts';
+import { bare, basics, clusterOf, factsOf, member, release, tools } from './hosts.ts';
+
+type Network = (probe: Probe) => boolean;
+const everywhere: Network = () => true;
+const internet: Network = ({ address }) => address.startsWith('203.');
+
+function planOf(facts: Facts, network = everywhere, wishes: Partial<Wishes> = {}) {
+  return planSetup(facts, probesOf(facts).filter(network), { release, managers: undefined, opensPorts: false, ...wishes });
+}
+
+const servers = (count: number) => Array.from({ length: count }, (_, index) => bare(index + 1));
+const rented = (n: number) => bare(n, { sshAddress: `203.0.113.${n}`, networks: [`203.0.113.${n}/32`, `10.0.0.${n}/24`] });
+const cloud = (n: number) => bare(n, { sshAddress: `203.0.113.${n}`, networks: [`172.31.${n}.5/24`] });
+const home = (n: number, lan = 1) => bare(n, { sshAddress: `192.168.${lan}.${n}`, networks: [`192.168.${lan}.${n}/24`] });
+const [m1, m2, m3, w4] = [member(1, 'manager'), member(2, 'manager'), member(3, 'manager'), member(4, 'worker')];
+const withCluster = (members: HostFacts[], ...added: HostFacts[]) => factsOf([...members, ...added], clusterOf(members));
+const ufw = { kind: 'ufw', rules: [] } as const;
+
+describe('the plan of shoal setup', () => {
+  const layouts: [string, Facts, Network, string, Partial<Wishes>?][] = [
+    ['one host', factsOf(servers(1)), everywhere, 'manager 10.0.0.1'],
+    ['one rented host', factsOf([rented(1)]), everywhere, 'manager 203.0.113.1, encrypted'],
+    ['two hosts', factsOf(servers(2)), everywhere, 'manager 10.0.0.1, worker 10.0.0.2'],
+    ['four hosts', factsOf(servers(4)), everywhere, 'manager 10.0.0.1, manager 10.0.0.2, manager 10.0.0.3, worker 10.0.0.4'],
+    ['--managers 1', factsOf(servers(3)), everywhere, 'manager 10.0.0.1, worker 10.0.0.2, worker 10.0.0.3', { managers: 1 }],
+    ['a private network that works', factsOf([rented(1), rented(2)]), everywhere, 'manager 10.0.0.1, worker 10.0.0.2'],
+    [
+      'a private network that works in one direction',
+      factsOf([rented(1), rented(2)]),
+      (probe) => internet(probe) || probe.to === 'h1',
+      'manager 203.0.113.1, worker 203.0.113.2, encrypted',
+    ],
+    ['1:1 NAT', factsOf([cloud(1), cloud(2)]), internet, 'manager 203.0.113.1, worker 203.0.113.2, encrypted'],
+    [
+      'a home machine that is named first',
+      factsOf([home(3), rented(1), cloud(2)]),
+      internet,
+      'manager 203.0.113.1, worker 203.0.113.2, worker -, encrypted',
+    ],
+    [
+      'two machines in one home',
+      factsOf([rented(1), home(2), home(3)]),
+      (probe) => internet(probe) || (probe.from !== 'h1' && probe.to !== 'h1'),
+      'manager 203.0.113.1, worker -, worker -, encrypted',
+    ],
+    ['a run that ended after the first join', withCluster([m1, m2], bare(3), bare(4)), everywhere, 'manager 10.0.0.3, worker 10.0.0.4'],
+    ['a fifth host', withCluster([m1, m2, m3, w4], bare(5)), everywhere, 'worker 10.0.0.5'],
+    ['a public host for an unencrypted cluster', withCluster([m1], cloud(2)), (probe) => internet(probe) || probe.isManager, 'worker 203.0.113.2'],
+  ];
+  for (const [title, facts, network, expected, wishes] of layouts)
+    it(`chooses roles, addresses and encryption for ${title}`, () => {
+      const { faults, joins = [], encrypts } = planOf(facts, network, wishes);
+      assert.deepEqual(faults, []);
+      const words = joins.map(({ role, address = '-' }) => `${role} ${address}`);
+      assert.equal([...words, ...(encrypts ? ['encrypted'] : [])].join(', '), expected);
+    });
+
+  const second = (changes: Partial<HostFacts>) => factsOf([bare(1), bare(2, changes)]);
+  const docker = { dockerVersion: '26.1', has: tools };
+  const refusals: [Facts, RegExp, Network?, Partial<Wishes>?][] = [
+    [second({ system: 'alpine', release: '3.20', has: [] }), /^h2: it runs alpine 3.20/],
+    [second({ release: '11' }), /^h2: it runs debian 11/],
+    [second({ architecture: 'armhf' }), /^h2: .*armhf: install a 64-bit system/],
+    [second({ architecture: 'arm64' }), /^h2: .*--package with a file for arm64/, everywhere, { release: { ...release, architectures: ['amd64'] } }],
+    [second({ has: ['perl'] }), /^h2: it does not run systemd/],
+    [second({ freeBytes: 2 ** 30 }), /^h2: \/var has .* free/],
+    [second({ has: [...basics, 'snap-docker'] }), /^h2: Docker from snap/],
+    [second({ ...docker, dockerVersion: '19.03' }), /^h2: Docker 19.03 is too old/],
+    [second({ dockerVersion: '26.1' }), /^h2: Docker is installed, but not running/],
+    [second({ ...docker, has: [...tools, 'swarm'] }), /^h2: its Docker is in a Swarm/],
+    [second({ has: [...basics, 'shoald'] }), /^h2: its Shoal is not from the Debian package/],
+    [second({ has: [...basics, 'state'] }), /^h2: \/var\/lib\/shoal has the state of an earlier cluster/],
+    [second({ shoal: { version: '0.4.0', isComplete: true } }), /^h2: shoald does not answer/],
+    [second({ usedPorts: ['2377/tcp', '4789/udp'] }), /^h2: another program uses 2377\/tcp, 4789\/udp/],
+    [second({ hostname: 'h1' }), /^h2: it has the host name of h1/],
+    [second({ machineId: 'machine1' }), /^h2: it has the machine ID of h1/],
+    [second({ machineId: 'machine1', hostname: 'h1' }), /^h2: it is the same machine as h1/],
+    [second({ clockAheadMs: -45_000 }), /^h2: its clock differs from that of h1 by 45s/],
+    [second({ firewall: ufw }), /^h2: its firewall blocks .*--open-ports.*\n +ufw allow from 10.0.0.1 /, ({ to }) => to !== 'h2'],
+    [
+      second({ firewall: { kind: 'other', chains: [] } }),
+      /^h2: its firewall blocks .*at boot:\n +iptables -I INPUT -p tcp --dport 2377 -s 10.0.0.1 /,
+      ({ to }) => to !== 'h2',
+      { opensPorts: true },
+    ],
+    [factsOf([rented(1), rented(2)]), /^h2: the other hosts don’t all reach port 2377/, ({ to }) => to !== 'h2'],
+    [factsOf([rented(1), home(2), home(3, 2)]), /neither it nor h\d can connect to the other/, internet],
+    [withCluster([m1], home(2)), /^h2: .*first run "shoal swarm update --encrypt"/, ({ to }) => to === 'h1'],
+    [withCluster([m1], bare(2)), /^h1: h2 can’t connect to this manager at 10.0.0.1:2377/, ({ to }) => to !== 'h1'],
+    [factsOf([rented(1), { ...rented(2), has: ['systemd', 'perl'] }]), /^h2: it can’t encrypt/, internet],
+    [factsOf(servers(2)), /^--managers 3: /, everywhere, { managers: 3 }],
+    [withCluster([m1, m2, m3]), /^--managers 1: /, everywhere, { managers: 1 }],
+    [factsOf([m1, m2], clusterOf([m1])), /^h2: it belongs to another cluster than h1/],
+    [factsOf([bare(1), w4]), /^h4: it is a worker of a cluster/],
+    [factsOf([member(1, 'manager', '0.4.0', 'locked'), bare(2)]), /^h1: it is locked/],
+    [factsOf([m1, bare(4)], clusterOf([m1, w4])), /^h4: the cluster already has a node h4.*shoal node rm id4/],
+    [withCluster([member(1, 'manager', '0.3.0')], bare(2)), /^h1: this manager runs Shoal 0.3.0.*--upgrade/],
+  ];
+  for (const [facts, fault, network, wishes] of refusals)
+    it(`refuses with ${fault.source}`, () => {
+      const { faults } = planOf(facts, network, wishes);
+      assert.notDeepEqual(faults, []);
+      for (const one of faults) assert.match(one, fault);
+    });
+
+  it('reports the faults of all hosts together', () => {
+    const hosts = [bare(1, { release: '11' }), bare(2, { freeBytes: 0 }), bare(3, { firewall: ufw })];
+    const { faults } = planOf(factsOf(hosts), ({ to }) => to !== 'h3');
+    assert.deepEqual(faults.map((fault) => fault.slice(0, 2)), ['h1', 'h2', 'h3']);
+  });
+
+  const installations: [string, Partial<HostFacts>, string][] = [
+    ['Debian 13', {}, 'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx'],
+    ['Debian 12', { release: '12' }, 'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor'],
+    [
+      'Ubuntu',
+      { system: 'ubuntu', release: '24.04' },
+      'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-compose-v2 docker-buildx',
+    ],
+    ['a host with Docker, but without WireGuard in its kernel', { ...docker, has: tools.filter((one) => one !== 'kernel-wireguard') }, 'wireguard-go +'],
+  ];
+  for (const [title, changes, expected] of installations)
+    it(`installs what is missing on ${title}`, () => {
+      const { packages, extras } = planOf(factsOf([bare(1, changes)])).installations[0]!;
+      assert.equal([...packages, '+', ...extras].join(' '), expected);
+    });
+
+  it('tests nothing and does nothing in a complete cluster, also of an older release', () => {
+    for (const facts of [withCluster([m1, m2, m3, w4]), withCluster([member(1, 'manager', '0.3.0')])]) {
+      const plan = planOf(facts, everywhere, { opensPorts: true });
+      assert.deepEqual([probesOf(facts), plan.faults, planLines(plan, facts, release)], [[], [], []]);
+    }
+  });
+
+  it('opens ports only with the flag, and chooses addresses afterwards', () => {
+    const facts = withCluster([{ ...m1, firewall: ufw }], bare(2));
+    assert.deepEqual(planOf(facts).openings, []);
+    const { faults, openings, joins } = planOf(facts, ({ to }) => to !== 'h1', { opensPorts: true });
+    const commands = [
+      'ufw allow from 10.0.0.2 to any port 2377 proto tcp',
+      'ufw allow from 10.0.0.2 to any port 4789,51840,51841 proto udp',
+      'ufw allow 80,443/tcp',
+    ];
+    assert.deepEqual([faults, openings, joins], [[], [{ host: 'h1', commands }], undefined]);
+    const opened = { ...m1, firewall: { kind: 'ufw', rules: commands } } as const;
+    assert.deepEqual(firewallCommands(opened, withCluster([opened], bare(2))), []);
+  });
+
+  it('opens only authenticated ports to everyone for a machine behind a home router', () => {
+    const server = bare(1, { sshAddress: '203.0.113.1', networks: ['203.0.113.1/32'], firewall: ufw });
+    assert.deepEqual(firewallCommands(server, factsOf([server, home(2)])), [
+      'ufw allow 2377/tcp',
+      'ufw allow 51840,51841/udp',
+      'ufw allow 80,443/tcp',
+    ]);
+  });
+});
+
+describe('the facts of shoal setup', () => {
+  const parse = (...lines: string[]) => parseFacts(lines.join('\n'), { name: 'h1', sshAddress: undefined }, 0);
+
+  it('leaves out the addresses of containers’ bridges', () => {
+    const links = ['link 2: eth0    inet 10.0.0.11/16 brd 10.0.255.255 scope global', 'link 3: docker0    inet 172.17.0.1/16 scope global'];
+    assert.deepEqual(parse('Welcome!', ...links).networks, ['10.0.0.11/16']);
+  });
+
+  it('treats packages whose installation was interrupted as missing', () => {
+    const { dockerVersion, shoal } = parse(
+      'docker Docker version 26.1.5+dfsg1, build 411e817',
+      'package docker.io unpacked 26.1.5+dfsg1-9',
+      'package shoal half-configured 0.4.0',
+    );
+    assert.deepEqual([dockerVersion, shoal], [undefined, { version: '0.4.0', isComplete: false }]);
+  });
+});

@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict';
+import type { Facts, HostFacts } from '../../../cli/setup/facts.ts';
+import { planUpgrade } from '../../../cli/setup/upgrade-plan.ts';
+import { bare, clusterOf, factsOf, member, release } from './hosts.ts';
+
+const old = (number: number, role: 'manager' | 'worker' = 'manager') => member(number, role, '0.3.0');
+const [leader, follower, worker] = [old(1), old(2), old(3, 'worker')];
+const all = [leader, follower, worker];
+const whole = (...hosts: HostFacts[]) => factsOf(hosts, clusterOf(hosts));
+const names = (hosts: readonly HostFacts[]) => hosts.map(({ name }) => name).join(' ');
+
+describe('the plan of shoal setup --upgrade', () => {
+  const orders: [string, Facts, string, boolean][] = [
+    ['a whole cluster', whole(...all), 'h3 h2 h1', true],
+    ['a cluster whose follower is upgraded', whole(leader, member(2, 'manager'), worker), 'h3 h1', true],
+    ['a cluster whose managers are upgraded', whole(member(1, 'manager'), worker), 'h3', false],
+    ['an upgraded cluster', whole(member(1, 'manager')), '', false],
+    ['a manager that is not named', factsOf([leader, worker], clusterOf(all)), 'h3 h1', false],
+    ['a worker that is down and not named', factsOf([leader, follower], clusterOf(all, ['h3'])), 'h2 h1', true],
+  ];
+  for (const [title, facts, order, isFinal] of orders)
+    it(`orders the hosts, and finds the last manager, with ${title}`, () => {
+      const plan = planUpgrade(facts, release);
+      assert.deepEqual([plan.faults, names(plan.hosts), plan.isFinal], [[], order, isFinal]);
+    });
+
+  const refusals: [Facts, RegExp][] = [
+    [whole(member(1, 'manager', '0.2.0')), /^h1: .*only consecutive releases/],
+    [factsOf([leader], clusterOf([leader, member(2, 'worker', '0.2.0')])), /^h2: .*only consecutive releases/],
+    [whole(member(1, 'manager', '0.10.0')), /^h1: .*does not go back to 0.4.0/],
+    [factsOf([leader, worker], clusterOf(all, ['h2'])), /^h2: it is not Ready or not Reachable/],
+    [factsOf([leader, bare(2)], clusterOf([leader])), /^h2: it is in no cluster/],
+    [factsOf([worker]), /^h3: .*also name a manager/],
+  ];
+  for (const [facts, fault] of refusals)
+    it(`refuses with ${fault.source}`, () => {
+      const { faults } = planUpgrade(facts, release);
+      assert.equal(faults.length, 1, faults.join('\n'));
+      assert.match(faults[0]!, fault);
+    });
+
+  it('names the nodes that keep the old release', () => {
+    assert.match(planUpgrade(factsOf([leader], clusterOf(all)), release).notes.join(), /does not name h2, h3/);
+  });
+
+  it('first repairs locked and half installed hosts, although their cluster does not answer', () => {
+    const shoal = { version: '0.4.0', isComplete: false };
+    const half = { ...follower, shoal, swarm: undefined, has: [...follower.has, 'state'] };
+    const plan = planUpgrade(factsOf([member(1, 'manager', '0.4.0', 'locked'), half, worker]), release);
+    assert.deepEqual([plan.faults, names(plan.interrupted)], [[], 'h1 h2']);
+  });
+});
