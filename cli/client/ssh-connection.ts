@@ -62,7 +62,11 @@ function connectBySsh({ destination, port, startRelay }: SshHost): Duplex {
     read: () => void child.stdout.resume(),
     // Write errors are ignored. They mean that ssh has failed, and ssh reports a better error when it exits.
     write: (chunk, _encoding, done) => void child.stdin.write(chunk, () => done()),
-    final: (done) => void child.stdin.end(() => done()),
+    // Don't wait for the input to close. After ssh has ended, that would never be reported, and the agent would reuse this stream.
+    final: (done) => {
+      child.stdin.end();
+      done();
+    },
   });
   child.stdin.on('error', () => {});
   child.stdout.on('data', (chunk) => {

@@ -82,7 +82,7 @@ export function parseFacts(
     clockAheadMs: Number(one('time')) * 1000 - nowMs,
     freeBytes: Number(rows('disk').at(-1)?.[3]) * 1024,
     // In some releases, the program of this package has another name.
- has: [...all('has'), ...(packageOf('wireguard-go')?.isComplete ? ['wireguard-go'] : [])],
+    has: [...all('has'), ...(packageOf('wireguard-go')?.isComplete ? ['wireguard-go'] : [])],
     dockerVersion:
       packageOf('docker.io')?.isComplete === false ? undefined : /\d+\.\d+/.exec(one('docker'))?.[0],
     shoal: packageOf('shoal'),

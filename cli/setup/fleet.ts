@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { counted } from '../../proto/syntax/wording.ts';
@@ -57,7 +58,9 @@ export class Fleet {
         if (access !== 'password') continue;
         let refusal = password ? await host.tryPassword(password) : 'no password was given';
         for (let asked = 0; refusal !== undefined && mayAsk && asked < passwordAttempts; asked++) {
-          password = await questions.secret(`${asked > 0 ? 'sudo refused that. ' : ''}Password for sudo on ${host.name}: `);
+          password = await questions.secret(
+            `${asked > 0 ? 'sudo refused that. ' : ''}Password for sudo on ${host.name}: `,
+          );
           mayAsk = password !== '';
           if (password) refusal = await host.tryPassword(password);
         }
@@ -116,7 +119,7 @@ export class Fleet {
 
   async #clusterOf(manager: string, hosts: readonly HostFacts[]): Promise<ClusterFacts> {
     const { api } = this.host(manager);
-    const { Spec, DataPathPort } = await api.get<Cluster>('/swarm');
+    const cluster = await api.get<Cluster>('/swarm');
     const isSettled = (node: ListedNode) =>
       isHealthy(node) || !hosts.some(({ swarm }) => swarm?.NodeID === node.ID);
     return {
@@ -126,9 +129,9 @@ export class Fleet {
         () => api.get<ListedNode[]>('/nodes'),
         (all) => all.every(isSettled),
       ),
-      isEncrypted: Spec.Labels?.['shoal.encrypt'] === 'true',
-      hasAutolock: Spec.EncryptionConfig.AutoLockManagers === true,
-      dataPathPort: DataPathPort || defaultDataPathPort,
+      isEncrypted: encryptsTraffic(cluster),
+      hasAutolock: cluster.Spec.EncryptionConfig.AutoLockManagers === true,
+      dataPathPort: cluster.DataPathPort || defaultDataPathPort,
     };
   }
 

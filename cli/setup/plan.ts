@@ -72,7 +72,9 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
       .map((one) => `${one.host.name}: its firewall blocks the other hosts: ${advice(one)}`),
   ];
   const isKnown =
-    canProbe(facts) && closed.length === 0 && hosts.every((host) => !isMember(host) || nodeOf(host, facts.cluster));
+    canProbe(facts) &&
+    closed.length === 0 &&
+    hosts.every((host) => !isMember(host) || nodeOf(host, facts.cluster));
   const layout = isKnown ? planJoins(facts, reach, wishes) : undefined;
   const isGrowing = !hosts.every(isMember);
   return {

@@ -57,7 +57,8 @@ export class RemoteHost {
       exec cat >/dev/null`;
     this.#connection = this.#spawn(connectionOptions, `sh -c ${quoted(script)}`);
     // ssh may ask there for a touch of a hardware key, or show an address at which to log in.
-    if (process.stderr.isTTY) this.#connection.stderr.on('data', (chunk) => printNote(String(chunk).replaceAll('\r', '').trimEnd()));
+    if (process.stderr.isTTY)
+      this.#connection.stderr.on('data', (chunk) => printNote(String(chunk).replaceAll('\r', '').trimEnd()));
     const access = (await untilReady(this.#connection)) as 'root' | 'sudo' | 'password' | 'none';
     if (access === 'sudo') this.#sudo = {};
     return access;

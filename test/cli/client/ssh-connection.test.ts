@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { parseHost } from '../../../cli/client/api-client.ts';
+import { setImmediate } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { ApiClient, parseHost } from '../../../cli/client/api-client.ts';
+import { relayCommand } from '../../../cli/client/ssh-connection.ts';
 import { runProgram, TestDaemon } from '../clusters/daemon.ts';
 import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
@@ -59,6 +64,26 @@ describe('client: a daemon on another machine, through ssh', () => {
         'hello',
       );
       assert.deepEqual([status, stdout], [0, 'hello\n'], stderr);
+    });
+
+    it('connects again after the daemon has closed an idle connection', async () => {
+      const relays: ChildProcess[] = [];
+      const startRelay = () => {
+        const program = fileURLToPath(new URL('../../../cli/shoal.js', import.meta.url));
+        const relay = spawn(process.execPath, [program, relayCommand], {
+          env: { SHOAL_HOST: `unix://${daemon.socket}` },
+        });
+        relays.push(relay);
+        return relay;
+      };
+      const client = new ApiClient({ kind: 'ssh', destination: 'h1', port: undefined, startRelay });
+      await client.get('/nodes');
+      // The daemon closes a connection whose client sends no more.
+      relays[0]!.stdin!.destroy();
+      await once(relays[0]!, 'close');
+      await setImmediate();
+      assert.equal((await client.get<unknown[]>('/nodes')).length, 1);
+      assert.equal(relays.length, 2);
     });
 
     it('prints ssh’s error when the connection fails, and makes only one attempt for parallel requests', async () => {

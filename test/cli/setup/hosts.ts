@@ -30,7 +30,12 @@ export function bare(number: number, changes: Partial<HostFacts> = {}): HostFact
   };
 }
 
-export function member(number: number, role: 'manager' | 'worker', version = '0.4.0', state: SwarmInfo['LocalNodeState'] = 'active'): HostFacts {
+export function member(
+  number: number,
+  role: 'manager' | 'worker',
+  version = '0.4.0',
+  state: SwarmInfo['LocalNodeState'] = 'active',
+): HostFacts {
   return bare(number, {
     has: tools,
     dockerVersion: '26.1',

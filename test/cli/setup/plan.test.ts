@@ -10,15 +10,28 @@ const everywhere: Network = () => true;
 const internet: Network = ({ address }) => address.startsWith('203.');
 
 function planOf(facts: Facts, network = everywhere, wishes: Partial<Wishes> = {}) {
-  return planSetup(facts, probesOf(facts).filter(network), { release, managers: undefined, opensPorts: false, ...wishes });
+  return planSetup(facts, probesOf(facts).filter(network), {
+    release,
+    managers: undefined,
+    opensPorts: false,
+    ...wishes,
+  });
 }
 
 const servers = (count: number) => Array.from({ length: count }, (_, index) => bare(index + 1));
-const rented = (n: number) => bare(n, { sshAddress: `203.0.113.${n}`, networks: [`203.0.113.${n}/32`, `10.0.0.${n}/24`] });
+const rented = (n: number) =>
+  bare(n, { sshAddress: `203.0.113.${n}`, networks: [`203.0.113.${n}/32`, `10.0.0.${n}/24`] });
 const cloud = (n: number) => bare(n, { sshAddress: `203.0.113.${n}`, networks: [`172.31.${n}.5/24`] });
-const home = (n: number, lan = 1) => bare(n, { sshAddress: `192.168.${lan}.${n}`, networks: [`192.168.${lan}.${n}/24`] });
-const [m1, m2, m3, w4] = [member(1, 'manager'), member(2, 'manager'), member(3, 'manager'), member(4, 'worker')];
-const withCluster = (members: HostFacts[], ...added: HostFacts[]) => factsOf([...members, ...added], clusterOf(members));
+const home = (n: number, lan = 1) =>
+  bare(n, { sshAddress: `192.168.${lan}.${n}`, networks: [`192.168.${lan}.${n}/24`] });
+const [m1, m2, m3, w4] = [
+  member(1, 'manager'),
+  member(2, 'manager'),
+  member(3, 'manager'),
+  member(4, 'worker'),
+];
+const withCluster = (members: HostFacts[], ...added: HostFacts[]) =>
+  factsOf([...members, ...added], clusterOf(members));
 const ufw = { kind: 'ufw', rules: [] } as const;
 
 describe('the plan of shoal setup', () => {
@@ -26,16 +39,37 @@ describe('the plan of shoal setup', () => {
     ['one host', factsOf(servers(1)), everywhere, 'manager 10.0.0.1'],
     ['one rented host', factsOf([rented(1)]), everywhere, 'manager 203.0.113.1, encrypted'],
     ['two hosts', factsOf(servers(2)), everywhere, 'manager 10.0.0.1, worker 10.0.0.2'],
-    ['four hosts', factsOf(servers(4)), everywhere, 'manager 10.0.0.1, manager 10.0.0.2, manager 10.0.0.3, worker 10.0.0.4'],
-    ['--managers 1', factsOf(servers(3)), everywhere, 'manager 10.0.0.1, worker 10.0.0.2, worker 10.0.0.3', { managers: 1 }],
-    ['a private network that works', factsOf([rented(1), rented(2)]), everywhere, 'manager 10.0.0.1, worker 10.0.0.2'],
+    [
+      'four hosts',
+      factsOf(servers(4)),
+      everywhere,
+      'manager 10.0.0.1, manager 10.0.0.2, manager 10.0.0.3, worker 10.0.0.4',
+    ],
+    [
+      '--managers 1',
+      factsOf(servers(3)),
+      everywhere,
+      'manager 10.0.0.1, worker 10.0.0.2, worker 10.0.0.3',
+      { managers: 1 },
+    ],
+    [
+      'a private network that works',
+      factsOf([rented(1), rented(2)]),
+      everywhere,
+      'manager 10.0.0.1, worker 10.0.0.2',
+    ],
     [
       'a private network that works in one direction',
       factsOf([rented(1), rented(2)]),
       (probe) => internet(probe) || probe.to === 'h1',
       'manager 203.0.113.1, worker 203.0.113.2, encrypted',
     ],
-    ['1:1 NAT', factsOf([cloud(1), cloud(2)]), internet, 'manager 203.0.113.1, worker 203.0.113.2, encrypted'],
+    [
+      '1:1 NAT',
+      factsOf([cloud(1), cloud(2)]),
+      internet,
+      'manager 203.0.113.1, worker 203.0.113.2, encrypted',
+    ],
     [
       'a home machine that is named first',
       factsOf([home(3), rented(1), cloud(2)]),
@@ -48,9 +82,19 @@ describe('the plan of shoal setup', () => {
       (probe) => internet(probe) || (probe.from !== 'h1' && probe.to !== 'h1'),
       'manager 203.0.113.1, worker -, worker -, encrypted',
     ],
-    ['a run that ended after the first join', withCluster([m1, m2], bare(3), bare(4)), everywhere, 'manager 10.0.0.3, worker 10.0.0.4'],
+    [
+      'a run that ended after the first join',
+      withCluster([m1, m2], bare(3), bare(4)),
+      everywhere,
+      'manager 10.0.0.3, worker 10.0.0.4',
+    ],
     ['a fifth host', withCluster([m1, m2, m3, w4], bare(5)), everywhere, 'worker 10.0.0.5'],
-    ['a public host for an unencrypted cluster', withCluster([m1], cloud(2)), (probe) => internet(probe) || probe.isManager, 'worker 203.0.113.2'],
+    [
+      'a public host for an unencrypted cluster',
+      withCluster([m1], cloud(2)),
+      (probe) => internet(probe) || probe.isManager,
+      'worker 203.0.113.2',
+    ],
   ];
   for (const [title, facts, network, expected, wishes] of layouts)
     it(`chooses roles, addresses and encryption for ${title}`, () => {
@@ -66,7 +110,12 @@ describe('the plan of shoal setup', () => {
     [second({ system: 'alpine', release: '3.20', has: [] }), /^h2: it runs alpine 3.20/],
     [second({ release: '11' }), /^h2: it runs debian 11/],
     [second({ architecture: 'armhf' }), /^h2: .*armhf: install a 64-bit system/],
-    [second({ architecture: 'arm64' }), /^h2: .*--package with a file for arm64/, everywhere, { release: { ...release, architectures: ['amd64'] } }],
+    [
+      second({ architecture: 'arm64' }),
+      /^h2: .*--package with a file for arm64/,
+      everywhere,
+      { release: { ...release, architectures: ['amd64'] } },
+    ],
     [second({ has: ['perl'] }), /^h2: it does not run systemd/],
     [second({ freeBytes: 2 ** 30 }), /^h2: \/var has .* free/],
     [second({ has: [...basics, 'snap-docker'] }), /^h2: Docker from snap/],
@@ -81,24 +130,39 @@ describe('the plan of shoal setup', () => {
     [second({ machineId: 'machine1' }), /^h2: it has the machine ID of h1/],
     [second({ machineId: 'machine1', hostname: 'h1' }), /^h2: it is the same machine as h1/],
     [second({ clockAheadMs: -45_000 }), /^h2: its clock differs from that of h1 by 45s/],
-    [second({ firewall: ufw }), /^h2: its firewall blocks .*--open-ports.*\n +ufw allow from 10.0.0.1 /, ({ to }) => to !== 'h2'],
+    [
+      second({ firewall: ufw }),
+      /^h2: its firewall blocks .*--open-ports.*\n +ufw allow from 10.0.0.1 /,
+      ({ to }) => to !== 'h2',
+    ],
     [
       second({ firewall: { kind: 'other', chains: [] } }),
       /^h2: its firewall blocks .*at boot:\n +iptables -I INPUT -p tcp --dport 2377 -s 10.0.0.1 /,
       ({ to }) => to !== 'h2',
       { opensPorts: true },
     ],
-    [factsOf([rented(1), rented(2)]), /^h2: the other hosts don’t all reach port 2377/, ({ to }) => to !== 'h2'],
+    [
+      factsOf([rented(1), rented(2)]),
+      /^h2: the other hosts don’t all reach port 2377/,
+      ({ to }) => to !== 'h2',
+    ],
     [factsOf([rented(1), home(2), home(3, 2)]), /neither it nor h\d can connect to the other/, internet],
     [withCluster([m1], home(2)), /^h2: .*first run "shoal swarm update --encrypt"/, ({ to }) => to === 'h1'],
-    [withCluster([m1], bare(2)), /^h1: h2 can’t connect to this manager at 10.0.0.1:2377/, ({ to }) => to !== 'h1'],
+    [
+      withCluster([m1], bare(2)),
+      /^h1: h2 can’t connect to this manager at 10.0.0.1:2377/,
+      ({ to }) => to !== 'h1',
+    ],
     [factsOf([rented(1), { ...rented(2), has: ['systemd', 'perl'] }]), /^h2: it can’t encrypt/, internet],
     [factsOf(servers(2)), /^--managers 3: /, everywhere, { managers: 3 }],
     [withCluster([m1, m2, m3]), /^--managers 1: /, everywhere, { managers: 1 }],
     [factsOf([m1, m2], clusterOf([m1])), /^h2: it belongs to another cluster than h1/],
     [factsOf([bare(1), w4]), /^h4: it is a worker of a cluster/],
     [factsOf([member(1, 'manager', '0.4.0', 'locked'), bare(2)]), /^h1: it is locked/],
-    [factsOf([m1, bare(4)], clusterOf([m1, w4])), /^h4: the cluster already has a node h4.*shoal node rm id4/],
+    [
+      factsOf([m1, bare(4)], clusterOf([m1, w4])),
+      /^h4: the cluster already has a node h4.*shoal node rm id4/,
+    ],
     [withCluster([member(1, 'manager', '0.3.0')], bare(2)), /^h1: this manager runs Shoal 0.3.0.*--upgrade/],
   ];
   for (const [facts, fault, network, wishes] of refusals)
@@ -111,18 +175,33 @@ describe('the plan of shoal setup', () => {
   it('reports the faults of all hosts together', () => {
     const hosts = [bare(1, { release: '11' }), bare(2, { freeBytes: 0 }), bare(3, { firewall: ufw })];
     const { faults } = planOf(factsOf(hosts), ({ to }) => to !== 'h3');
-    assert.deepEqual(faults.map((fault) => fault.slice(0, 2)), ['h1', 'h2', 'h3']);
+    assert.deepEqual(
+      faults.map((fault) => fault.slice(0, 2)),
+      ['h1', 'h2', 'h3'],
+    );
   });
 
   const installations: [string, Partial<HostFacts>, string][] = [
-    ['Debian 13', {}, 'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx'],
-    ['Debian 12', { release: '12' }, 'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor'],
+    [
+      'Debian 13',
+      {},
+      'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx',
+    ],
+    [
+      'Debian 12',
+      { release: '12' },
+      'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor',
+    ],
     [
       'Ubuntu',
       { system: 'ubuntu', release: '24.04' },
       'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-compose-v2 docker-buildx',
     ],
-    ['a host with Docker, but without WireGuard in its kernel', { ...docker, has: tools.filter((one) => one !== 'kernel-wireguard') }, 'wireguard-go +'],
+    [
+      'a host with Docker, but without WireGuard in its kernel',
+      { ...docker, has: tools.filter((one) => one !== 'kernel-wireguard') },
+      'wireguard-go +',
+    ],
   ];
   for (const [title, changes, expected] of installations)
     it(`installs what is missing on ${title}`, () => {
@@ -162,10 +241,14 @@ describe('the plan of shoal setup', () => {
 });
 
 describe('the facts of shoal setup', () => {
-  const parse = (...lines: string[]) => parseFacts(lines.join('\n'), { name: 'h1', sshAddress: undefined }, 0);
+  const parse = (...lines: string[]) =>
+    parseFacts(lines.join('\n'), { name: 'h1', sshAddress: undefined }, 0);
 
   it('leaves out the addresses of containers’ bridges', () => {
-    const links = ['link 2: eth0    inet 10.0.0.11/16 brd 10.0.255.255 scope global', 'link 3: docker0    inet 172.17.0.1/16 scope global'];
+    const links = [
+      'link 2: eth0    inet 10.0.0.11/16 brd 10.0.255.255 scope global',
+      'link 3: docker0    inet 172.17.0.1/16 scope global',
+    ];
     assert.deepEqual(parse('Welcome!', ...links).networks, ['10.0.0.11/16']);
   });
 

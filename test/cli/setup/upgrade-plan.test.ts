@@ -16,7 +16,12 @@ describe('the plan of shoal setup --upgrade', () => {
     ['a cluster whose managers are upgraded', whole(member(1, 'manager'), worker), 'h3', false],
     ['an upgraded cluster', whole(member(1, 'manager')), '', false],
     ['a manager that is not named', factsOf([leader, worker], clusterOf(all)), 'h3 h1', false],
-    ['a worker that is down and not named', factsOf([leader, follower], clusterOf(all, ['h3'])), 'h2 h1', true],
+    [
+      'a worker that is down and not named',
+      factsOf([leader, follower], clusterOf(all, ['h3'])),
+      'h2 h1',
+      true,
+    ],
   ];
   for (const [title, facts, order, isFinal] of orders)
     it(`orders the hosts, and finds the last manager, with ${title}`, () => {
@@ -26,7 +31,10 @@ describe('the plan of shoal setup --upgrade', () => {
 
   const refusals: [Facts, RegExp][] = [
     [whole(member(1, 'manager', '0.2.0')), /^h1: .*only consecutive releases/],
-    [factsOf([leader], clusterOf([leader, member(2, 'worker', '0.2.0')])), /^h2: .*only consecutive releases/],
+    [
+      factsOf([leader], clusterOf([leader, member(2, 'worker', '0.2.0')])),
+      /^h2: .*only consecutive releases/,
+    ],
     [whole(member(1, 'manager', '0.10.0')), /^h1: .*does not go back to 0.4.0/],
     [factsOf([leader, worker], clusterOf(all, ['h2'])), /^h2: it is not Ready or not Reachable/],
     [factsOf([leader, bare(2)], clusterOf([leader])), /^h2: it is in no cluster/],
@@ -40,7 +48,10 @@ describe('the plan of shoal setup --upgrade', () => {
     });
 
   it('names the nodes that keep the old release', () => {
-    assert.match(planUpgrade(factsOf([leader], clusterOf(all)), release).notes.join(), /does not name h2, h3/);
+    assert.match(
+      planUpgrade(factsOf([leader], clusterOf(all)), release).notes.join(),
+      /does not name h2, h3/,
+    );
   });
 
   it('first repairs locked and half installed hosts, although their cluster does not answer', () => {
