@@ -161,4 +161,9 @@ describe('shoal node reboot', function () {
     await assert.rejects(maintenance.reboot(ID, false), /no quorum meanwhile. Bring back manager m3/);
     assert.deepEqual(rebooted, []);
   });
+
+  it('continues an interrupted reboot, and with --force outlasts the loss of the quorum', async () => {
+    assert.match((await succeed('node reboot --yes --force m2')).stderr, /no quorum while m2 reboots/);
+    assert.deepEqual([rebooted, specOf('m2')], [['m2'], { ...untouched, Role: 'manager' }]);
+  });
 });
