@@ -7,7 +7,7 @@ import { SetupLab } from './setup-lab.ts';
 
 describe('lab: shoal setup is killed once', function () {
   this.timeout(10 * 60_000);
-  const lab = new SetupLab('shoal-setup-killed-once', newServers);
+  const lab = new SetupLab('shoal-setup-each-kill', newServers);
 
   beforeEach(async function () {
     if (debianLabMissing()) return this.skip();
