@@ -36,6 +36,8 @@ export interface AgentOptions extends Runtime {
   readonly hostname: string | (() => string);
   /** Called when the managers reject this host because another host is using the same node id. */
   readonly onDuplicate?: (error: ShoalError) => void;
+  /** Resolves with the reason why this node can't become a manager, or with '' if it can. */
+  readonly promotionObstacle?: () => Promise<string>;
   /** The address for overlay network traffic. Defaults to the node's own address. */
   readonly dataPathAddress?: string | undefined;
   /** Initial manager addresses (host:port), used in addition to the addresses in the task store. */

@@ -81,9 +81,12 @@ export interface AddressAnnouncerOptions extends ClockAndLog {
 /** Requests a correction whenever this manager's address in the Raft group differs from its advertised address. */
 export function keepAddressCurrent(options: AddressAnnouncerOptions): void {
   const { manager, address, isRunning, clock, log } = options;
-  const isOutdated = (): boolean =>
-    isRunning() &&
-    manager.members().some((member) => member.nodeId === manager.nodeId && member.address !== address);
+  const isOutdated = (): boolean => {
+    const members = manager.members();
+    const hasMoved = members.some((member) => member.nodeId === manager.nodeId && member.address !== address);
+    // A manager that the leader has never reached knows no members after a restart, so it can't compare the addresses.
+    return isRunning() && (hasMoved || members.length === 0);
+  };
   let isAnnouncing = false;
   const announce = async (): Promise<void> => {
     if (isAnnouncing) return;

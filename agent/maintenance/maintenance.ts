@@ -36,6 +36,7 @@ export interface HostMaintenanceOptions extends ClockAndLog {
   readonly engine: Pick<Engine, 'storage'>;
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
   readonly routeLog: ((query: NodeRouteLogQuery) => Promise<NodeRouteLog>) | undefined;
+  readonly promotionObstacle?: (() => Promise<string>) | undefined;
   readonly dataDir: string;
   readonly engineDirectories: () => EngineDirectories | undefined;
   readonly nodeId: () => string;
@@ -92,6 +93,8 @@ export class HostMaintenance {
       return {
         cleanup_plan_json: JSON.stringify((await this.#cleaner?.plan(request.plan_cleanup)) ?? { Items: [] }),
       };
+    if (request.check_promotion)
+      return { promotion_obstacle: (await this.#options.promotionObstacle?.()) ?? '' };
     if (request.prune_images) return { removed_images: (await this.#cleaner?.pruneImages()) ?? 0 };
     if (request.send_probes) {
       const { probes = [] } = request.send_probes;
@@ -101,7 +104,7 @@ export class HostMaintenance {
       await this.#counter.expect(request.expect_probes.probes ?? []);
       return {};
     }
-    if (request.collect_probes && this.#counter) return { arrived_probes: await this.#counter.collect() };
+    if (request.collect_probes && this.#counter) return this.#counter.collect();
     if (request.probe_networks && dataPlane) {
       const { probes = [] } = request.probe_networks;
       return { network_probes: await Promise.all(probes.map((probe) => runProbe(dataPlane.kernel, probe))) };

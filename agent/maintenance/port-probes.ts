@@ -1,10 +1,13 @@
 /**
  * Tests whether ports are reachable between hosts. A TCP probe opens a connection. UDP probes get no answer, because the kernel owns those ports.
  * Instead, the receiver counts UDP probes in a temporary nftables chain that runs after the chains of the host's firewall.
+ * Another chain records their sources before the firewall, which tells a closed firewall from a router that forwards nothing.
  */
+
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, isIPv6 } from 'node:net';
+import type { HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
 import { type Clock, delay, type Timer, within } from '../../proto/runtime/runtime.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
@@ -86,19 +89,31 @@ export class ProbeCounter {
       ...removeTable,
       `add table ${table}`,
       `add chain ${table} arrived { type filter hook input priority 1000000; policy accept; }`,
-      ...probes.map(
-        ({ port, token = 0 }) =>
-          `add rule ${table} arrived udp dport ${port} ${isPortProbe} ${tokenField} ${token} counter drop comment "${token}"`,
-      ),
+      `add chain ${table} seen { type filter hook prerouting priority -1000; policy accept; }`,
+      ...probes.flatMap(({ address = '', port, token = 0 }) => {
+        const isProbe = `udp dport ${port} ${isPortProbe} ${tokenField} ${token}`;
+        const [type, family] = isIPv6(address) ? ['ipv6_addr', 'ip6'] : ['ipv4_addr', 'ip'];
+        return [
+          `add rule ${table} arrived ${isProbe} counter drop comment "${token}"`,
+          `add set ${table} source${token} { type ${type}; flags dynamic; size 4; }`,
+          `add rule ${table} seen ${isProbe} add @source${token} { ${family} saddr }`,
+        ];
+      }),
     ]);
   }
 
-  /** Stops counting. Resolves with the tokens of the probes that have arrived. */
-  async collect(): Promise<number[]> {
-    const rules = await this.#kernel
+  /** Stops counting. Resolves with the tokens of the probes that have passed the firewall, and the sources of all probes that reached the host. */
+  async collect(): Promise<Pick<HostResponse, 'arrived_probes' | 'probe_sources'>> {
+    const listing = await this.#kernel
       .run('nft', ['list', 'table', ...table.split(' ')])
       .finally(() => this.stop());
-    return [...rules.matchAll(/packets [1-9].* comment "(\d+)"/g)].map(([, token]) => Number(token));
+    const sources = listing.matchAll(/set source(\d+) \{[^}]*elements = \{ ([\da-f.:]+)/g);
+    return {
+      arrived_probes: [...listing.matchAll(/packets [1-9].* comment "(\d+)"/g)].map(([, token]) =>
+        Number(token),
+      ),
+      probe_sources: [...sources].map(([, token, address = '']) => ({ token: Number(token), address })),
+    };
   }
 
   async stop(): Promise<void> {

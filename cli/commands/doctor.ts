@@ -41,10 +41,10 @@ export function addDoctor(program: Command, context: Context): void {
       const { findings, scope, note } = fix ? await repair(context, first) : first;
       if (findings.some(needsAttention)) process.exitCode = 1;
       if (format) printExact(JSON.stringify(findings, undefined, 2));
-      else
-        print(
-          findings.map((one) => findingText(one, context.clock.now())).join('\n') || `nothing found ${scope}`,
-        );
+      else {
+        if (findings.every((one) => one.note)) print(`nothing found ${scope}`);
+        for (const one of findings) print(findingText(one, context.clock.now()));
+      }
       if (note) printNote(note);
     });
 }
@@ -89,7 +89,8 @@ function pathOf({ nodeId, action }: NonNullable<Finding['fix']>): string {
 /** Applies the safe fixes, and reports the remaining problems. */
 async function repair(context: Context, before: Report): Promise<Report> {
   if (!before.findings.some(({ fix }) => fix)) {
-    if (before.findings.length > 0) printNote('none of these problems is safe to fix automatically');
+    if (before.findings.some(({ note }) => !note))
+      printNote('none of these problems is safe to fix automatically');
     return before;
   }
   const { clock } = context;

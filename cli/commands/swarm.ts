@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
 import { requireEncryptingNodes, whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
+import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
@@ -120,6 +121,7 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   );
   if (routeSettings) print(agreementNote(flags, cluster.Spec.Labels));
   if (flags.autolock) await printUnlockKey(context);
+  noteAddress(info.Swarm, flags);
   const obstacle = encrypts(flags) && whyCannotEncrypt(await client.get<ClusterNode>(`/nodes/${nodeId}`));
   if (obstacle)
     printWarnings([`Warning: this node can't encrypt, so it gets no tasks with networks: ${obstacle}`]);
@@ -141,6 +143,20 @@ async function announceEncryption(context: Context, isOn: boolean): Promise<void
   print(
     `No container restarts. Connections between nodes stay open, and may pause for a few seconds.\n${need}; \`shoal doctor\` checks that afterwards.`,
   );
+}
+
+/** The first manager has nobody to ask whether it is behind NAT. */
+function noteAddress({ NodeAddr: host, AddressWarning }: Info['Swarm'], flags: InitFlags): void {
+  const setting =
+    'set "advertise-addr" in /etc/shoal/shoald.json to an address that the other nodes can reach, and run `systemctl restart shoald`';
+  if (AddressWarning)
+    printNote(
+      `Warning: this host doesn't have the address ${host}, and has not reached itself there. Behind NAT, the cluster's port must be open and forwarded to this host, also for the host's own connections (NAT loopback). Otherwise ${setting}.`,
+    );
+  else if (!flags.advertiseAddr && isPrivateAddress(host))
+    printNote(
+      `This node advertises the private address ${host}. If nodes will join from other networks, first ${setting}.`,
+    );
 }
 
 /** Adds the options that init and update share. */
@@ -240,7 +256,7 @@ function addJoin(swarm: Command, context: Context): void {
     .option('--availability <availability>', 'availability of the node: active, pause or drain', 'active')
     .action(async (address: string, flags: { token: string } & InitFlags) => {
       const client = context.client();
-      await client.post('/swarm/join', {
+      const answer = await client.post<{ Warnings?: string[] } | undefined>('/swarm/join', {
         RemoteAddrs: [/:\d+$/.test(address) ? address : `${address}:2377`],
         JoinToken: flags.token,
         Availability: parseAvailability(flags.availability),
@@ -250,6 +266,7 @@ function addJoin(swarm: Command, context: Context): void {
       });
       const info = await client.get<Info>('/info');
       print(`This node joined a swarm as a ${info.Swarm.ControlAvailable ? 'manager' : 'worker'}.`);
+      printWarnings(answer?.Warnings?.map((words) => `Warning: ${words}`));
     });
 }
 

@@ -27,6 +27,8 @@ import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { silentManagerAdvice } from './addresses/join-advice.ts';
+import { withdraw } from './addresses/join-checks.ts';
 import { NodeAddresses } from './addresses/node-addresses.ts';
 import { type ClusterStart, startNewCluster, startRestoredCluster } from './cluster-bootstrap.ts';
 import type { DaemonOptions } from './daemon-options.ts';
@@ -203,14 +205,15 @@ export class Daemon implements ApiHost {
     }
   }
 
-  /** Joins the cluster that issued the token, with the role that the token grants. */
-  async join(request: SwarmJoinRequest): Promise<void> {
+  /** Joins the cluster that issued the token, with the role that the token grants. Returns warnings. */
+  async join(request: SwarmJoinRequest): Promise<readonly string[]> {
     const remotes = request.RemoteAddrs.map((address) => withPort(address, 'RemoteAddrs'));
     const { JoinToken: token, Availability: availability } = request;
     if (hasLostManagers(this.#state)) {
       const trusted = () => this.#identity.tlsInfo();
       const hints = { addresses: remotes, token, trusted };
-      return findManagers(this.#state.agent, hints, this.clock);
+      await findManagers(this.#state.agent, hints, this.clock);
+      return [];
     }
     requireOutside(this.#state);
     this.#state = { kind: 'pending' };
@@ -218,13 +221,20 @@ export class Daemon implements ApiHost {
     try {
       await this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
       await storeFirstManagers(statePaths(this.#node.dataDir).agent, remotes);
-      const held = await this.#identity.obtain({ token, addresses: remotes, availability });
-      const isManager = held.certificate.role === 'manager';
-      const manager = isManager ? await startManager(this.#node, { kind: 'join', remotes }) : undefined;
+      const held = await this.#identity.obtain({ token, addresses: remotes, availability }).catch((error) => {
+        if (!isShoalError(error, 'unavailable')) throw error;
+        throw new ShoalError(error.code, `${error.message}. ${silentManagerAdvice(remotes[0]!)}`);
+      });
+      const asManager = held.certificate.role === 'manager';
+      const warnings = await this.#addresses.confirm({ held, remotes, asManager, occasion: 'join' });
+      const manager = asManager ? await startManager(this.#node, { kind: 'join', remotes }) : undefined;
       ({ agent } = await this.#becomeMember(manager, remotes));
       await waitForSession(agent, this.clock);
+      return warnings;
     } catch (error) {
       if (agent && isShoalError(error, 'timeout')) throw error;
+      const held = this.#identity.current();
+      if (held) await withdraw(held, remotes, this.clock);
       await this.#clearMembership();
       throw error;
     }
@@ -387,9 +397,11 @@ export class Daemon implements ApiHost {
 /** Resolves when the agent has a session with the managers. Throws 'timeout' with Docker's message if that takes too long. */
 async function waitForSession(agent: Pick<Agent, 'session'>, clock: Clock): Promise<void> {
   if (await sessionWithin(joinWaitMs, agent, clock)) return;
+  const { session } = agent;
+  const reason = session.kind === 'connecting' ? ` The last error: ${session.reason}` : '';
   throw new ShoalError(
     'timeout',
-    'Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.',
+    `Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.${reason}`,
   );
 }
 

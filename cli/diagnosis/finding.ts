@@ -16,6 +16,8 @@ export interface Finding {
   /** When the fault began. Absent for host checks, which can't know that. */
   readonly since?: string;
   readonly planned?: true;
+  /** Marks advice about something that works. It doesn't change the exit status. */
+  readonly note?: true;
   /** What `--fix` does about the finding. */
   readonly fix?: NonNullable<Problem['Fix']>;
 }
@@ -37,11 +39,13 @@ export function findingOf(problem: Problem): Finding {
   };
 }
 
-export function findingText({ where, what, advice, since }: Finding, nowMs: number): string {
+export function findingText({ where, what, advice, since, note }: Finding, nowMs: number): string {
   const lastedMs = since === undefined ? 0 : nowMs - Date.parse(since);
   const lasted =
     lastedMs >= 1_000 ? [`for ${spanOf(lastedMs)}, since ${since!.replace(/\.\d+Z$/, 'Z')}`] : [];
-  return [`${where}: ${what}`, ...advice.map((one) => `→ ${remedyLine(one, nowMs)}`), ...lasted].join(
-    '\n    ',
-  );
+  return [
+    `${note ? 'note: ' : ''}${where}: ${what}`,
+    ...advice.map((one) => `→ ${remedyLine(one, nowMs)}`),
+    ...lasted,
+  ].join('\n    ');
 }

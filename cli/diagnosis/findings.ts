@@ -8,7 +8,8 @@ import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, findingOf, remedies } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
-import { movedManagerFindings } from './machine-findings.ts';
+import { movedManagerFindings, nonVoterFindings, withoutMovedManagers } from './machine-findings.ts';
+import { unencryptedNotes } from './nat-findings.ts';
 
 /** `checks` has the measurements from the hosts, or the reason why there are none. */
 export function examine(
@@ -17,25 +18,29 @@ export function examine(
   checks: HostChecks | string,
 ): Finding[] {
   const hasFailed = typeof checks === 'string';
-  const measured = hasFailed ? [failureFinding(checks)] : hostFindings(nodes, checks);
+  const measured = hasFailed
+    ? [failureFinding(checks)]
+    : hostFindings(nodes, withoutMovedManagers(nodes, checks));
   const listed = problems.map(findingOf);
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
   // Prefer measured clocks. Stored clock problems are relative to the leader's clock, which may itself be wrong.
   const hasClocks = measured.some(({ kind }) => kind === 'clock');
   return [
     ...nodes.flatMap((node) => movedManagerFindings(node, hasFailed ? [] : checks.BlockedPorts)),
+    ...nodes.flatMap(nonVoterFindings),
     // Drop a listed problem when the same fault was measured, because the measurement is more exact.
     ...listed.filter((one) => !measured.some(isSame(one)) && !(hasClocks && one.kind === 'clock')),
     ...measured.map((one) => {
       const since = listed.find(isSame(one))?.since;
       return since === undefined ? one : { ...one, since };
     }),
+    ...(hasFailed ? [] : unencryptedNotes(nodes, checks)),
   ];
 }
 
 /** Whether the finding makes `shoal doctor` exit with 1. Scripts rely on that status to wait for a restarting node. */
-export function needsAttention({ planned, where }: Finding): boolean {
-  return !planned || !where.startsWith('service ');
+export function needsAttention({ planned, where, note }: Finding): boolean {
+  return !note && (!planned || !where.startsWith('service '));
 }
 
 /** Returns a note on the nodes that don't support host checks, or undefined when all nodes do. */

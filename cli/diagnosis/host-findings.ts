@@ -1,6 +1,7 @@
 /** Turns the measurements of ports, clocks, disks and certificates on the hosts into findings. Pure. */
 
 import type { ListedNode } from '../../proto/api/docker.ts';
+import { isBehindNat } from '../../proto/networks/nat.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
@@ -9,6 +10,7 @@ import { expiryOf, spanOf } from '../../proto/syntax/duration.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, remedies } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
+import { natFindings } from './nat-findings.ts';
 import { probeFindings } from './probe-findings.ts';
 
 const dayMs = 24 * 3_600_000;
@@ -32,6 +34,7 @@ export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): 
   const reference = referenceClock(checks.Hosts);
   return [
     ...rootFindings(checks),
+    ...natFindings(nodes, checks),
     ...portFindings(checks, names),
     ...probeFindings(checks, names),
     ...checks.Hosts.flatMap((host) => {
@@ -55,9 +58,12 @@ function errorFindings(where: string, host: HostCheck): Finding[] {
   return [{ where, what: `its host could not be checked: ${host.Error}`, ...remedies(remedy) }];
 }
 
-/** Returns one finding for each blocked port of a node. */
+/** Returns one finding for each port of a node that a firewall blocks. */
 function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<string, string>): Finding[] {
-  const groups = groupBy(BlockedPorts, ({ To, Port, Protocol }) => `${To} ${Port} ${Protocol}`);
+  const groups = groupBy(
+    BlockedPorts.filter(({ IsBehindNat }) => !IsBehindNat),
+    ({ To, Port, Protocol }) => `${To} ${Port} ${Protocol}`,
+  );
   return [...groups.values()].map((paths) => {
     const { To, Address, Port, Protocol, Use } = paths[0]!;
     const where = names.get(To) ?? To;
@@ -80,6 +86,11 @@ function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }
   const where = nodeName(node);
   const isByRules = ClosedRoutePorts.every((port) => Firewall?.PortsWithoutRule?.includes(port));
   const ports = ClosedRoutePorts.map((port) => `${port}/tcp`).join(' and ');
+  if (!isByRules && isBehindNat(node)) {
+    const what = `it serves routes, but is behind NAT, and another node can’t reach ${ports} at ${node.Status.Addr}`;
+    const Text = `if clients should connect to it, forward ${ports} in its router, or allow that in its provider’s firewall`;
+    return [{ where, what, ...remedies({ Text }), note: true }];
+  }
   const commands = ClosedRoutePorts.map((Port) =>
     openPortCommand(Firewall, { Address: node.Status.Addr, Port, Protocol: 'tcp' }),
   );

@@ -1,9 +1,11 @@
-/** Finds machines whose address has changed. Pure. */
+/** Finds machines whose address has changed, and managers that have not got their vote. Pure. */
 
 import { isIP } from 'node:net';
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
-import type { PortPath } from '../../proto/objects/host-checks.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { ownAddresses } from '../../proto/networks/nat.ts';
+import type { HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
+import { hasVote, nodeName } from '../../proto/objects/node.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
 import { type Finding, remedies } from './finding.ts';
 
 export function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
@@ -12,7 +14,7 @@ export function movedManagerFindings(node: ListedNode, blockedPorts: readonly Po
   // Check the ports too, because a manager with a new address counts as reachable while the leader receives its vote requests.
   const isBlocked = blockedPorts.some(({ To, Use }) => To === node.ID && Use === 'cluster');
   if (ManagerStatus.Reachability === 'reachable' && !isBlocked) return [];
-  const advertised = ManagerStatus.Addr.replace(/:\d+$/, '');
+  const advertised = advertisedHost(node);
   if (isIP(advertised) === 0 || advertised === Status.Addr) return [];
   const where = nodeName(node);
   return [
@@ -20,10 +22,40 @@ export function movedManagerFindings(node: ListedNode, blockedPorts: readonly Po
       where,
       what: `it advertises ${advertised} to the other managers, but connects from ${Status.Addr}`,
       ...remedies({
-        Text: `if its address has changed, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`,
+        Text: `if its address has changed or it is behind NAT, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`,
       }),
     },
   ];
+}
+
+/** Leaves out the closed ports that a manager's wrong address explains. If the manager has both addresses, a firewall may still be the cause. */
+export function withoutMovedManagers(nodes: readonly ListedNode[], checks: HostChecks): HostChecks {
+  const moved = nodes.filter((node) => {
+    const own = ownAddresses(node);
+    const hasBoth = own.includes(node.Status.Addr) && own.includes(advertisedHost(node));
+    return !hasBoth && movedManagerFindings(node, []).length > 0;
+  });
+  const isExplained = ({ To, Use }: PortPath) => Use === 'cluster' && moved.some(({ ID }) => ID === To);
+  return { ...checks, BlockedPorts: checks.BlockedPorts.filter((path) => !isExplained(path)) };
+}
+
+export function nonVoterFindings(node: ListedNode): Finding[] {
+  if (node.Spec.Role !== 'manager' || node.Status.State !== 'ready' || hasVote(node)) return [];
+  if (movedManagerFindings(node, []).length > 0) return [];
+  const where = nodeName(node);
+  const advice = remedies(
+    readOnly(
+      'a new manager needs a moment to catch up; if this persists, see why',
+      'journalctl -u shoald',
+      where,
+    ),
+    { Text: 'to make it a worker again', Command: `shoal node demote ${node.ID}` },
+  );
+  return [{ where, what: 'it is meant to be a manager, but has no vote yet', ...advice }];
+}
+
+function advertisedHost({ ManagerStatus }: ListedNode): string {
+  return ManagerStatus?.Addr.replace(/:\d+$/, '') ?? '';
 }
 
 /** Reports a manager whose host lacks its advertised address. This finding explains most other findings, so it comes first. */

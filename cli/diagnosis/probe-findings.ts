@@ -20,18 +20,20 @@ export function probeFindings(checks: HostChecks, names: ReadonlyMap<string, str
   return [
     ...groupsOf(checks).map((group) => groupFinding(group, nameOf)),
     ...checks.Hosts.flatMap((host) => [
-      ...natFindings(nameOf(host.NodeID), host),
+      ...masqueradeFindings(nameOf(host.NodeID), host),
       ...untestedFindings(nameOf(host.NodeID), host),
     ]),
   ];
 }
 
-function groupsOf({ FailedProbes = [], BlockedPorts, Hosts, DataPathPort = 0 }: HostChecks): Group[] {
+function groupsOf(checks: HostChecks): Group[] {
+  const { FailedProbes = [], BlockedPorts, UnknownSources = [], Hosts, DataPathPort = 0 } = checks;
+  const broken = [...BlockedPorts, ...UnknownSources];
   const firewalls = new Map(Hosts.map(({ NodeID, Firewall }) => [NodeID, Firewall]));
   const groups = new Map<string, Group>();
   for (const probe of FailedProbes) {
     // Skip probes that a blocked port explains, because the port has its own finding.
-    if (BlockedPorts.some((path) => explains(path, probe))) continue;
+    if (broken.some((path) => explains(path, probe))) continue;
     const causes = [...new Set([probe.From, probe.To])].flatMap((nodeId) =>
       causesOf(probe, firewalls.get(nodeId), DataPathPort).map((cause) => ({ nodeId, cause })),
     );
@@ -92,7 +94,7 @@ function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: Name
   ];
 }
 
-function natFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Finding[] {
+function masqueradeFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Finding[] {
   if (NetworksWithoutNat.length === 0) return [];
   return [
     {

@@ -142,6 +142,7 @@ export interface ManagedCluster {
   /** Checks and cleans up the nodes' hosts through the leader; see Maintenance. */
   readonly maintenance: {
     checkHosts(): Promise<HostChecks>;
+    promotionObstacle(nodeId: NodeId): Promise<string>;
     pruneImages(nodeId: NodeId): Promise<number>;
     reboot(nodeId: NodeId, force: boolean): Promise<void>;
     planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan>;
@@ -226,7 +227,8 @@ export interface ApiHost extends Runtime {
   membership(): Membership;
   /** Resolves with the new node's id. */
   init(request: SwarmInitRequest): Promise<string>;
-  join(request: SwarmJoinRequest): Promise<void>;
+  /** Resolves with warnings for the user. */
+  join(request: SwarmJoinRequest): Promise<readonly string[]>;
   /** Leaves the cluster. A manager refuses to leave without `force`. */
   leave(force: boolean): Promise<Departure>;
   /** Undoes a manager's leave. `name` selects the saved state to use; an empty name selects the most recent state. */

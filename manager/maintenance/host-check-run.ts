@@ -1,4 +1,5 @@
 /** Runs one check of all hosts. In: the store, and a way to send requests to agents. Out: the raw measurements, without a verdict. */
+
 import pLimit from 'p-limit';
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
@@ -14,6 +15,7 @@ import { backdateMs } from '../ca/root.ts';
 import type { View } from '../model/view.ts';
 import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
 import { closedRoutePorts, portPaths, routePaths } from './port-paths.ts';
+import { judgePorts, type ProbedPath } from './port-verdicts.ts';
 
 const nodesAtATime = 200;
 
@@ -44,10 +46,11 @@ export class HostCheckRun {
       this.#onEach(ids, work),
     );
     const toRoutes = routePaths(testers);
-    const [blocked, FailedProbes] = await Promise.all([
-      this.#blocked([...portPaths(this.#store, testers), ...toRoutes]),
+    const [probed, FailedProbes] = await Promise.all([
+      this.#probe([...portPaths(this.#store, testers), ...toRoutes]),
       networks.run(testers),
     ]);
+    const { blocked, unknownSources, hidden } = judgePorts(nodes, probed);
     const blockedRoutes = blocked.filter(({ Use }) => Use === 'routes');
     const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
     return {
@@ -60,11 +63,15 @@ export class HostCheckRun {
           ...networks.resultOf(ID),
           Error: this.#errors.get(ID),
         };
+        // Clients can't reach a node behind a router either, whatever its firewall allows.
+        if (hidden.has(ID)) return host;
         return { ...host, ClosedRoutePorts: closedRoutePorts(this.#store, host, toRoutes, blockedRoutes) };
       }),
       BlockedPorts: blocked.filter(({ Use }) => Use !== 'routes'),
       DataPathPort,
       FailedProbes,
+      IsEncrypted: Spec.Labels['shoal.encrypt'] === 'true',
+      UnknownSources: unknownSources,
     };
   }
 
@@ -89,7 +96,7 @@ export class HostCheckRun {
   }
 
   /** A probe's token is the index of its path. */
-  async #blocked(paths: readonly PortPath[]): Promise<PortPath[]> {
+  async #probe(paths: readonly PortPath[]): Promise<ProbedPath[]> {
     const sent = new Map<NodeId, PortProbe[]>();
     const expected = new Map<NodeId, PortProbe[]>();
     for (const [token, { From, To, Address, Port, Protocol }] of paths.entries()) {
@@ -98,17 +105,19 @@ export class HostCheckRun {
       if (Protocol === 'udp') expected.set(To, [...(expected.get(To) ?? []), probe]);
     }
     const arrived = new Set<number>();
+    const sources = new Map<number, string | undefined>();
     const step = (byNode: Map<NodeId, PortProbe[]>, request: (probes: PortProbe[]) => HostRequest) =>
       this.#onEach([...byNode.keys()], async (id) => {
-        const { arrived_probes = [] } = await this.#ask(id, request(byNode.get(id)!));
+        const { arrived_probes = [], probe_sources = [] } = await this.#ask(id, request(byNode.get(id)!));
         for (const token of arrived_probes) arrived.add(token);
+        for (const { token = 0, address } of probe_sources) sources.set(token, address);
       });
     await step(expected, (probes) => ({ expect_probes: { probes } }));
     await step(sent, (probes) => ({ send_probes: { probes } }));
     await step(expected, () => ({ collect_probes: true }));
-    return paths.filter(
-      ({ From, To }, token) => !arrived.has(token) && !this.#errors.has(From) && !this.#errors.has(To),
-    );
+    return paths
+      .map((path, token) => ({ path, hasArrived: arrived.has(token), source: sources.get(token) }))
+      .filter(({ path }) => !this.#errors.has(path.From) && !this.#errors.has(path.To));
   }
 
   async #onEach(ids: readonly NodeId[], work: (id: NodeId) => Promise<void>): Promise<void> {

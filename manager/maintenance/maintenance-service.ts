@@ -42,6 +42,10 @@ export function registerMaintenance(
       await maintenance().reboot(asId<NodeId>(node_id), force);
       return {};
     }),
+    CheckPromotion: unaryHandler(async ({ node_id = '' }, call) => {
+      requireCaller(call, 'manager');
+      return { promotion_obstacle: await maintenance().promotionObstacle(asId<NodeId>(node_id)) };
+    }),
     PruneImages: unaryHandler(async ({ node_id = '' }, call) => {
       requireCaller(call, 'manager');
       return { removed_images: await maintenance().pruneImages(asId<NodeId>(node_id)) };

@@ -34,6 +34,7 @@ export class Maintenance {
   readonly #store: View;
   readonly #clock: Clock;
   readonly #streams: RequestStreams<HostRequest, HostResponse>;
+  readonly #candidates = new Map<NodeId, Promise<string>>();
   #isNeededImage: ((name: string) => boolean) | undefined;
   #checking: Promise<HostChecks> | undefined;
 
@@ -141,6 +142,27 @@ export class Maintenance {
     if (refusal)
       throw new ShoalError(node.Status.State === 'ready' ? 'failed-precondition' : 'unavailable', refusal);
     await this.#ask(nodeId, { end_boot: pending.bootId }, checkTimeoutMs, 'failed-precondition');
+  }
+
+  /** Returns why a worker can't become a manager. Returns '' if it can, and also if the node doesn't answer. */
+  promotionObstacle(nodeId: NodeId): Promise<string> {
+    const node = this.#store.get('node', nodeId);
+    if (!node || !canBeChecked(node)) return Promise.resolve('');
+    const check =
+      this.#candidates.get(nodeId) ??
+      this.#ask(nodeId, { check_promotion: true })
+        .then(
+          ({ promotion_obstacle = '' }) => promotion_obstacle,
+          () => '',
+        )
+        .finally(() => this.#candidates.delete(nodeId));
+    this.#candidates.set(nodeId, check);
+    return check;
+  }
+
+  /** Whether `promotionObstacle` is checking the node right now. */
+  isCandidate(nodeId: NodeId): boolean {
+    return this.#candidates.has(nodeId);
   }
 
   readRouteLog(query: RouteLogQuery): Promise<RouteLog> {

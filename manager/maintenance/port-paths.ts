@@ -1,16 +1,18 @@
 /** Decides which ports are tested between which nodes. Pure. */
 
 import { canEncrypt, dataPlaneOf } from '../../proto/networks/data-plane.ts';
-import { dataPathAddress } from '../../proto/networks/nat.ts';
+import { dataPathAddress, isBehindNat, ownAddresses } from '../../proto/networks/nat.ts';
 import type { HostCheck, PortPath } from '../../proto/objects/host-checks.ts';
 import { type ClusterNode, isEncrypted } from '../../proto/objects/objects.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort, trustedProxiesOf } from '../../proto/routes/settings.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
+import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node exchanges probes with this many other nodes, so that the work grows linearly with the cluster. */
 const maxPeers = 16;
+const maxAddresses = 5;
 
 /** Returns the network paths that the cluster needs and that the agents on `testers` can test. */
 export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath[] {
@@ -18,7 +20,8 @@ export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath
   const managers = ready.filter((node) => node.ManagerStatus?.Addr);
   const stock = ready.filter((node) => dataPlaneOf(node).kind === 'docker');
   const overlay = testers.filter((node) => dataPlaneOf(node).kind === 'vxlan');
-  const isEncrypting = view.list('network').some(isEncrypted);
+  const encryptsAll = view.cluster()!.Spec.Labels['shoal.encrypt'] === 'true';
+  const isEncrypting = encryptsAll || view.list('network').some(isEncrypted);
   const encrypting = overlay.filter((node) => isEncrypting && canEncrypt(node, dataPlaneOf(node)));
   return [
     ...testers.flatMap((from) =>
@@ -27,7 +30,7 @@ export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath
     ...testers
       .filter((node) => node.ManagerStatus)
       .flatMap((from) => stock.map((to) => tcpPath(from, to, to.Status.Addr, gossipPort, 'gossip'))),
-    ...udpPaths(overlay, view.cluster()!.DataPathPort, 'vxlan'),
+    ...udpPaths(encryptsAll ? [] : overlay, view.cluster()!.DataPathPort, 'vxlan'),
     ...wireguardPorts.flatMap((port) => udpPaths(encrypting, port, 'wireguard')),
   ];
 }
@@ -47,20 +50,25 @@ export function tcpPath(
   return { From: from.ID, FromAddress: from.Status.Addr, To: to.ID, Address, Port, Protocol: 'tcp', Use };
 }
 
+/** If either node is behind NAT, both directions and the nodes' own addresses are tested, because one open path may be enough. */
 function udpPaths(nodes: readonly ClusterNode[], Port: number, Use: PortPath['Use']): PortPath[] {
+  const behindNat = new Set(nodes.filter(isBehindNat));
+  const pathsOf = (from: ClusterNode, to: ClusterNode, hasNat: boolean): PortPath[] => {
+    const first = dataPathAddress(to);
+    const own = hasNat ? ownAddresses(to).filter((one) => isIpv6(one) === isIpv6(first)) : [];
+    const ends = { From: from.ID, FromAddress: dataPathAddress(from), To: to.ID };
+    return [...new Set([first, ...own])]
+      .slice(0, maxAddresses)
+      .map((Address) => ({ ...ends, Address, Port, Protocol: 'udp', Use }));
+  };
   return nodes.flatMap((from, at) =>
-    Array.from({ length: Math.min(maxPeers, nodes.length - 1) }, (_, step): PortPath => {
-      const to = nodes[(at + step + 1) % nodes.length]!;
-      return {
-        From: from.ID,
-        FromAddress: dataPathAddress(from),
-        To: to.ID,
-        Address: dataPathAddress(to),
-        Port,
-        Protocol: 'udp',
-        Use,
-      };
-    }),
+    Array.from({ length: Math.min(maxPeers, nodes.length - 1) }, (_, before) => {
+      const step = before + 1;
+      const to = nodes[(at + step) % nodes.length]!;
+      const hasNat = behindNat.has(from) || behindNat.has(to);
+      const lacksWayBack = hasNat && nodes.length - step > maxPeers;
+      return [...pathsOf(from, to, hasNat), ...(lacksWayBack ? pathsOf(to, from, hasNat) : [])];
+    }).flat(),
   );
 }
 

@@ -138,6 +138,13 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
       forward(async (channel, deadline) => {
         await channel.call('Maintenance', 'Reboot', { node_id, force }, { deadline });
       }),
+    // Errors are ignored: an older leader lacks the check, and the promotion itself reports a missing leader.
+    promotionObstacle: (node_id) =>
+      manager.leading()?.maintenance.promotionObstacle(node_id) ??
+      forward(async (channel, deadline) => {
+        const response = await channel.call('Maintenance', 'CheckPromotion', { node_id }, { deadline });
+        return response.promotion_obstacle ?? '';
+      }).catch(() => ''),
     pruneImages: (node_id) =>
       manager.leading()?.maintenance.pruneImages(node_id) ??
       forward(async (channel, deadline) => {

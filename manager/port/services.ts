@@ -22,6 +22,7 @@ import { likelySuccessor } from '../raft/membership/leader-failover.ts';
 import { registerRoutes } from '../routes/route-service.ts';
 import { registerUsage } from '../usage/usage-service.ts';
 import { registerVolumeHosts } from '../volumes/volume-hosts-service.ts';
+import { registerJoining } from './joining.ts';
 import { registerMembership } from './membership.ts';
 import type { PortContext } from './port-context.ts';
 
@@ -70,6 +71,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
   });
   registerManagerAddress(server, manager, context, requireCaller);
   registerExec(server, manager, context.commands, requireCaller);
+  registerJoining(server, context, requireCaller);
   registerMembership(server, manager, requireCaller);
   server.addService('WallClock', {
     Read: unaryHandler((_request, call) => {

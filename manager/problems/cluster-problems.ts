@@ -1,5 +1,8 @@
 /** Finds problems of the whole cluster: the number of managers, their quorum, and versions. Pure. */
+
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
+import { isBehindNat } from '../../proto/networks/nat.ts';
+import { hasVote } from '../../proto/objects/node.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -13,9 +16,13 @@ export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Pro
     .map(versionOf)
     .sort(compareVersions);
   // Skip workers that run an older release than all managers, because promoting them may be refused.
-  const spare = nodes
+  const ready = nodes
     .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node))
     .filter((one) => compareVersions(versionOf(one), oldest) >= 0);
+  // Workers behind NAT come last, because other nodes may not reach them. Workers that share a router are left out.
+  const byRouter = groupBy(ready, ({ node }) => (isBehindNat(node) ? node.Status.Addr : ''));
+  const alone = [...byRouter].flatMap(([router, some]) => (router && some.length === 1 ? some : []));
+  const spare = [...(byRouter.get('') ?? []), ...alone];
   return [
     ...quorumProblems(nodes, spare),
     ...managerCountProblems(nodes, spare, nowMs),
@@ -36,7 +43,7 @@ function isUnreachable({ node }: NamedNode): boolean {
 }
 
 function quorumProblems(nodes: readonly NamedNode[], spare: readonly NamedNode[]): Problem[] {
-  const members = nodes.filter(({ node }) => node.ManagerStatus);
+  const members = nodes.filter(({ node }) => hasVote(node));
   const lost = members.filter(isUnreachable);
   const [first] = lost;
   const quorum = Math.floor(members.length / 2) + 1;
@@ -69,7 +76,7 @@ function managerCountProblems(
   spare: readonly NamedNode[],
   sinceMs: number,
 ): Problem[] {
-  const managers = nodes.filter(({ node }) => node.Spec.Role === 'manager');
+  const managers = nodes.filter(({ node }) => node.Spec.Role === 'manager' && hasVote(node));
   const found = (Cause: string, ...Advice: Remedy[]) => [
     problemOf(theCluster, 'configuration', { topic: 'managers', Cause, Advice, sinceMs }),
   ];

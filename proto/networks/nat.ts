@@ -1,7 +1,11 @@
 /** Tells from a node's reported addresses whether it is behind NAT, and which addresses are public. Pure. */
+
 import { dataPathLabel } from '../objects/node-labels.ts';
 import type { ClusterNode } from '../objects/objects.ts';
 import { contains, hostOf, parseSubnet, parseUnmapped } from '../syntax/ip-address.ts';
+import { isLoopback } from './port-addresses.ts';
+
+type AddressedNode = Pick<ClusterNode, 'Description' | 'Status' | 'HostNetworks'>;
 
 /** The ranges that the internet doesn't route. They include 100.64.0.0/10, which carriers and Tailscale use. */
 const privateRanges = [
@@ -15,21 +19,27 @@ export function isPublicAddress(text: string): boolean {
   return address !== undefined && !privateRanges.some((range) => contains(range, address));
 }
 
+/** Whether `text` is an IP address that only hosts on the same network can reach. Loopback addresses don't count. */
+export function isPrivateAddress(text: string): boolean {
+  return parseUnmapped(text) !== undefined && !isPublicAddress(text) && !isLoopback(text);
+}
+
 /** Returns the addresses of the node's host, without those of the engine's and Shoal's interfaces. Stock engines and older agents report none. */
-export function ownAddresses({ HostNetworks = [] }: ClusterNode): string[] {
+export function ownAddresses({ HostNetworks = [] }: AddressedNode): string[] {
   return HostNetworks.flatMap(({ Kind, Address }) => (Kind === 'address' ? [hostOf(Address)] : []));
 }
 
 /** Returns the address to which other nodes send the traffic of networks. */
-export function dataPathAddress({ Description, Status }: ClusterNode): string {
+export function dataPathAddress({ Description, Status }: AddressedNode): string {
   return Description.Engine.Labels?.[dataPathLabel] || Status.Addr;
 }
 
 /** Whether the node's host lacks the address that other nodes use for it. False if the node reports no addresses. */
-export function isBehindNat(node: ClusterNode): boolean {
+export function isBehindNat(node: AddressedNode): boolean {
   const own = ownAddresses(node);
   const address = dataPathAddress(node);
   // A node that reaches its own manager through loopback is recorded with that address.
-  const isLoopback = address.startsWith('127.') || address === '::1';
-  return own.length > 0 && parseUnmapped(address) !== undefined && !isLoopback && !own.includes(address);
+  return (
+    own.length > 0 && parseUnmapped(address) !== undefined && !isLoopback(address) && !own.includes(address)
+  );
 }

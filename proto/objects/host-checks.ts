@@ -11,6 +11,10 @@ export interface HostChecks {
   /** This field and the next field are absent when the leader runs release 0.2.0. */
   readonly DataPathPort?: number;
   readonly FailedProbes?: readonly FailedProbe[];
+  /** Whether the cluster encrypts all traffic. This field and the next field are absent when the leader runs release 0.3.0 or older. */
+  readonly IsEncrypted?: boolean;
+  /** The vxlan paths whose packets arrive from an address that the sender is not known to have. FromAddress is that address. */
+  readonly UnknownSources?: readonly PortPath[];
 }
 
 export interface HostCheck {
@@ -50,6 +54,8 @@ export interface PortPath {
   readonly Port: number;
   readonly Protocol: 'tcp' | 'udp';
   readonly Use: 'cluster' | 'gossip' | 'vxlan' | 'wireguard' | 'routes';
+  /** Set on a blocked path when NAT keeps the packets from the host, so that no rule in the host's firewall can help. */
+  readonly IsBehindNat?: true;
 }
 
 /** A probe from a task (a DNS query or a connection) that failed twice in a row. */

@@ -182,3 +182,8 @@ export interface TLSInfo {
 export function nodeName(node: { ID: string; Description: { Hostname: string } }): string {
   return node.Description.Hostname || node.ID;
 }
+
+/** Non-voting members of the Raft group have the reachability `unknown`. */
+export function hasVote({ ManagerStatus }: Pick<ClusterNode, 'ManagerStatus'>): boolean {
+  return ManagerStatus !== undefined && ManagerStatus.Reachability !== 'unknown';
+}

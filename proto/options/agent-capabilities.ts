@@ -25,6 +25,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `repository-checks`: checks and repairs the repositories of backups
  * - `host-directories`: treats the directories that Compose projects use in place as volumes
  * - `container-streams`: attaches to containers, and relays the managers' requests about them
+ * - `promotion-check`: tests before a promotion whether the leader can reach it
  * - `route-options`: enforces the options of routes, and keeps a log of their requests
  * - `cluster-encryption`: encrypts networks whose MTU has no room for WireGuard's headers
  * - `reboot`: reboots its host if systemd runs it, and as a leader ends the drain of a rebooted node
@@ -45,6 +46,7 @@ export const agentCapabilities = [
   'repository-checks',
   'host-directories',
   'container-streams',
+  'promotion-check',
   'route-options',
   'cluster-encryption',
   'reboot',

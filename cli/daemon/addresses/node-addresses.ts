@@ -4,14 +4,12 @@
  */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { connect } from 'node:tls';
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import type { SwarmInitRequest } from '../../../manager/api/api-host.ts';
 import { duplicateNode } from '../../../proto/rpc/duplicate-node.ts';
-import { clientContext } from '../../../proto/rpc/tls-context.ts';
+import { probeNode } from '../../../proto/rpc/node-probe.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { splitHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DaemonOptions } from '../daemon-options.ts';
 import {
   chooseSettings,
@@ -23,6 +21,7 @@ import {
 import { requireSettings } from '../directory/stored-state.ts';
 import { hostOf, isAbsentAddress, isOwnAddress, ofInterface } from '../host-addresses.ts';
 import { absentAddressWarning, settingsAtStart } from './address-change.ts';
+import { checkJoin, type JoinCheck } from './join-checks.ts';
 
 /** The timeout of the check for a cloned host. That check delays the start of a manager whose address has changed. */
 const answerTimeoutMs = 2_000;
@@ -84,9 +83,26 @@ export class NodeAddresses {
     sourceAddress?: string,
   ): NodeSettings {
     const { ListenAddr: listen, AdvertiseAddr: advertise, DataPathAddr: dataPath } = request;
-    const chosen = chooseSettings({ listen, advertise, dataPath, sourceAddress }, this.#options);
+    const chosen: NodeSettings = {
+      ...chooseSettings({ listen, advertise, dataPath, sourceAddress }, this.#options),
+      ...(advertise ? { isAdvertiseGiven: true } : {}),
+    };
     const advertiseFlag = this.#advertiseFlag();
     return advertiseFlag === undefined ? chosen : { ...chosen, advertiseFlag };
+  }
+
+  /** Tests this node's connections with the managers, and stores the address that works. Returns warnings; see checkJoin for errors. */
+  async confirm(check: Omit<JoinCheck, 'settings' | 'clock'>): Promise<readonly string[]> {
+    const { clock, log } = this.#options;
+    const settings = this.current;
+    const { advertiseAddress, warnings } = await checkJoin({ ...check, settings, clock });
+    // The node may have left its cluster meanwhile.
+    if (advertiseAddress !== settings.advertiseAddress && this.#settings === settings) {
+      await this.save({ ...settings, advertiseAddress });
+      log.info({ address: advertiseAddress }, 'this node advertises the address that the managers see');
+    }
+    for (const warning of warnings) log.warn({}, warning);
+    return warnings;
   }
 
   async save(settings: NodeSettings): Promise<void> {
@@ -132,22 +148,11 @@ function isIdleInterface(flag: string): boolean {
  */
 async function refuseCopiedManager(address: string, held: HeldIdentity, clock: Clock): Promise<void> {
   const { identity, certificate } = held;
-  const isOriginalThere = await new Promise<boolean>((resolve) => {
-    const socket = connect({
-      ...splitHostPort(address),
-      // A node's certificate has its id as a DNS name.
-      servername: certificate.nodeId,
-      ALPNProtocols: ['h2'],
-      secureContext: clientContext(identity.rootsPem, identity),
-    });
-    const finish = (isVerified: boolean): void => {
-      timer.cancel();
-      socket.destroy();
-      resolve(isVerified);
-    };
-    const timer = clock.after(answerTimeoutMs, () => finish(false));
-    socket.on('error', () => finish(false));
-    socket.on('secureConnect', () => finish(true));
-  });
+  const isOriginalThere = !(await probeNode(
+    { address, nodeId: certificate.nodeId },
+    identity,
+    clock,
+    answerTimeoutMs,
+  ));
   if (isOriginalThere) throw duplicateNode(certificate.nodeId, hostOf(address), 'manager');
 }

@@ -14,6 +14,8 @@ export interface NodeSettings {
   readonly dataPathAddress?: string;
   /** The daemon's --advertise-addr at its last start, stored to detect a change. Empty without the flag. */
   readonly advertiseFlag?: string;
+  /** Set when `swarm init` or `swarm join` named the advertised address. The node then never replaces it by itself. */
+  readonly isAdvertiseGiven?: true;
 }
 
 export const settingsFile = 'node.json';
@@ -33,6 +35,7 @@ export function readSettings(dataDir: string): Promise<NodeSettings | undefined>
       advertiseAddress: withPort(String(read.advertiseAddress ?? ''), 'advertiseAddress'),
       ...(read.dataPathAddress ? { dataPathAddress: String(read.dataPathAddress) } : {}),
       ...(typeof read.advertiseFlag === 'string' ? { advertiseFlag: read.advertiseFlag } : {}),
+      ...(read.isAdvertiseGiven ? { isAdvertiseGiven: true } : {}),
     };
   });
 }

@@ -10,8 +10,9 @@ import { keepAddressCurrent } from '../../../manager/manager-address.ts';
 import type { ManagerServer } from '../../../manager/server.ts';
 import type { SessionMessage__Output as SessionMessage } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
-import { messageOf, type ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, type ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
+import { checkJoin } from '../addresses/join-checks.ts';
 import { removeLog } from '../directory/stored-state.ts';
 import { agentNetwork } from '../network-capabilities.ts';
 import { removeStaleContainers } from '../stale-containers.ts';
@@ -54,6 +55,7 @@ export class Member {
       dataPathAddress,
       managers: remotes,
       onDuplicate,
+      promotionObstacle: () => this.#promotionObstacle(),
       onProgrammed: (tookMs) => node.metrics.observeProgramming(tookMs),
     });
     this.agent.onSessionMessage((message) => this.#onSessionMessage(message));
@@ -152,10 +154,31 @@ export class Member {
     return role === 'manager';
   }
 
+  /** The leader's address comes first, because a lost manager would delay each attempt. */
+  #otherManagers(): string[] {
+    const { session, managers } = this.agent;
+    const others = managers.filter(({ nodeId }) => nodeId !== this.#node.held().certificate.nodeId);
+    const leader = session.kind === 'established' ? [session.address] : [];
+    return [...new Set([...leader, ...others.map(({ address }) => address)])];
+  }
+
+  /** Returns why this worker can't become a manager, or '' if it can. */
+  async #promotionObstacle(): Promise<string> {
+    // A manager that was just demoted still uses the port.
+    if (this.manager || this.#changingRole) return '';
+    const { held, addresses, clock } = this.#node;
+    const node = { held: held(), settings: addresses.current, remotes: this.#otherManagers(), clock };
+    return checkJoin({ ...node, asManager: true, occasion: 'promotion' }).then(
+      () => '',
+      (error) => (isShoalError(error, 'failed-precondition') ? error.message : ''),
+    );
+  }
+
   async #joinManagers(): Promise<void> {
-    const { held, log } = this.#node;
-    const others = this.agent.managers.filter(({ nodeId }) => nodeId !== held().certificate.nodeId);
-    const remotes = others.map(({ address }) => address);
+    const { held, addresses, log } = this.#node;
+    const remotes = this.#otherManagers();
+    await addresses.confirm({ held: held(), remotes, asManager: true, occasion: 'promotion' });
+    if (!this.#isActive()) return;
     const server = await startManager(this.#node, { kind: 'join', remotes });
     if (!this.#isActive()) return stopManager(this.#node, server, false);
     this.manager = server;

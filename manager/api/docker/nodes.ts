@@ -3,17 +3,18 @@
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
-import { nodeName } from '../../../proto/objects/node.ts';
+import { hasVote, nodeName } from '../../../proto/objects/node.ts';
 import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { stackOfVolume } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
 import { requireManagerRelease } from '../../model/feature-version.ts';
 import type { View } from '../../model/view.ts';
 import { newVolume, unrecordedOnlyOn } from '../../model/volumes/records.ts';
-import type { ApiHost } from '../api-host.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import {
   checkFilters,
   type Filters,
@@ -66,7 +67,11 @@ export function nodeHandlers(host: ApiHost): Router {
     if (typeof demote !== 'string' || demote === '') {
       throw new ShoalError('invalid-argument', 'specify the manager to demote: ?demote=NODE');
     }
-    await commit(cluster, replacement(cluster.store, node, lookupNode(cluster, demote)));
+    const plan = () => replacement(cluster.store, lookupNode(cluster, node.ID), lookupNode(cluster, demote));
+    // The first plan refuses at once what is impossible. The nodes may change while the connection is tested.
+    plan();
+    await requireReachable(cluster, node);
+    await commit(cluster, plan());
     response.status(200).end();
   });
   router.post('/nodes/:id/remove/plan', async (request, response) => {
@@ -113,7 +118,10 @@ async function updateNode(host: ApiHost, request: Request): Promise<void> {
   const cluster = await managedCluster(host, request);
   const node = lookupNode(cluster, pathParameter(request, 'id'));
   if (node.Spec.Role === 'manager' && Role === 'worker') checkDemotion(cluster.store, node);
-  if (node.Spec.Role === 'worker' && Role === 'manager') checkPromotion(cluster.store, node);
+  if (node.Spec.Role === 'worker' && Role === 'manager') {
+    checkPromotion(cluster.store, node);
+    await requireReachable(cluster, node);
+  }
   const Spec: NodeSpec = { ...spec, Role, Availability };
   await commit(cluster, [
     { op: 'update', kind: 'node', object: { ...node, Spec, Version: { Index: version } } },
@@ -131,6 +139,14 @@ function checkPromotion(view: View, node: ClusterNode): void {
   const { Labels } = node.Description.Engine;
   if (Labels[engineIdLabel] === undefined) return;
   requireManagerRelease(view, `node ${nodeName(node)}`, Labels[daemonVersionLabel]);
+}
+
+/** Throws when the leader could not reach the node as a manager. Such a node would never get a vote. */
+async function requireReachable(cluster: ManagedCluster, node: ClusterNode): Promise<void> {
+  if (!hasCapability(node.Description.Engine.Labels, 'promotion-check')) return;
+  const obstacle = await cluster.maintenance.promotionObstacle(node.ID);
+  if (obstacle)
+    throw swarmError('failed-precondition', `node ${nodeName(node)} can't become a manager: ${obstacle}`);
 }
 
 /**
@@ -188,11 +204,6 @@ export function replacement(view: View, node: ClusterNode, replaced: ClusterNode
   const Private = { ...node.Private, Replaces: replaced.ID };
   const Spec: NodeSpec = { ...node.Spec, Role: 'manager' };
   return [{ op: 'update', kind: 'node', object: { ...node, Spec, Private } }];
-}
-
-/** Non-voting members of the Raft group have the reachability `unknown`. */
-function hasVote({ ManagerStatus }: ClusterNode): boolean {
-  return ManagerStatus !== undefined && ManagerStatus.Reachability !== 'unknown';
 }
 
 /** Removes the node and marks its tasks as orphaned in one log entry, so that no task refers to a missing node. */

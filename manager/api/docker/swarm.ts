@@ -86,8 +86,9 @@ export function swarmHandlers(host: ApiHost): Router {
         'invalid join token: a token is needed to join; "docker swarm join-token" prints it on a manager',
       );
     }
-    await host.join(body);
-    response.status(200).end();
+    const Warnings = await host.join(body);
+    if (Warnings.length > 0) response.status(200).json({ Warnings });
+    else response.status(200).end();
   });
   router.post('/swarm/leave', async (request, response) => {
     const force = looseFlag(request, 'force');

@@ -19,6 +19,7 @@ export class Topology {
   readonly #privateAddresses = new Map<LabHost, string>();
   readonly #cloudHosts: LabHost[] = [];
   readonly #routers: HomeRouter[] = [];
+  readonly #udpSources = new Map<LabHost, string>();
   #arePrivateNetworksJoined = false;
 
   constructor(lab: Lab) {
@@ -61,6 +62,15 @@ export class Topology {
     for (const [port, protocol = 'tcp'] of ports.map((text) => text.split('/')))
       router.forwarded.push({ host, port: Number(port), protocol });
     await this.#loadRules();
+  }
+
+  /** Makes the UDP packets of a host behind NAT leave from another public address, which ends with `lastPart`. */
+  async sendUdpFrom(host: LabHost, lastPart: number): Promise<void> {
+    const address = `${this.#internet}.${lastPart}`;
+    this.#udpSources.set(host, address);
+    await this.#onRouter(`ip addr replace ${address}/32 dev br0`);
+    await this.#loadRules();
+    await this.forgetFlows();
   }
 
   /** Lets the private networks reach each other, as in one VPC. The firewalls of the hosts behind 1:1 NAT accept them. */
@@ -123,6 +133,10 @@ export class Topology {
       ),
     ];
     const sources = [
+      ...[...this.#udpSources].map(
+        ([host, address]) =>
+          `ip saddr ${this.ownAddress(host)} meta l4proto udp ${outward} snat to ${address}`,
+      ),
       ...this.#cloudHosts.map(
         (host) => `ip saddr ${this.ownAddress(host)} ${outward} snat to ${host.address}`,
       ),

@@ -184,9 +184,9 @@ export class TestHost implements ApiHost {
     return Promise.resolve(this.nodeId);
   }
 
-  join(request: SwarmJoinRequest): Promise<void> {
+  join(request: SwarmJoinRequest): Promise<readonly string[]> {
     this.calls.push(`join ${request.RemoteAddrs.join(',')}`);
-    return Promise.resolve();
+    return Promise.resolve([]);
   }
 
   leave(force: boolean): Promise<Departure> {

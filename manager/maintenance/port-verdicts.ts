@@ -1,0 +1,78 @@
+/**
+ * Decides which failed port probes are faults, and whether NAT is the cause. Pure. Behind NAT, nodes also use each other's own addresses, and WireGuard
+ * needs only one direction to be open.
+ */
+import {
+  dataPathAddress,
+  isBehindNat,
+  isPrivateAddress,
+  isPublicAddress,
+  ownAddresses,
+} from '../../proto/networks/nat.ts';
+import type { PortPath } from '../../proto/objects/host-checks.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+
+export interface ProbedPath {
+  readonly path: PortPath;
+  readonly hasArrived: boolean;
+  /** The sender's address in a UDP probe that reached the host, even if its firewall then dropped the probe. Older agents don't report it. */
+  readonly source?: string | undefined;
+}
+
+export interface PortVerdicts {
+  readonly blocked: readonly PortPath[];
+  /** The vxlan paths whose packets arrive from an address that the receiver doesn't accept. FromAddress is that address. */
+  readonly unknownSources: readonly PortPath[];
+  /** The nodes that NAT hides from at least one other node. */
+  readonly hidden: ReadonlySet<NodeId>;
+}
+
+/** `probed` may have several addresses for one port of a node. The first is the node's address in the cluster. */
+export function judgePorts(nodes: readonly ClusterNode[], probed: readonly ProbedPath[]): PortVerdicts {
+  const behindNat = new Set(nodes.filter(isBehindNat).map(({ ID }) => ID));
+  const known = new Map(nodes.map((node) => [node.ID, [dataPathAddress(node), ...ownAddresses(node)]]));
+  const isUnknown = ({ path, source }: ProbedPath) =>
+    source !== undefined && !known.get(path.From)?.includes(source);
+  const translated = new Set([...behindNat, ...probed.filter(isUnknown).map(({ path }) => path.From)]);
+  const isOutOfReach = ({ Address, FromAddress }: PortPath) =>
+    isPrivateAddress(Address) && isPublicAddress(FromAddress);
+
+  const ports = [
+    ...groupBy(probed, ({ path }) => `${keyOf(path.From, path.To, path.Use)} ${path.Port}`).values(),
+  ];
+  const closed = ports
+    .filter((attempts) => !attempts.some(({ hasArrived }) => hasArrived))
+    .map((attempts): PortPath => {
+      const dropped = attempts.find(({ source }) => source !== undefined);
+      if (dropped) return { ...dropped.path, FromAddress: dropped.source! };
+      const { path } = attempts[0]!;
+      const isNat = path.Protocol === 'udp' && (translated.has(path.To) || isOutOfReach(path));
+      return isNat ? { ...path, IsBehindNat: true } : path;
+    });
+  const hidden = new Set(closed.filter(({ IsBehindNat }) => IsBehindNat).map(({ To }) => To));
+  const closedByPair = groupBy(closed, ({ From, To, Use }) => keyOf(From, To, Use));
+  const isExcused = ({ From, To, Use, IsBehindNat }: PortPath): boolean => {
+    if (Use !== 'wireguard') return false;
+    const back = closedByPair.get(keyOf(To, From, Use)) ?? [];
+    // If a firewall closes the other direction, opening that firewall is enough.
+    return IsBehindNat ? !back.some((path) => path.IsBehindNat) : behindNat.has(To) && back.length === 0;
+  };
+  const blocked = closed
+    .filter((path) => !isExcused(path))
+    .map((path): PortPath => {
+      const isNat = path.Use === 'cluster' && (hidden.has(path.To) || isOutOfReach(path));
+      return isNat ? { ...path, IsBehindNat: true } : path;
+    });
+  const unknownSources = ports.flatMap((attempts) => {
+    const [first, ...others] = attempts.filter(({ hasArrived }) => hasArrived);
+    const isRefused = first?.path.Use === 'vxlan' && [first, ...others].every(isUnknown);
+    return isRefused ? [{ ...first.path, FromAddress: first.source! }] : [];
+  });
+  return { blocked, unknownSources, hidden };
+}
+
+function keyOf(from: NodeId, to: NodeId, use: PortPath['Use']): string {
+  return `${from} ${to} ${use}`;
+}

@@ -1,0 +1,54 @@
+/** Implements shoal.v1.Joining, with which a node tests its connections before it joins or is promoted. */
+import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
+import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
+import { probeNode } from '../../proto/rpc/node-probe.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import { peerAddress, splitHostPort } from '../../proto/syntax/host-port.ts';
+import { notLeader } from '../dispatcher/session-errors.ts';
+import type { PortContext } from './port-context.ts';
+
+/** The kernel repeats a SYN after 1 s and after 3 s. */
+const probeTimeoutMs = 5_000;
+
+export function registerJoining(server: RpcServer, context: PortContext, requireCaller: RequireCaller): void {
+  const { manager, identity, clock } = context;
+  server.addService('Joining', {
+    Greet: unaryHandler(async (_request, call) => {
+      requireCaller(call, 'worker', 'manager');
+      // The barrier ensures that the leader in the response is alive.
+      await manager.readBarrier();
+      const leader = manager.leaderMember();
+      if (!leader) throw notLeader(undefined);
+      const cluster = manager.store.cluster()!;
+      return {
+        seen_host: peerAddress(splitHostPort(call.getPeer()).host),
+        leader_id: leader.nodeId,
+        leader_address: leader.address,
+        plain_port: cluster.Spec.Labels['shoal.encrypt'] === 'true' ? 0 : cluster.DataPathPort,
+      };
+    }),
+    Reach: unaryHandler(async ({ address = '' }, call) => {
+      const nodeId = asId<NodeId>(requireCaller(call, 'worker', 'manager').nodeId);
+      const leader = manager.leading();
+      if (!leader) throw notLeader(manager.leaderMember()?.address);
+      // Otherwise any worker could make the leader test the ports of other hosts.
+      if (
+        manager.store.get('node', nodeId)?.Spec.Role !== 'manager' &&
+        !leader.maintenance.isCandidate(nodeId)
+      )
+        throw new ShoalError('permission-denied', `node ${nodeId} is not about to become a manager`);
+      return { failure: (await probeNode({ address, nodeId }, identity(), clock, probeTimeoutMs)) ?? '' };
+    }),
+    Withdraw: unaryHandler(async (_request, call) => {
+      const id = asId<NodeId>(requireCaller(call, 'worker', 'manager').nodeId);
+      await manager.readBarrier();
+      const isMember = manager.members().some(({ nodeId }) => nodeId === id);
+      if (isMember || manager.store.get('node', id)?.Description.Hostname !== '')
+        throw new ShoalError('failed-precondition', `node ${id} has already joined`);
+      await manager.propose([{ op: 'remove', kind: 'node', id }]);
+      return {};
+    }),
+  });
+}
