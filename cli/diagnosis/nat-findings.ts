@@ -1,11 +1,11 @@
 /** Reports the paths between nodes that NAT blocks, and traffic that crosses the internet unencrypted. Pure. */
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { Remedy } from '../../proto/api/problems.ts';
+import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import { dataPathAddress, isBehindNat, isPublicAddress } from '../../proto/networks/nat.ts';
 import type { HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import { dataPlaneLabel } from '../../proto/objects/node-labels.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
@@ -44,7 +44,7 @@ export function natFindings(nodes: readonly ListedNode[], checks: HostChecks): F
     ),
     ...perNode(mutual, 'To', (node, others) => separatedFinding(node, others, checks)),
     ...perNode(
-      ofNetworks.filter((path) => !isMutual(path) && path.Use === 'vxlan'),
+      ofNetworks.filter((path) => !isMutual(path) && !checks.IsEncrypted && path.Use === 'vxlan'),
       'To',
       (node, others, path) => hiddenFinding(node, others, path, isShared(node)),
     ),
@@ -97,7 +97,7 @@ function hiddenFinding(
 function unknownSourceFinding(node: ListedNode, others: string, { FromAddress }: PortPath): Finding {
   return {
     where: nodeName(node),
-    what: `it is known as ${dataPathAddress(node)}, but NAT makes its packets arrive at ${others} from ${FromAddress}, so unencrypted networks drop them`,
+    what: `it is known as ${dataPathAddress(node)}, but its packets arrive at ${others} from ${FromAddress}, through NAT or another interface, so unencrypted networks drop them`,
     ...remedies(
       { Text: 'to send all traffic through WireGuard, which accepts any address', Command: encrypt },
       { Text: 'or make all its packets leave from the address that it is known by' },
@@ -106,7 +106,7 @@ function unknownSourceFinding(node: ListedNode, others: string, { FromAddress }:
 }
 
 export function unencryptedNotes(nodes: readonly ListedNode[], { IsEncrypted }: HostChecks): Finding[] {
-  const overlay = nodes.filter((node) => node.Description.Engine.Labels?.[dataPlaneLabel] === 'vxlan');
+  const overlay = nodes.filter((node) => dataPlaneOf(node).kind === 'vxlan');
   const exposed = overlay.filter((node) => isPublicAddress(dataPathAddress(node)));
   if (IsEncrypted !== false || exposed.length === 0 || new Set(overlay.map(dataPathAddress)).size < 2)
     return [];

@@ -7,7 +7,7 @@ import type { HostCheck, HostChecks, PortPath } from '../../proto/objects/host-c
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
-import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
+import { cleanupPolicyOf, encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { readCertificates, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
@@ -70,7 +70,7 @@ export class HostCheckRun {
       BlockedPorts: blocked.filter(({ Use }) => Use !== 'routes'),
       DataPathPort,
       FailedProbes,
-      IsEncrypted: Spec.Labels['shoal.encrypt'] === 'true',
+      IsEncrypted: encryptsTraffic({ Spec }),
       UnknownSources: unknownSources,
     };
   }

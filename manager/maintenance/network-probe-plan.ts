@@ -1,10 +1,12 @@
 /** Plans the DNS queries and connections that tasks send for `shoal doctor`, and interprets their results. Pure. */
+
 import type { NetworkProbe } from '../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import { isEncryptedIn } from '../../proto/networks/cluster-encryption.ts';
 import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { FailedProbe } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
-import { type ClusterNode, isEncrypted, type Network, type Task } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Network, Task } from '../../proto/objects/objects.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { View } from '../model/view.ts';
 
@@ -24,6 +26,7 @@ export interface Member {
 /** A probe that one node sends on one network. */
 export interface PlannedProbe {
   readonly network: Network;
+  readonly isEncrypted: boolean;
   readonly source: Member;
   /** The DNS name to look up; empty on the ingress network, which has no names. */
   readonly name: string;
@@ -49,6 +52,7 @@ export function planProbes(view: View, senders: readonly ClusterNode[]): Map<Nod
       const isIngress = network.Spec.Ingress === true;
       plan.get(nodeId)?.push({
         network,
+        isEncrypted: isEncryptedIn(view.cluster(), network),
         source,
         name: isIngress ? '' : service.Spec.Name,
         virtualAddress: isIngress || !virtual ? undefined : hostOf(virtual.Addr),
@@ -117,7 +121,7 @@ export function failuresOf(
   const From = source.task.NodeID as NodeId;
   const failure = (Kind: FailedProbe['Kind'], Address: string, To = From): FailedProbe => ({
     ...{ Kind, From, To, Address, Network: network.Spec.Name },
-    IsEncrypted: isEncrypted(network),
+    IsEncrypted: probe.isEncrypted,
   });
   const hasArrived = (at: number) => ['accepted', 'refused'].includes(result.connections?.[at] ?? '');
   const reached = new Set(peers.filter((_, at) => hasArrived(at)).map(({ task }) => task.NodeID));

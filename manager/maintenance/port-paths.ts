@@ -1,18 +1,18 @@
 /** Decides which ports are tested between which nodes. Pure. */
 
 import { canEncrypt, dataPlaneOf } from '../../proto/networks/data-plane.ts';
-import { dataPathAddress, isBehindNat, ownAddresses } from '../../proto/networks/nat.ts';
+import { candidateAddresses, dataPathAddress, isBehindNat } from '../../proto/networks/nat.ts';
 import type { HostCheck, PortPath } from '../../proto/objects/host-checks.ts';
 import { type ClusterNode, isEncrypted } from '../../proto/objects/objects.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort, trustedProxiesOf } from '../../proto/routes/settings.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
-import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node exchanges probes with this many other nodes, so that the work grows linearly with the cluster. */
 const maxPeers = 16;
-const maxAddresses = 5;
 
 /** Returns the network paths that the cluster needs and that the agents on `testers` can test. */
 export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath[] {
@@ -20,9 +20,11 @@ export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath
   const managers = ready.filter((node) => node.ManagerStatus?.Addr);
   const stock = ready.filter((node) => dataPlaneOf(node).kind === 'docker');
   const overlay = testers.filter((node) => dataPlaneOf(node).kind === 'vxlan');
-  const encryptsAll = view.cluster()!.Spec.Labels['shoal.encrypt'] === 'true';
+  const encryptsAll = encryptsTraffic(view.cluster());
   const isEncrypting = encryptsAll || view.list('network').some(isEncrypted);
   const encrypting = overlay.filter((node) => isEncrypting && canEncrypt(node, dataPlaneOf(node)));
+  // With encryption, only nodes behind the same router need the vxlan port, on which they find each other's LAN addresses.
+  const vxlanGroups = encryptsAll ? [...groupBy(overlay, dataPathAddress).values()] : [overlay];
   return [
     ...testers.flatMap((from) =>
       managers.filter(({ ID }) => ID !== from.ID).map((to) => clusterPath(from, to)),
@@ -30,7 +32,7 @@ export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath
     ...testers
       .filter((node) => node.ManagerStatus)
       .flatMap((from) => stock.map((to) => tcpPath(from, to, to.Status.Addr, gossipPort, 'gossip'))),
-    ...udpPaths(encryptsAll ? [] : overlay, view.cluster()!.DataPathPort, 'vxlan'),
+    ...vxlanGroups.flatMap((nodes) => udpPaths(nodes, view.cluster()!.DataPathPort, 'vxlan')),
     ...wireguardPorts.flatMap((port) => udpPaths(encrypting, port, 'wireguard')),
   ];
 }
@@ -54,12 +56,9 @@ export function tcpPath(
 function udpPaths(nodes: readonly ClusterNode[], Port: number, Use: PortPath['Use']): PortPath[] {
   const behindNat = new Set(nodes.filter(isBehindNat));
   const pathsOf = (from: ClusterNode, to: ClusterNode, hasNat: boolean): PortPath[] => {
-    const first = dataPathAddress(to);
-    const own = hasNat ? ownAddresses(to).filter((one) => isIpv6(one) === isIpv6(first)) : [];
     const ends = { From: from.ID, FromAddress: dataPathAddress(from), To: to.ID };
-    return [...new Set([first, ...own])]
-      .slice(0, maxAddresses)
-      .map((Address) => ({ ...ends, Address, Port, Protocol: 'udp', Use }));
+    const addresses = hasNat ? candidateAddresses(to) : [dataPathAddress(to)];
+    return addresses.map((Address) => ({ ...ends, Address, Port, Protocol: 'udp', Use }));
   };
   return nodes.flatMap((from, at) =>
     Array.from({ length: Math.min(maxPeers, nodes.length - 1) }, (_, before) => {

@@ -3,7 +3,7 @@
  * needs only one direction to be open.
  */
 import {
-  dataPathAddress,
+  candidateAddresses,
   isBehindNat,
   isPrivateAddress,
   isPublicAddress,
@@ -32,10 +32,12 @@ export interface PortVerdicts {
 /** `probed` may have several addresses for one port of a node. The first is the node's address in the cluster. */
 export function judgePorts(nodes: readonly ClusterNode[], probed: readonly ProbedPath[]): PortVerdicts {
   const behindNat = new Set(nodes.filter(isBehindNat).map(({ ID }) => ID));
-  const known = new Map(nodes.map((node) => [node.ID, [dataPathAddress(node), ...ownAddresses(node)]]));
+  const known = new Map(nodes.map((node) => [node.ID, candidateAddresses(node)]));
   const isUnknown = ({ path, source }: ProbedPath) =>
     source !== undefined && !known.get(path.From)?.includes(source);
-  const translated = new Set([...behindNat, ...probed.filter(isUnknown).map(({ path }) => path.From)]);
+  const own = new Map(nodes.map((node) => [node.ID, ownAddresses(node)]));
+  const rewritten = probed.filter((one) => isUnknown(one) && !own.get(one.path.From)?.includes(one.source!));
+  const translated = new Set([...behindNat, ...rewritten.map(({ path }) => path.From)]);
   const isOutOfReach = ({ Address, FromAddress }: PortPath) =>
     isPrivateAddress(Address) && isPublicAddress(FromAddress);
 

@@ -1,5 +1,7 @@
 /** Implements shoal.v1.Joining, with which a node tests its connections before it joins or is promoted. */
+
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
@@ -26,7 +28,7 @@ export function registerJoining(server: RpcServer, context: PortContext, require
         seen_host: peerAddress(splitHostPort(call.getPeer()).host),
         leader_id: leader.nodeId,
         leader_address: leader.address,
-        plain_port: cluster.Spec.Labels['shoal.encrypt'] === 'true' ? 0 : cluster.DataPathPort,
+        plain_port: encryptsTraffic(cluster) ? 0 : cluster.DataPathPort,
       };
     }),
     Reach: unaryHandler(async ({ address = '' }, call) => {

@@ -2,10 +2,12 @@
 
 import { dataPathLabel } from '../objects/node-labels.ts';
 import type { ClusterNode } from '../objects/objects.ts';
-import { contains, hostOf, parseSubnet, parseUnmapped } from '../syntax/ip-address.ts';
+import { contains, hostOf, parseAddress, parseSubnet, parseUnmapped } from '../syntax/ip-address.ts';
 import { isLoopback } from './port-addresses.ts';
 
 type AddressedNode = Pick<ClusterNode, 'Description' | 'Status' | 'HostNetworks'>;
+
+const maxCandidates = 4;
 
 /** The ranges that the internet doesn't route. They include 100.64.0.0/10, which carriers and Tailscale use. */
 const privateRanges = [
@@ -32,6 +34,17 @@ export function ownAddresses({ HostNetworks = [] }: AddressedNode): string[] {
 /** Returns the address to which other nodes send the traffic of networks. */
 export function dataPathAddress({ Description, Status }: AddressedNode): string {
   return Description.Engine.Labels?.[dataPathLabel] || Status.Addr;
+}
+
+/**
+ * Returns the addresses at which other nodes try to reach the node, and from which they accept its packets. The further candidates are private, so that
+ * unencrypted traffic never moves to a public address. `--data-path-addr` leaves no choice.
+ */
+export function candidateAddresses(node: AddressedNode): string[] {
+  const usual = dataPathAddress(node);
+  const isFixed = parseAddress(usual)?.family !== 4 || node.Description.Engine.Labels[dataPathLabel];
+  const others = ownAddresses(node).filter((one) => parseAddress(one)?.family === 4 && !isPublicAddress(one));
+  return [...new Set([usual, ...(isFixed ? [] : others)])].slice(0, maxCandidates);
 }
 
 /** Whether the node's host lacks the address that other nodes use for it. False if the node reports no addresses. */

@@ -63,6 +63,17 @@ describe('shoal doctor behind NAT', () => {
     assert.doesNotMatch(found, /forward|iptables/);
   });
 
+  it('reports a closed vxlan port between two workers behind one router, even with encryption', () => {
+    const closed: Network = (path) =>
+      path.Use === 'vxlan' && path.Address === '192.168.9.2'
+        ? { hasArrived: false, source: '192.168.9.1' }
+        : router(path);
+    assert.match(
+      faults([open, home1, home2], true, closed),
+      /^home2: 4789\/udp .* -s 192\.168\.9\.1 -j ACCEPT/,
+    );
+  });
+
   it('tests the way back from each node behind NAT in a large cluster', () => {
     const others = Array.from({ length: 40 }, (_, at) => node(`n${at}`, `198.51.100.${at}`));
     const closed: Network = (path) => ({ hasArrived: router(path).hasArrived && path.From !== home1.ID });

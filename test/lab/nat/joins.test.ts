@@ -166,6 +166,14 @@ describe('lab: joins and doctor behind NAT', () => {
   });
 
   it('names NAT for a worker behind a home router, and a firewall only when packets reach the host', async () => {
+    const { remedy } = await onlyFault(/^h3: it is behind NAT.*\n.*--encrypt\nor forward 4789\/udp to h3/);
+    assert.doesNotMatch(remedy, /iptables/);
+
+    await topology.forward(routerOfH3, h3, '4789/udp');
+    const rule = ['INPUT', '-p', 'udp', '--dport', '4789', '-j', 'DROP'];
+    await h3.exec('iptables', '-I', ...rule);
+    const { advice } = await onlyFault(/^h3: 4789\/udp .* can’t be reached from h\d, h\d/);
+    await h3.exec('sh', '-ec', advice[0]!.Command!);
     await h1.shoal('network', 'create', '-d', 'overlay', 'app');
     await create(
       h1,
@@ -178,16 +186,9 @@ describe('lab: joins and doctor behind NAT', () => {
       '0s',
       ...webServer(),
     );
-    await waitForRunning(h1, 'web', 3);
-    const { remedy } = await onlyFault(/^h3: it is behind NAT.*\n.*--encrypt\nor forward 4789\/udp to h3/);
-    assert.doesNotMatch(remedy, /iptables/);
-
-    await topology.forward(routerOfH3, h3, '4789/udp');
-    await h3.exec('iptables', '-I', 'INPUT', '-p', 'udp', '--dport', '4789', '-j', 'DROP');
-    const { advice } = await onlyFault(/^h3: 4789\/udp .* can’t be reached from h\d, h\d/);
-    await h3.exec('sh', '-ec', advice[0]!.Command!);
     await tasksReachEachOther(h1, h3);
     assert.deepEqual(await faults(), []);
+    await h3.exec('iptables', '-D', ...rule);
   });
 
   it('names packets from an unknown address, and finds nothing after encryption, even with 4789/udp closed', async () => {
