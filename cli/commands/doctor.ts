@@ -49,10 +49,11 @@ export function addDoctor(program: Command, context: Context): void {
     });
 }
 
-async function reportOf(client: ApiClient): Promise<Report> {
+/** `ignoredId` names a problem that the caller expects. */
+export async function reportOf(client: ApiClient, ignoredId?: string): Promise<Report> {
   const info = client.get<Info>('/info').catch(() => undefined);
   try {
-    return await clusterReportOf(client, info);
+    return await clusterReportOf(client, info, ignoredId);
   } catch (error) {
     // A manager whose address has changed receives nothing from the leader, so it can check only its own address.
     const findings = ownAddressFindings([], (await info)?.Swarm);
@@ -61,7 +62,11 @@ async function reportOf(client: ApiClient): Promise<Report> {
   }
 }
 
-async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
+async function clusterReportOf(
+  client: ApiClient,
+  asked: Promise<Info | undefined>,
+  ignoredId: string | undefined,
+): Promise<Report> {
   const [nodes, services, checks, images, info] = await Promise.all([
     client.get<ListedNode[]>('/nodes'),
     client.get<Service[]>('/services'),
@@ -70,7 +75,7 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
     asked,
   ]);
   // Fetch the problems after the host checks, which can take a while.
-  const problems = await client.get<Problem[]>('/swarm/problems');
+  const problems = (await client.get<Problem[]>('/swarm/problems')).filter(({ ID }) => ID !== ignoredId);
   return {
     findings: [
       ...ownAddressFindings(nodes, info?.Swarm),

@@ -24,6 +24,7 @@ import { setUp } from '../setup/setup.ts';
 import { upgrade } from '../setup/upgrade.ts';
 import { UsageError } from '../usage-error.ts';
 import { createBackup } from './backup.ts';
+import { reportOf } from './doctor.ts';
 
 const interruptedStatus = 130;
 
@@ -93,7 +94,9 @@ async function run({ clock }: Context, hosts: readonly RemoteHost[], folder: str
   if (!flags.upgrade && (flags.ignoreDoctor || flags.backupKeyFile))
     throw new UsageError('--ignore-doctor and --backup-key-file need --upgrade');
   const packages = await packagesOf(flags.package ?? [], folder);
-  const [fleet, questions] = [new Fleet(hosts, clock), new Questions()];
+  // Different versions are normal when an upgrade continues, or leaves out some nodes.
+  const fleet = new Fleet(hosts, clock, (api) => reportOf(api, flags.upgrade && 'cluster/versions'));
+  const questions = new Questions();
   const shared = {
     fleet,
     ...packages,

@@ -7,7 +7,10 @@ import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { counted } from '../../proto/syntax/wording.ts';
+import type { ApiClient } from '../client/api-client.ts';
 import { throwAll } from '../client/command-context.ts';
+import { type Finding, findingText } from '../diagnosis/finding.ts';
+import { needsAttention } from '../diagnosis/findings.ts';
 import { print } from '../output/output.ts';
 import { canProbe, type Probe, probesOf } from './addresses.ts';
 import { type ClusterFacts, type Facts, type HostFacts, isHealthy, parseFacts, versionOf } from './facts.ts';
@@ -31,13 +34,17 @@ const passwordAttempts = 3;
 const doctorAttempts = 3;
 const doctorPauseMs = 3_000;
 
+type Examine = (manager: ApiClient) => Promise<{ findings: readonly Finding[]; scope: string }>;
+
 export class Fleet {
   readonly #hosts: readonly RemoteHost[];
   readonly #clock: Clock;
+  readonly #examine: Examine;
   /** The hosts that can't be examined, with the reasons. */
   readonly #failed = new Map<RemoteHost, string>();
 
-  constructor(hosts: readonly RemoteHost[], clock: Clock) {
+  constructor(hosts: readonly RemoteHost[], clock: Clock, examine: Examine) {
+    this.#examine = examine;
     this.#hosts = hosts;
     this.#clock = clock;
   }
@@ -201,15 +208,18 @@ export class Fleet {
     if (reason !== undefined) throw new ShoalError('timeout', reason);
   }
 
-  /** Runs the manager's own `shoal doctor`, which suits its release, and returns whether all is well. */
+  /** Prints what `shoal doctor` finds, and returns whether all is well. */
   async doctor(manager: string, hasChanged: boolean): Promise<boolean> {
     print(`${manager}: running shoal doctor`);
     for (let attempt = 1; ; attempt++) {
-      const { status, stdout, stderr } = await this.host(manager).attempt('shoal doctor');
+      const { findings, scope } = await this.#examine(this.host(manager).api);
+      const isWell = !findings.some(needsAttention);
       // Nodes that have just started may still be setting up their networks.
-      if (status === 0 || !hasChanged || attempt === doctorAttempts) {
-        print(`${stdout}${stderr}`.trim());
-        return status === 0;
+      if (isWell || !hasChanged || attempt === doctorAttempts) {
+        print(
+          findings.map((one) => findingText(one, this.#clock.now())).join('\n') || `nothing found ${scope}`,
+        );
+        return isWell;
       }
       await delay(this.#clock, doctorPauseMs);
     }
