@@ -11,8 +11,8 @@ import { clusterPort } from './host-scripts.ts';
 interface Opening {
   readonly protocol: 'tcp' | 'udp';
   readonly ports: readonly number[];
-  /** Undefined stands for everyone. */
-  readonly source?: string;
+  /** Addresses of one family. Undefined stands for everyone. */
+  readonly sources?: readonly string[];
 }
 
 /** The addresses can't be tested while the firewall is closed, so it is opened for each address that another node may send from. */
@@ -23,7 +23,7 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts): Opening[] {
   const unnamed = (cluster?.nodes ?? []).filter(
     (node) => !hosts.some((one) => nodeOf(one, cluster) === node),
   );
-  const sources = new Set([
+  const addresses = new Set([
     ...others.flatMap((other) =>
       candidatesOf(other).filter((address) => hasInner || isOuter(other, address)),
     ),
@@ -34,10 +34,13 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts): Opening[] {
     hasOuter(host) &&
     others.some((other) => !hasOuter(other) && !ownAddresses(other).some((one) => isIn(host.networks, one)));
   const udpPorts = [cluster?.dataPathPort ?? defaultDataPathPort, ...wireguardPorts].sort((a, b) => a - b);
-  const openings: Opening[] = [...sources].flatMap((source) => [
-    { protocol: 'tcp', ports: [clusterPort], source },
-    { protocol: 'udp', ports: udpPorts, source },
-  ]);
+  const families = [false, true].map((wanted) => [...addresses].filter((one) => isIpv6(one) === wanted));
+  const openings: Opening[] = families
+    .filter((sources) => sources.length > 0)
+    .flatMap((sources) => [
+      { protocol: 'tcp', ports: [clusterPort], sources },
+      { protocol: 'udp', ports: udpPorts, sources },
+    ]);
   if (hasUnknownSource)
     openings.push({ protocol: 'tcp', ports: [clusterPort] }, { protocol: 'udp', ports: wireguardPorts });
   return [...openings, { protocol: 'tcp', ports: [httpPort, httpsPort] }];
@@ -47,22 +50,35 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts): Opening[] {
 export function firewallCommands(host: HostFacts, facts: Facts): string[] {
   const { firewall } = host;
   if (!firewall) return [];
-  return openingsOf(host, facts).flatMap(({ protocol, ports, source }) => {
-    if (firewall.kind === 'other') {
-      const rules = { HasUfw: false, DroppingChains: firewall.chains, UserRules: [] };
-      const path = { Address: source ?? '', Protocol: protocol };
-      return ports.map((Port) => openPortCommand(rules, { ...path, Port }, source ? [source] : undefined));
-    }
-    const isMissing = (rule: string) => !firewall.rules.includes(rule);
-    if (firewall.kind === 'ufw') {
-      const rule = source ? `from ${source} to any port ${ports} proto ${protocol}` : `${ports}/${protocol}`;
-      return [`ufw allow ${rule}`].filter(isMissing);
-    }
-    const from = source ? ` family="ipv${isIpv6(source) ? 6 : 4}" source address="${source}"` : '';
-    const rules = ports.map((port) => `rule${from} port port="${port}" protocol="${protocol}" accept`);
-    const flags = rules.filter(isMissing).map((rule) => `--add-rich-rule '${rule}'`);
-    return flags.length > 0
-      ? ['', '--permanent '].map((when) => `firewall-cmd ${when}${flags.join(' ')}`)
-      : [];
-  });
+  const openings = openingsOf(host, facts);
+  if (firewall.kind === 'other') {
+    const rules = { HasUfw: false, DroppingChains: firewall.chains, UserRules: [] };
+    return openings.flatMap(({ protocol: Protocol, ports, sources }) =>
+      ports.map((Port) => openPortCommand(rules, { Address: sources?.[0] ?? '', Protocol, Port }, sources)),
+    );
+  }
+  const missing = openings
+    .flatMap(firewall.kind === 'ufw' ? ufwRules : firewalldRules)
+    .filter((rule) => !firewall.rules.includes(rule));
+  if (firewall.kind === 'ufw' || missing.length === 0) return missing;
+  // A reload would drop the rules that are not permanent.
+  const flags = missing.map((rule) => ` \\\n      --add-rich-rule '${rule}'`).join('');
+  return [`for when in '' --permanent; do firewall-cmd $when${flags}; done`];
+}
+
+function ufwRules({ protocol, ports, sources }: Opening): string[] {
+  return (
+    sources?.map((source) => `ufw allow from ${source} to any port ${ports} proto ${protocol}`) ?? [
+      `ufw allow ${ports}/${protocol}`,
+    ]
+  );
+}
+
+function firewalldRules({ protocol, ports, sources }: Opening): string[] {
+  const origins = sources?.map(
+    (source) => ` family="ipv${isIpv6(source) ? 6 : 4}" source address="${source}"`,
+  ) ?? [''];
+  return origins.flatMap((from) =>
+    ports.map((port) => `rule${from} port port="${port}" protocol="${protocol}" accept`),
+  );
 }

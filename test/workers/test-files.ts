@@ -149,7 +149,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/killed': { seconds: 80 },
   'lab/setup/setup': { seconds: 120 },
-  'lab/setup/upgrade': { seconds: 90 },
+  'lab/setup/upgrade': { seconds: 150, isCampaign: true },
   'lab/upgrade/feature-version': { seconds: 118 },
   'lab/upgrade/rolling-upgrade': { seconds: 250 },
   'lab/volumes/backups': { seconds: 153 },
