@@ -1,4 +1,5 @@
 /** Chooses the addresses of new nodes. In: the hosts' addresses, and the connections that succeeded between them. Pure. */
+import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import { contains, hostOf, parseAddress, parseSubnet } from '../../proto/syntax/ip-address.ts';
@@ -15,7 +16,6 @@ export interface Probe {
   readonly isManager: boolean;
 }
 
-const privateRanges = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7'];
 const localRanges = ['127.0.0.0/8', '169.254.0.0/16', '::1/128', 'fe80::/10'];
 
 export function isIn(subnets: readonly string[], text: string): boolean {
@@ -32,7 +32,7 @@ export function ownAddresses({ networks }: HostFacts): string[] {
 
 /** Whether traffic to this address of the host leaves private networks: the address is public, or NAT translates it. */
 export function isOuter(host: HostFacts, address: string): boolean {
-  return !isIn(privateRanges, address) || !ownAddresses(host).includes(address);
+  return !isPrivateAddress(address) || !ownAddresses(host).includes(address);
 }
 
 /** The addresses at which others may reach the host: first the address that ssh used, then public addresses, then private ones. */

@@ -1,5 +1,4 @@
-/** Asks the user for secrets and for consent. Without a terminal, each secret is the next line of standard input. */
-import { createInterface } from 'node:readline/promises';
+/** Asks the user for secrets. Without a terminal, each secret is the next line of standard input. */
 import { text } from 'node:stream/consumers';
 import { askUnseen } from '../client/secret-prompt.ts';
 
@@ -12,12 +11,5 @@ export class Questions {
     if (this.hasTerminal) return askUnseen(prompt);
     this.#lines ??= (await text(process.stdin)).split(/\r?\n/);
     return this.#lines.shift() ?? '';
-  }
-
-  async confirm(question: string): Promise<boolean> {
-    const terminal = createInterface({ input: process.stdin, output: process.stderr });
-    const answer = await terminal.question(`${question} [y/N] `).catch(() => '');
-    terminal.close();
-    return /^y(es)?$/i.test(answer.trim());
   }
 }

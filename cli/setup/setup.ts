@@ -3,7 +3,7 @@ import type { Info } from '../../proto/api/docker.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { ignoring, ShoalError } from '../../proto/runtime/errors.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
-import { savedHost, saveHost } from '../client/saved-connection.ts';
+import { chooseHost, savedHost, saveHost } from '../client/saved-connection.ts';
 import { print } from '../output/output.ts';
 import { type Facts, type HostFacts, isMember } from './facts.ts';
 import { type Fleet, printPlan, together } from './fleet.ts';
@@ -27,6 +27,10 @@ export async function setUp(run: Run, wishes: Wishes): Promise<void> {
   fleet.refuse(plan.faults);
   const steps = planLines(plan, facts, release);
   printPlan(steps, plan.notes);
+  if (!managersOf(facts, plan).some(({ mayUseSocket }) => mayUseSocket))
+    print(
+      'Note: so that shoal can connect without sudo, your user on one manager may be added to the group docker',
+    );
   if (steps.length === 0) print('Nothing is missing on the hosts.');
   if (run.isDryRun) return;
 
@@ -50,9 +54,17 @@ export async function setUp(run: Run, wishes: Wishes): Promise<void> {
   const joins = plan.joins ?? [];
   const manager = facts.cluster?.manager ?? (await createCluster(run, joins[0]!, plan.encrypts));
   await joinAll(run, manager, facts.cluster ? joins : joins.slice(1));
-  const isManager = ({ name, swarm }: HostFacts) =>
-    swarm?.ControlAvailable || joins.some(({ host, role }) => host === name && role === 'manager');
-  await finish(run, facts.hosts.filter(isManager), steps.length > 0);
+  await finish(run, managersOf(facts, plan), steps.length > 0);
+}
+
+/** Until closed ports are opened, every host may become a manager. */
+function managersOf({ hosts }: Facts, { joins }: Plan): HostFacts[] {
+  return hosts.filter(
+    ({ name, swarm }) =>
+      swarm?.ControlAvailable ||
+      !joins ||
+      joins.some(({ host, role }) => host === name && role === 'manager'),
+  );
 }
 
 async function install({ fleet, release, packageFor }: Run, { hosts }: Facts, { installations }: Plan) {
@@ -117,11 +129,14 @@ export async function finish(run: Run, managers: readonly HostFacts[], hasChange
     await fleet.step(name, doing, (remote) => remote.run(grantScript(user)));
   }
   const result = await saveHost(url, { replace });
+  const chosen = chooseHost(undefined).text;
   const isWell = await fleet.doctor(name, hasChanged);
   print(
     result.kind === 'other'
       ? `The saved connection stays ${result.host}. For this cluster, set SHOAL_HOST=${url}, or run this command with --replace-connection.`
-      : `shoal now connects to ${url}. On other machines, set SHOAL_HOST=${url}.`,
+      : chosen === url
+        ? `shoal now connects to ${url}. On other machines, set SHOAL_HOST=${url}.`
+        : `The connection to ${url} is saved, but SHOAL_HOST or a local daemon comes first, so shoal still connects to ${chosen}.`,
   );
   if (!isWell)
     throw new ShoalError('failed-precondition', 'all steps are done, but doctor found the problems above');

@@ -2,6 +2,7 @@
 import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
+import { agrees } from '../client/confirmation.ts';
 import { print } from '../output/output.ts';
 import type { HostFacts } from './facts.ts';
 import { printPlan } from './fleet.ts';
@@ -122,7 +123,7 @@ async function checkUnlockKey({ api }: RemoteHost, key: string): Promise<void> {
 async function confirmLast({ name }: HostFacts, { questions, isConfirmed }: UpgradeOptions): Promise<void> {
   if (isConfirmed) return;
   print(`${name} is the last manager with the old release. After its upgrade, only the backup leads back.`);
-  if (questions.hasTerminal && (await questions.confirm('Upgrade it?'))) return;
+  if (questions.hasTerminal && (await agrees('Upgrade it?'))) return;
   throw new ShoalError(
     'failed-precondition',
     `${name} was not upgraded, and the cluster works as it is. To finish, run the same command with --yes`,
