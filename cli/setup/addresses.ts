@@ -43,11 +43,10 @@ export function candidatesOf(host: HostFacts): string[] {
   return [...all].filter((address) => !isIn(localRanges, address));
 }
 
-/** Whether all hosts can take part in the test. A host that can't has a fault. */
-export function canProbe({ hosts }: Facts): boolean {
-  return hosts.every(
-    (host) => host.has.includes('perl') && (isMember(host) || !host.usedPorts.includes(`${clusterPort}/tcp`)),
-  );
+/** Whether the connections to `targets` can be tested. A host that prevents the test has a fault. */
+export function canProbe({ hosts }: Facts, targets = hosts): boolean {
+  const canListen = (host: HostFacts) => isMember(host) || !host.usedPorts.includes(`${clusterPort}/tcp`);
+  return hosts.every(({ has }) => has.includes('perl')) && targets.every(canListen);
 }
 
 /** Returns the connections to test: between each new host and all other hosts, and from new hosts to all managers. */

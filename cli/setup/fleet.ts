@@ -144,7 +144,8 @@ export class Fleet {
 
   /** Returns the test connections that succeed. Each host answers with its name, because private addresses are not unique. */
   async probe(facts: Facts): Promise<Probe[]> {
-    const probes = canProbe(facts) ? probesOf(facts) : [];
+    const targetOf = ({ to }: Probe) => facts.hosts.filter(({ name }) => name === to);
+    const probes = probesOf(facts).filter((probe) => canProbe(facts, targetOf(probe)));
     const listeners = new Set(probes.filter(({ isManager }) => !isManager).map(({ to }) => to));
     const ends = await Promise.all([...listeners].map((name) => this.host(name).hold(listenScript(name))));
     const answered = await Promise.all(

@@ -54,7 +54,8 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
     .filter(({ commands }) => commands.length > 0);
   const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
   const closed = walled.filter(
-    ({ host }) => canProbe(facts) && reach.failing(host.name).length > 0 && !host.has.includes('port-rule'),
+    ({ host }) =>
+      canProbe(facts, [host]) && reach.failing(host.name).length > 0 && !host.has.includes('port-rule'),
   );
   const advice = ({ host, commands }: (typeof walled)[number]) => {
     const how =
