@@ -310,7 +310,11 @@ function reasonOf({ code, message }: Error & { code?: string }, host: Host): str
     const advice = isService(host)
       ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'
       : 'Start it with "shoald"';
-    return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST`;
+    const setup =
+      code === 'ENOENT' && host.kind === 'unix' && `unix://${host.path}` === defaultHost
+        ? '. "shoal setup" creates a cluster on other machines, or connects to one'
+        : '';
+    return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST${setup}`;
   }
   if (code === 'ECONNRESET' && host.kind === 'tcp')
     return `${message}. Only managers accept users over TCP: check that this node is still a manager`;

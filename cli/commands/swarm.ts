@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
-import { requireEncryptingNodes, whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
+import { whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
 import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
@@ -13,12 +13,10 @@ import {
   defaultMaxReplicas,
   defaultRestartGraceMs,
   encryptLabel,
-  encryptsTraffic,
   maxReplicasLabel,
   restartGraceLabel,
   returnWithinLabel,
 } from '../../proto/options/cluster-settings.ts';
-import { wireguardPorts } from '../../proto/options/ports.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
@@ -43,6 +41,7 @@ import {
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printCleanupPlans } from './cleanup-plan.ts';
+import { announceEncryption, encrypts } from './encryption.ts';
 import { printWarnings } from './service/service-edit.ts';
 
 export function addSwarmCommands(program: Command, context: Context): void {
@@ -125,24 +124,6 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   const obstacle = encrypts(flags) && whyCannotEncrypt(await client.get<ClusterNode>(`/nodes/${nodeId}`));
   if (obstacle)
     printWarnings([`Warning: this node can't encrypt, so it gets no tasks with networks: ${obstacle}`]);
-}
-
-function encrypts({ encrypt }: Pick<InitFlags, 'encrypt'>): boolean | undefined {
-  return encrypt === undefined ? undefined : parseBoolean(String(encrypt), '--encrypt');
-}
-
-/** Says what a change of `--encrypt` does, or throws if a node can't encrypt. */
-async function announceEncryption(context: Context, isOn: boolean): Promise<void> {
-  const client = context.client();
-  if (encryptsTraffic(await client.get<Cluster>('/swarm')) === isOn)
-    return print(`Encryption is ${isOn ? 'on' : 'off'} already.`);
-  if (isOn) requireEncryptingNodes(await client.get<ClusterNode[]>('/nodes'));
-  const need = isOn
-    ? `Firewalls between the nodes must allow ${wireguardPorts.join(' and ')}/udp`
-    : 'Networks will no longer reach nodes behind a router that forwards no port';
-  print(
-    `No container restarts. Connections between nodes stay open, and may pause for a few seconds.\n${need}; \`shoal doctor\` checks that afterwards.`,
-  );
 }
 
 /** The first manager has nobody to ask whether it is behind NAT. */
@@ -400,7 +381,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   const { encrypt: _, ...others } = flags;
   if (flags.dryRun)
     return encrypt !== undefined && Object.keys(others).length === 1
-      ? undefined
+      ? print('Nothing was changed.')
       : printCleanupPlans(context, others);
   const autolock =
     flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import type { Info } from '../../proto/api/docker.ts';
 import type { Labels } from '../../proto/objects/objects.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import {
   acmeAgreedLabel,
   acmeDirectoryLabel,
@@ -137,6 +138,7 @@ function infoLines(info: Info): string[] {
     ...(Swarm.Managers === undefined ? [] : [` Managers: ${Swarm.Managers}`, ` Nodes: ${Swarm.Nodes}`]),
     ...(Swarm.NodeAddr ? [` Node Address: ${Swarm.NodeAddr}`] : []),
     ...managerLines(Swarm.RemoteManagers ?? []),
+    ...(encryptsTraffic(Swarm.Cluster) ? [' Traffic Between Nodes: encrypted'] : []),
     ...routeLines(Swarm.Cluster?.Spec.Labels ?? {}),
   ];
 }

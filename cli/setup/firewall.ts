@@ -16,7 +16,7 @@ interface Opening {
 }
 
 /** The addresses can't be tested while the firewall is closed, so it is opened for each address that another node may send from. */
-function openingsOf(host: HostFacts, { hosts, cluster }: Facts): Opening[] {
+function openingsOf(host: HostFacts, { hosts, cluster }: Facts, hidden: readonly HostFacts[]): Opening[] {
   const others = hosts.filter((other) => other !== host);
   const hasOuter = (one: HostFacts) => candidatesOf(one).some((address) => isOuter(one, address));
   const hasInner = ownAddresses(host).some((address) => !isOuter(host, address));
@@ -30,9 +30,11 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts): Opening[] {
     ...unnamed.map(({ Status }) => Status.Addr).filter((address) => address !== '' && address !== '0.0.0.0'),
   ]);
   // A home router's address is unknown and changes. The ports that are opened for everyone accept only authenticated nodes.
-  const hasUnknownSource =
-    hasOuter(host) &&
-    others.some((other) => !hasOuter(other) && !ownAddresses(other).some((one) => isIn(host.networks, one)));
+  const hasUnknownSource = others.some(
+    (other) =>
+      (hasOuter(other) ? hidden.includes(other) : hasOuter(host)) &&
+      !ownAddresses(other).some((one) => isIn(host.networks, one)),
+  );
   const udpPorts = [cluster?.dataPathPort ?? defaultDataPathPort, ...wireguardPorts].sort((a, b) => a - b);
   const families = [false, true].map((wanted) => [...addresses].filter((one) => isIpv6(one) === wanted));
   const openings: Opening[] = families
@@ -46,11 +48,14 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts): Opening[] {
   return [...openings, { protocol: 'tcp', ports: [httpPort, httpsPort] }];
 }
 
-/** Returns the commands for the rules that the host's firewall lacks. Rules are written as ufw and firewalld list them. */
-export function firewallCommands(host: HostFacts, facts: Facts): string[] {
+/**
+ * Returns the commands for the rules that the host's firewall lacks. Rules are written as ufw and firewalld list them. `hidden` are the hosts behind
+ * a router that forwards only ssh.
+ */
+export function firewallCommands(host: HostFacts, facts: Facts, hidden: readonly HostFacts[] = []): string[] {
   const { firewall } = host;
   if (!firewall) return [];
-  const openings = openingsOf(host, facts);
+  const openings = openingsOf(host, facts, hidden);
   if (firewall.kind === 'other') {
     const rules = { HasUfw: false, DroppingChains: firewall.chains, UserRules: [] };
     return openings.flatMap(({ protocol: Protocol, ports, sources }) =>

@@ -75,10 +75,13 @@ export class Fleet {
         throw new Error(
           password
             ? `sudo refused the password or the user: ${refusal}`
-            : 'sudo needs a password: enter it in a terminal, or pass it with --sudo-password-stdin',
+            : readsPassword
+              ? 'sudo needs a password, and the first line of standard input is empty'
+              : 'sudo needs a password: enter it in a terminal, or pass it with --sudo-password-stdin',
         );
       } catch (error) {
-        this.#failed.set(host, messageOf(error));
+        const advice = host.url.includes('@') ? '' : '\nTo log in as another user, write USER@HOST.';
+        this.#failed.set(host, `${messageOf(error)}${advice}`);
       }
     }
   }
@@ -243,7 +246,7 @@ export async function together(steps: readonly Promise<unknown>[]): Promise<void
   throwAll(results.flatMap((result) => (result.status === 'rejected' ? result.reason : [])));
 }
 
-export function printPlan(steps: readonly string[], notes: readonly string[]): void {
-  if (steps.length > 0) print(['Plan:', ...steps].join('\n  '));
+export function printPlan(steps: readonly string[], notes: readonly string[], title = 'Plan:'): void {
+  if (steps.length > 0) print([title, ...steps].join('\n  '));
   for (const note of notes) print(`Note: ${note}`);
 }

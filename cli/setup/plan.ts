@@ -49,8 +49,15 @@ const ports = `${clusterPort}/tcp and ${wireguardPorts.join(',')}/udp`;
 export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wishes): Plan {
   const { hosts } = facts;
   const reach = new Reach(facts, answered);
+  const hidden = hosts.filter(
+    (host) =>
+      canProbe(facts) &&
+      !host.firewall &&
+      reach.failing(host.name).length > 0 &&
+      !ownAddresses(host).includes(host.sshAddress ?? ''),
+  );
   const walled = hosts
-    .map((host) => ({ host, commands: firewallCommands(host, facts) }))
+    .map((host) => ({ host, commands: firewallCommands(host, facts, hidden) }))
     .filter(({ commands }) => commands.length > 0);
   const opened = walled.filter(({ host }) => wishes.opensPorts && host.firewall?.kind !== 'other');
   const closed = walled.filter(
@@ -156,7 +163,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
       .filter(({ to }) => reach.failing(to).length > 0)
       .map(
         ({ to, address, port }) =>
-          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in its firewall and in that of its provider`,
+          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${hosts.some(({ name }) => name === to) ? '' : `. If you name ${to} too, --open-ports opens its ufw or firewalld`}`,
       ),
     ...hidden.flatMap((host) => hiddenFaults(host, hidden, possible > 0, facts, reach)),
     ...added
@@ -171,7 +178,9 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
   ];
   if (possible > 0 && (managers > possible || managers < present))
     faults.push(
-      `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and can get ${possible - present} from the new hosts that all others reach. Setup changes no roles: use "shoal node promote" or "shoal node demote"`,
+      managers < present || added.length === 0
+        ? `--managers ${managers}: the cluster has ${counted(present, 'manager')}, and setup changes no roles: use "shoal node promote" or "shoal node demote"`
+        : `--managers ${managers}: at most ${possible} can be managers, because all other hosts must reach a manager`,
     );
   if (encrypts && compareVersions(wishes.release.version, firstEncryptingVersion) < 0)
     faults.push(
@@ -182,7 +191,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
   const notes = [
     ...hidden.map(
       ({ name }) =>
-        `${name}: ${shortList(reach.failing(name)) || 'some hosts'} can’t connect to it, so it becomes a worker. If it is not behind a home router, open ${ports} in its provider’s firewall`,
+        `${name} becomes a worker, because ${shortList(reach.failing(name)) || 'some hosts'} can’t connect to it. If it is not behind a home router, open ${ports} in its provider’s firewall`,
     ),
     isExposed && `a provider’s firewall must let ${ports} through between the hosts`,
     isExposed &&

@@ -48,6 +48,7 @@ export async function setUp(run: Run, wishes: Wishes): Promise<void> {
     printPlan(
       planLines(plan, facts, release).filter((line) => !steps.includes(line)),
       plan.notes.filter((note) => !shown.notes.includes(note)),
+      'The rest of the plan:',
     );
   }
   await install(run, facts, plan);

@@ -36,8 +36,7 @@ export function addReboot(node: Command, context: Context): void {
     .option('-f, --force', 'reboot a manager even if the cluster has no quorum meanwhile')
     .option('--timeout <duration>', 'the longest wait for a drain, a host or its services', '15m')
     .action(async (names: string[], { all = false, force = false, ...flags }: RebootFlags) => {
-      if (all === names.length > 0)
-        throw new UsageError('name the nodes to reboot, or use --all, but not both');
+      if (all === names.length > 0) throw new UsageError('either name the nodes to reboot, or use --all');
       const timeoutMs = parseDuration(flags.timeout, '--timeout') / 1e6;
       if (timeoutMs <= 0) throw new UsageError('--timeout must be longer than 0s');
       const ownBootId = await readBootId();

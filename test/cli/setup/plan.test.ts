@@ -238,6 +238,14 @@ describe('the plan of shoal setup', () => {
       'ufw allow 80,443/tcp',
     ]);
   });
+
+  it('does the same if ssh reaches that machine through its router, whose address may change', () => {
+    const server = { ...rented(1), firewall: ufw };
+    const commandsFor = (network: Network) =>
+      planOf(factsOf([server, cloud(2)]), network, { opensPorts: true }).openings[0]!.commands;
+    assert.ok(commandsFor(() => false).includes('ufw allow 51840,51841/udp'));
+    assert.ok(!commandsFor(({ to }) => to === 'h2').includes('ufw allow 51840,51841/udp'));
+  });
 });
 
 describe('the facts of shoal setup', () => {

@@ -138,7 +138,10 @@ describe('lab: traffic between hosts behind NAT', function () {
       'until [ -s /got ]; do sleep 300 | nc web.h2 81 >/got & sleep 1; done; until [ $(wc -c </got) = 1000000 ]; do sleep 0.2; done; echo all',
     );
     await waitFor('the connection to open', boundMs, () => inTask(h1, 'test -s /got && echo open'));
+    assert.match((await h1.shoal('swarm', 'update', '--encrypt', '--dry-run')).stdout, /Nothing was changed/);
+    assert.doesNotMatch((await h1.shoal('info')).stdout, /encrypted/);
     const { stdout } = await h1.shoal('swarm', 'update', '--encrypt');
+    assert.match((await h1.shoal('info')).stdout, /Traffic Between Nodes: encrypted/);
     assert.match(stdout, /^No container restarts\..*Swarm updated/s);
     await waitFor('both tunnels', boundMs, async () =>
       (await h1.exec('wg', 'show', 'all', 'latest-handshakes')).stdout.match(/\t[1-9]/),
@@ -211,7 +214,10 @@ describe('lab: traffic between hosts behind NAT', function () {
 
   it('passes unencrypted through 1:1 NAT after encryption is turned off', async () => {
     for (const host of [h4, h5]) await leave(host);
-    await h1.shoal('swarm', 'update', '--encrypt=false');
+    assert.match(
+      (await h1.shoal('swarm', 'update', '--encrypt=false')).stdout,
+      /no longer reach h1.*h2 unless/,
+    );
     await waitFor('the tunnels to go', boundMs, async () => (await h2.exec('wg', 'show')).stdout === '');
     await becomesWhole([h1, h2, h3]);
   });

@@ -1,0 +1,35 @@
+/** The flag --encrypt of `shoal swarm init` and `shoal swarm update`. */
+import { requireEncryptingNodes } from '../../proto/networks/cluster-encryption.ts';
+import { isBehindNat } from '../../proto/networks/nat.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
+import { wireguardPorts } from '../../proto/options/ports.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import type { Context } from '../client/command-context.ts';
+import { parseBoolean } from '../flags/value-parsers.ts';
+import { print } from '../output/output.ts';
+
+export function encrypts({ encrypt }: { encrypt?: string | true }): boolean | undefined {
+  return encrypt === undefined ? undefined : parseBoolean(String(encrypt), '--encrypt');
+}
+
+/** Says what a change of `--encrypt` does, or throws if a node can't encrypt. */
+export async function announceEncryption(context: Context, isOn: boolean): Promise<void> {
+  const client = context.client();
+  const cluster = await client.get<Cluster>('/swarm');
+  if (encryptsTraffic(cluster) === isOn) return print(`Encryption is ${isOn ? 'on' : 'off'} already.`);
+  const nodes = await client.get<ClusterNode[]>('/nodes');
+  if (isOn) requireEncryptingNodes(nodes);
+  const behindNat = nodes.filter(isBehindNat).map(nodeName).sort();
+  const natWarning =
+    behindNat.length > 0
+      ? `, and networks no longer reach ${shortList(behindNat)} unless NAT forwards it`
+      : '';
+  const need = isOn
+    ? `All nodes can encrypt. Firewalls between them must allow ${wireguardPorts.join(' and ')}/udp`
+    : `Firewalls between the nodes must allow ${cluster.DataPathPort}/udp${natWarning}`;
+  print(
+    `No container restarts. Connections between nodes stay open, and may pause for a few seconds.\n${need}; \`shoal doctor\` checks that afterwards.`,
+  );
+}
