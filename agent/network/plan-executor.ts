@@ -120,6 +120,8 @@ async function executeOperation(
       return keyring?.apply(operation);
     case 'tunnel-removal':
       return kernel.ip([`link delete ${operation.name}`]);
+    case 'coalescing':
+      return coalesceSegments(kernel, operation.names);
     case 'settings':
       return kernel.set(operation.settings);
     case 'firewall': {
@@ -130,6 +132,15 @@ async function executeOperation(
     default:
       return assertNever(operation);
   }
+}
+
+/**
+ * Lets the interfaces wait 50 µs for further segments of a bulk transfer, which then pass the bridge and the rules as one packet. wireguard-go delivers
+ * packets one by one, so the kernel would otherwise merge none. Failures are ignored, because /sys may be read-only.
+ */
+async function coalesceSegments(kernel: Kernel, names: readonly string[]): Promise<void> {
+  const script = 'for name; do echo 50000 >"/sys/class/net/$name/gro_flush_timeout"; done';
+  await kernel.run('sh', ['-c', script, 'sh', ...names]).catch(() => {});
 }
 
 /** A container may exit between the listing of its interface and the command for that interface. That is not treated as a failure. */

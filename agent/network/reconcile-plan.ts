@@ -9,7 +9,13 @@ import { firewallCommands } from './nftables/iptables-rules.ts';
 import type { Ruleset } from './nftables/nft-objects.ts';
 import { rulesetCommands } from './nftables/nft-syntax.ts';
 import { buildRuleset, type RulesetOptions } from './nftables/ruleset.ts';
-import { type LinkOptions, type Links, linkCommands, planLinks } from './overlay/vxlan-links.ts';
+import {
+  type LinkOptions,
+  type Links,
+  linkCommands,
+  newTunnelledLinks,
+  planLinks,
+} from './overlay/vxlan-links.ts';
 import {
   describeTunnelOperation,
   type GivenEndpoints,
@@ -47,6 +53,7 @@ export type Operation =
   | { readonly kind: 'nft'; readonly commands: readonly string[] }
   | { readonly kind: 'ip'; readonly commands: readonly string[] }
   | TunnelOperation
+  | { readonly kind: 'coalescing'; readonly names: readonly string[] }
   | { readonly kind: 'bridge'; readonly commands: readonly string[] }
   | { readonly kind: 'settings'; readonly settings: ReadonlyMap<string, string> }
   | { readonly kind: 'firewall'; readonly family: 'ipv4' | 'ipv6'; readonly commands: readonly string[] };
@@ -174,7 +181,8 @@ export function planWithoutRules(
   const operations: Operation[] = [];
   const tunnels = planTunnels(desired, options.keys ?? []);
   operations.push(...tunnelOperations(actual.tunnels, tunnels, options.givenEndpoints));
-  const links = linkCommands(actual.links, planLinks(desired, actual.bridges, options));
+  const wantedLinks = planLinks(desired, actual.bridges, options);
+  const links = linkCommands(actual.links, wantedLinks);
   // Keep placeholder interfaces while the node has networks. Without them, the engine would recreate its stale bridges at each start.
   const holders = desired.networks.length === 0 ? [...(actual.holders ?? [])] : [];
   const orphans = [...(actual.orphans ?? []), ...holders].map((name) => `link delete ${name}`);
@@ -187,6 +195,8 @@ export function planWithoutRules(
   if (links.bridge.length + hairpins.length > 0) {
     operations.push({ kind: 'bridge', commands: [...links.bridge, ...hairpins] });
   }
+  const names = newTunnelledLinks(actual.links, wantedLinks);
+  if (names.length > 0) operations.push({ kind: 'coalescing', names });
   operations.push(...tunnelRemovals(actual.tunnels, tunnels));
   const wanted = settingsOf(desired, actual.bridges);
   const prior = [...(actual.priorSettings ?? [])].filter(([path]) => !wanted.has(path));
@@ -219,6 +229,8 @@ export function describeOperation(operation: Operation): string[] {
     case 'tunnel':
     case 'tunnel-removal':
       return describeTunnelOperation(operation);
+    case 'coalescing':
+      return operation.names.map((name) => `set gro_flush_timeout of ${name}`);
     case 'settings':
       return [...operation.settings].map(([path, value]) => `sysctl ${path.replaceAll('/', '.')}=${value}`);
     case 'firewall':

@@ -8,7 +8,7 @@ import { wireguardPorts } from '../../proto/options/ports.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { Context } from '../client/command-context.ts';
 import { parseBoolean } from '../flags/value-parsers.ts';
-import { print } from '../output/output.ts';
+import { print, printNote } from '../output/output.ts';
 
 export function encrypts({ encrypt }: { encrypt?: string | true }): boolean | undefined {
   return encrypt === undefined ? undefined : parseBoolean(String(encrypt), '--encrypt');
@@ -21,15 +21,10 @@ export async function announceEncryption(context: Context, isOn: boolean): Promi
   if (encryptsTraffic(cluster) === isOn) return print(`Encryption is ${isOn ? 'on' : 'off'} already.`);
   const nodes = await client.get<ClusterNode[]>('/nodes');
   if (isOn) requireEncryptingNodes(nodes);
-  const behindNat = nodes.filter(isBehindNat).map(nodeName).sort();
-  const natWarning =
-    behindNat.length > 0
-      ? `, and networks no longer reach ${shortList(behindNat)} unless NAT forwards it`
-      : '';
-  const need = isOn
-    ? `All nodes can encrypt. Firewalls between them must allow ${wireguardPorts.join(' and ')}/udp`
-    : `Firewalls between the nodes must allow ${cluster.DataPathPort}/udp${natWarning}`;
-  print(
-    `No container restarts. Connections between nodes stay open, and may pause for a few seconds.\n${need}; \`shoal doctor\` checks that afterwards.`,
-  );
+  const ports = isOn ? wireguardPorts.join(' and ') : cluster.DataPathPort;
+  print('No container restarts. Connections between nodes stay open, and may pause for a few seconds.');
+  print(`Firewalls between the nodes must allow ${ports}/udp; \`shoal doctor\` checks that afterwards.`);
+  const hidden = isOn ? [] : nodes.filter(isBehindNat).map(nodeName).sort();
+  if (hidden.length > 0)
+    printNote(`Warning: networks no longer reach ${shortList(hidden)} unless NAT forwards ${ports}/udp.`);
 }

@@ -163,7 +163,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
       .filter(({ to }) => reach.failing(to).length > 0)
       .map(
         ({ to, address, port }) =>
-          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${hosts.some(({ name }) => name === to) ? '' : `. If you name ${to} too, --open-ports opens its ufw or firewalld`}`,
+          `${to}: ${shortList(reach.failing(to))} can’t connect to this manager at ${joinHostPort(address, port)}: open ${ports} in the firewalls of ${to} and of its provider${hosts.some(({ name }) => name === to) ? '' : `. If you add USER@ADDRESS of ${to} to the command, --open-ports opens its ufw or firewalld`}`,
       ),
     ...hidden.flatMap((host) => hiddenFaults(host, hidden, possible > 0, facts, reach)),
     ...added
@@ -202,7 +202,7 @@ function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {
       'the cluster can’t be changed while its only manager is down. With three hosts, "shoal node promote" adds two more',
     added.length > 0 &&
       unnamed.length > 0 &&
-      `the firewalls of ${shortList(unnamed.map(nodeName))} were not checked, because the command does not name them`,
+      `the command does not name ${shortList(unnamed.map(nodeName))}, so no firewall was checked there`,
   ].flatMap((note) => note || []);
   return { joins, encrypts, faults, notes };
 }

@@ -149,6 +149,14 @@ export function linkCommands(actual: Links, desired: Links): LinkCommands {
   return { ip, bridge };
 }
 
+/** Returns the names of the vxlan interfaces that are about to be created in a tunnel. */
+export function newTunnelledLinks(actual: Links, desired: Links): string[] {
+  return [...desired.vxlans.values()].flatMap((vxlan) => {
+    const before = actual.vxlans.get(vxlan.name);
+    return vxlan.device === '' || (before && isSameTunnel(before, vxlan)) ? [] : vxlan.name;
+  });
+}
+
 /** Deletes learned entries that point to a former peer. Otherwise frames would be lost until the entries are learned again. */
 function staleEntryRemovals(actual: Links, desired: Links): string[] {
   return [...actual.learned].flatMap((entry) => {

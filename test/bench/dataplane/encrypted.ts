@@ -42,6 +42,7 @@ export async function encryptedPath({ runs = defaultRuns, progress }: BenchOptio
         address,
         '80',
         `${askMs}`,
+        '3',
       );
       return (JSON.parse(stdout) as StreamResult).megabytesPerSecond;
     };

@@ -1,6 +1,6 @@
 /**
  * Two programs for the bench of the data plane, which run in network namespaces. `serve PORT` answers each line of a
- * connection with a line, and `bulk N` with N bytes. `ask ADDRESS PORT MILLISECONDS` prints a StreamResult as JSON.
+ * connection with a line, and `bulk N` with N bytes. `ask ADDRESS PORT MILLISECONDS [TRANSFERS]` prints a StreamResult as JSON.
  */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
@@ -18,7 +18,7 @@ export interface StreamResult {
 
 const atATime = 8;
 /** The number of bulk transfers. Each transfer has its own connection, because a connection that starts slow may stay slow. */
-const bulks = 12;
+const defaultBulks = 12;
 const bulkBytes = 32 * 1024 * 1024;
 const chunk = Buffer.alloc(256 * 1024, 'x');
 
@@ -52,7 +52,7 @@ async function question(socket: Socket): Promise<void> {
   await once(socket, 'data');
 }
 
-async function ask(address: string, port: number, durationMs: number): Promise<void> {
+async function ask(address: string, port: number, durationMs: number, bulks: number): Promise<void> {
   const began = performance.now();
   let connections = 0;
   await Promise.all(
@@ -112,5 +112,5 @@ function bulk(address: string, port: number): Promise<number> {
 if (process.argv[1] === streamProgram) {
   const [what, ...rest] = process.argv.slice(2);
   if (what === 'serve') serve(Number(rest[0]));
-  else await ask(rest[0] ?? '', Number(rest[1]), Number(rest[2]));
+  else await ask(rest[0] ?? '', Number(rest[1]), Number(rest[2]), Number(rest[3] ?? defaultBulks));
 }

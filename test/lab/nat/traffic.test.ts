@@ -215,7 +215,7 @@ describe('lab: traffic between hosts behind NAT', function () {
   it('passes unencrypted through 1:1 NAT after encryption is turned off', async () => {
     for (const host of [h4, h5]) await leave(host);
     assert.match(
-      (await h1.shoal('swarm', 'update', '--encrypt=false')).stdout,
+      (await h1.shoal('swarm', 'update', '--encrypt=false')).stderr,
       /no longer reach h1.*h2 unless/,
     );
     await waitFor('the tunnels to go', boundMs, async () => (await h2.exec('wg', 'show')).stdout === '');
