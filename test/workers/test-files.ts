@@ -151,7 +151,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/setup': { seconds: 120 },
   'lab/setup/upgrade': { seconds: 150, isCampaign: true },
   'lab/upgrade/feature-version': { seconds: 118 },
-  'lab/upgrade/rolling-upgrade': { seconds: 250 },
+  'lab/upgrade/rolling-upgrade': { seconds: 250, needsQuiet: true },
   'lab/volumes/backups': { seconds: 153 },
   'lab/volumes/compose-mounts': { seconds: 86 },
   'lab/volumes/moves': { seconds: 66 },
