@@ -6,7 +6,7 @@ import { testFiles } from './test-files.ts';
 const names = [
   'lab/new',
   'lab/nodes/failover',
-  'lab/nodes/fault-run',
+  'lab/routes/routes-load',
   'manager/manager',
   'cli/clusters/clocks',
 ];
@@ -42,7 +42,7 @@ describe('the selection of test files for a run', () => {
     const alone = jobsFor({ all: true }).filter(({ needsQuiet }) => needsQuiet);
     assert.deepEqual(
       alone.map(({ name }) => name),
-      ['test/lab/nodes/fault-run.test.ts'],
+      ['test/lab/routes/routes-load.test.ts'],
     );
   });
 });
