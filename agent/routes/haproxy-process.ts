@@ -44,6 +44,8 @@ export async function endHaproxy(runDir: string, clock: Clock): Promise<void> {
 export class HaproxyProcess {
   readonly #folder: string;
   readonly #clock: Clock;
+  /** The pids of the replaced workers that have left a command unanswered since the last reload. */
+  readonly #silent = new Set<number>();
 
   constructor(folder: string, clock: Clock) {
     this.#folder = folder;
@@ -71,9 +73,17 @@ export class HaproxyProcess {
     return pid === undefined ? '' : this.askReplaced(pid, command);
   }
 
-  /** Returns '' without a response, because HAProxy 3.2 never answers for a worker that exits meanwhile. */
-  askReplaced(pid: number, command: string): Promise<string> {
-    return this.#exchange(files.masterSocket, `@!${pid} ${command}`, replacedTimeoutMs).catch(() => '');
+  /**
+   * Returns '' when the worker has exited or does not respond. Such a worker is not asked again, because the master has only 10 connections, and each
+   * unanswered command occupies one of them until the next reload.
+   */
+  async askReplaced(pid: number, command: string): Promise<string> {
+    if (this.#silent.has(pid)) return '';
+    const relayed = `@!${pid} ${command}`;
+    const response = await this.#exchange(files.masterSocket, relayed, replacedTimeoutMs).catch(() => '');
+    if (response !== '' && !response.startsWith("Can't connect")) return response;
+    this.#silent.add(pid);
+    return '';
   }
 
   async workerPids(): Promise<number[]> {
@@ -164,6 +174,7 @@ export class HaproxyProcess {
       if (now !== undefined && now.reloads > before.reloads) {
         if (now.workers[0] === old.pid) break;
         if (!/^Stopping: 0/m.test(await this.#exchange(files.masterSocket, `@!${old.pid} show info`))) {
+          this.#silent.clear();
           for (const pid of now.workers.slice(1 + maxOldWorkers)) signal(pid, 'SIGTERM');
           return;
         }

@@ -177,6 +177,22 @@ function bufferTests(): void {
     await changed;
   });
 
+  it('does not block the master with questions to a replaced worker that no longer answers', async () => {
+    const slow = node.request('a.test', { path: '/hold' });
+    await until(() => task.held.length > 0);
+    const replaced = (await node.workerPid())!;
+    await node.follow(web(), service('other', 'b.test=80'));
+    process.kill(replaced, 'SIGSTOP');
+    try {
+      for (let turn = 0; turn < 12; turn++) await read();
+    } finally {
+      process.kill(replaced, 'SIGCONT');
+      task.held[0]!.end();
+    }
+    assert.equal((await slow).status, 200);
+    await until(async () => (await node.haproxy.workerPids()).length === 1);
+  });
+
   it('is bounded, and continues after a position, also when shoald has restarted', async () => {
     // HAProxy 3.2 can stall when pipelined requests exceed its buffer.
     const head = `GET /${'x'.repeat(40)} HTTP/1.1\r\nHost: b.test`;
