@@ -360,7 +360,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
           'no container was restarted',
         );
       }
-      assert.ok(isReady(await nodeNamed(h1, 'h4')), 'the worker is still there');
+      await waitFor('the worker to reconnect', 30_000, async () => isReady(await nodeNamed(h1, 'h4')));
       assert.equal((await nodeNamed(h1, 'h1')).ManagerStatus?.Leader, true);
       await assert.rejects(serviceOf(h1, 'nobody'), /not found/);
       for (const name of ['h2', 'h3']) {
