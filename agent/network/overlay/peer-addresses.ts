@@ -36,6 +36,8 @@ export class PeerAddresses {
   readonly #onChange: () => void;
   /** The peers with candidates, by keyOf. Their `underlay` is the chosen address. */
   #peers = new Map<string, Peer>();
+  /** The addresses of all those peers. Only their probes are answered. */
+  #candidates = new Set<string>();
   /** The keys of the peers that have not answered yet. */
   #silent = new Set<string>();
   #networks: readonly DesiredNetwork[] = [];
@@ -56,6 +58,7 @@ export class PeerAddresses {
     if (desired.networks === this.#networks) return desired;
     const before = this.#peers;
     this.#peers = new Map(peersWithChoice(desired).map((one) => [keyOf(one), before.get(keyOf(one)) ?? one]));
+    this.#candidates = new Set([...this.#peers.values()].flatMap(({ addresses = [] }) => addresses));
     const added = [...this.#peers.keys()].filter((key) => !before.has(key));
     if (this.#peers.size === 0) this.stop();
     else if (added.length > 0) this.#probe([...this.#silent, ...added]);
@@ -91,8 +94,7 @@ export class PeerAddresses {
   #listen(): void {
     if (this.#answering !== undefined) return;
     const socket = createSocket('udp4', (probe, { address, port }) => {
-      const isPeer = () => [...this.#peers.values()].some(({ addresses }) => addresses?.includes(address));
-      if (probe.length === addressProbeBytes && port !== addressProbePort && isPeer())
+      if (probe.length === addressProbeBytes && port !== addressProbePort && this.#candidates.has(address))
         socket.send(answerTo(probe, this.#options.nodeId()), port, address, () => {});
     });
     socket.on('error', ({ message }) => {
