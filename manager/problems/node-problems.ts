@@ -12,6 +12,7 @@ import {
   engineUnavailableLabel,
   engineUnsupportedLabel,
 } from '../../proto/objects/node-labels.ts';
+import { pendingReboot } from '../../proto/options/reboot.ts';
 import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type NamedNode, startRemedy } from '../model/named-nodes.ts';
@@ -21,6 +22,8 @@ import { changedAtMs, type Details, problemOf } from '../model/problem.ts';
 const oldestEngine = [20, 10] as const;
 /** How long a duplicate node is reported. A refused daemon retries only when it restarts, so managers can't tell whether the duplicate still exists. */
 const duplicateShownMs = 3_600_000;
+/** The default timeout of `shoal node reboot`. */
+const plannedRebootMs = 15 * 60_000;
 
 type Found = readonly [Kind: ProblemKind, Cause: string, Advice: Remedy[], rest?: Partial<Details>];
 
@@ -30,7 +33,7 @@ export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs:
   const found =
     node.Status.State === 'down'
       ? [down(named)]
-      : [...reachability(named), ...host(named), ...networks(named)];
+      : [...reachability(named), ...host(named), ...networks(named), ...stalledReboot(named, nowMs)];
   return [...duplicate(named, all, nowMs), ...found].map(([Kind, Cause, Advice, rest]) =>
     problemOf({ Type: 'node', ID: node.ID, Name: name }, Kind, {
       Cause,
@@ -125,6 +128,19 @@ function host({ node, reference }: NamedNode): Found[] {
     found.push(['configuration', cause, [{ Text }], { topic: 'engine-version' }]);
   }
   return found;
+}
+
+/** The client drives a reboot, so a client that was killed leaves the node drained. */
+function stalledReboot({ node, reference }: NamedNode, nowMs: number): Found[] {
+  if (node.Spec.Availability !== 'drain' || !pendingReboot(node.Spec)) return [];
+  const remedies = [
+    { Text: 'unless that command still runs, continue it', Command: `shoal node reboot ${reference}` },
+    { Text: 'or end the drain', Command: `shoal node update --availability active ${reference}` },
+  ];
+  const details = { topic: 'reboot', isPlanned: nowMs - changedAtMs(node) < plannedRebootMs };
+  return [
+    ['configuration', '"shoal node reboot" has drained it, and has not rebooted it yet', remedies, details],
+  ];
 }
 
 function isOutdated(version: string): boolean {

@@ -118,6 +118,13 @@ describe('shoal doctor', () => {
         /^w1: its daemon restarts → .* systemctl status shoald$/,
       ],
       [
+        (one) => ({
+          ...one,
+          Spec: { ...one.Spec, Availability: 'drain', Labels: { 'shoal.reboot': 'active:1' } },
+        }),
+        /^w1: "shoal node reboot" has drained it.* → .*: shoal node reboot w1\n.*--availability active w1$/,
+      ],
+      [
         (one) => ({ ...one, ClockAheadMs: -90_000 }),
         /clock is 1m30s behind the leader’s → .*, on w1: timedatectl/,
       ],
