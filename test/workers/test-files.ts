@@ -148,6 +148,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/task-exec': { seconds: 24, feature: 'commands in tasks' },
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/killed': { seconds: 80, isCampaign: true },
+  'lab/setup/nat': { seconds: 100, isCampaign: true },
   'lab/setup/setup': { seconds: 120 },
   'lab/setup/upgrade': { seconds: 150, isCampaign: true },
   'lab/upgrade/feature-version': { seconds: 118 },
