@@ -101,8 +101,15 @@ export class ApiClient {
     return this.#host.kind === 'unix';
   }
 
-  /** The error for a command that needs Shoal when the daemon is Docker's. */
-  notShoalError(): ShoalError {
+  /** Returns the daemon's version of Shoal. Call it before a setting that Docker's daemon would store as a label and ignore. */
+  async requireShoal(): Promise<string> {
+    const { Components } = await this.get<{ Components?: { Name: string; Version: string }[] }>('/version');
+    const shoal = Components?.find(({ Name }) => Name === 'Shoal');
+    if (!shoal) throw this.#notShoalError();
+    return shoal.Version;
+  }
+
+  #notShoalError(): ShoalError {
     return new ShoalError(
       'not-supported',
       `the daemon at ${nameOf(this.#host)} is not Shoal, which this command needs: select a Shoal manager with -H or SHOAL_HOST${this.#origin}`,
@@ -258,7 +265,7 @@ export class ApiClient {
     // Shoal sends a code with every error, so a missing code on a /swarm path means that the daemon is Docker's.
     const isDocker =
       statusCode === 404 && !headers[errorCodeHeader] && path.startsWith(`${this.#prefix}/swarm/`);
-    return isDocker ? this.notShoalError() : undefined;
+    return isDocker ? this.#notShoalError() : undefined;
   }
 
   #noticeSilence(request: ClientRequest): void {
@@ -298,23 +305,26 @@ function nameOf(host: Host): string {
   return host.kind === 'ssh' ? host.destination : `${host.hostname}:${host.port}`;
 }
 
-/** Whether `host` is the socket of shoald.socket on a machine that runs systemd. */
+function isDefaultSocket(host: Host): boolean {
+  return host.kind === 'unix' && `unix://${host.path}` === defaultHost;
+}
+
+/** Whether `host` is the socket of shoald.socket on a machine that runs systemd and has that unit. */
 function isService(host: Host): boolean {
-  return host.kind === 'unix' && `unix://${host.path}` === defaultHost && existsSync('/run/systemd/system');
+  const hasUnit = ['/etc', '/usr/lib'].some((root) => existsSync(`${root}/systemd/system/shoald.service`));
+  return isDefaultSocket(host) && hasUnit && existsSync('/run/systemd/system');
 }
 
 function reasonOf({ code, message }: Error & { code?: string }, host: Host): string {
   if (code === 'ECONNREFUSED' && host.kind === 'tcp')
     return 'nothing listens there. Check the address, and that the daemon is running. shoald listens on TCP only with the setting "host" in /etc/shoal/shoald.json';
+  if (code === 'ENOENT' && isDefaultSocket(host) && !isService(host))
+    return 'nothing listens there. To create a cluster on other machines or connect to one, run "shoal setup", or select a daemon with -H or SHOAL_HOST. To run one here, start "shoald"';
   if (code === 'ENOENT' || code === 'ECONNREFUSED') {
     const advice = isService(host)
       ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'
       : 'Start it with "shoald"';
-    const setup =
-      code === 'ENOENT' && host.kind === 'unix' && `unix://${host.path}` === defaultHost
-        ? '. "shoal setup" creates a cluster on other machines, or connects to one'
-        : '';
-    return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST${setup}`;
+    return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST`;
   }
   if (code === 'ECONNRESET' && host.kind === 'tcp')
     return `${message}. Only managers accept users over TCP: check that this node is still a manager`;

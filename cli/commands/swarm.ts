@@ -3,7 +3,6 @@
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
-import { whyCannotEncrypt } from '../../proto/networks/cluster-encryption.ts';
 import { isPrivateAddress } from '../../proto/networks/nat.ts';
 import { hiddenToken } from '../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
@@ -29,7 +28,6 @@ import {
   agreementNote,
   type RouteSettingFlags,
   readRouteSettings,
-  requireRoutes,
 } from '../flags/route-flags.ts';
 import {
   parseAvailability,
@@ -41,7 +39,7 @@ import {
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printCleanupPlans } from './cleanup-plan.ts';
-import { announceEncryption, encrypts } from './encryption.ts';
+import { announceEncryption, encrypts, requireEncryptingDaemon } from './encryption.ts';
 import { printWarnings } from './service/service-edit.ts';
 
 export function addSwarmCommands(program: Command, context: Context): void {
@@ -103,7 +101,8 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
     );
   const client = context.client();
   const routeSettings = readRouteSettings(flags);
-  if (routeSettings || encrypts(flags)) await requireRoutes(client);
+  if (routeSettings) await client.requireShoal();
+  if (encrypts(flags)) await requireEncryptingDaemon(client);
   const nodeId = await client.post<string>('/swarm/init', initBody(flags));
   if (routeSettings)
     await updateSwarm(context, (spec) => ({
@@ -121,9 +120,6 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   if (routeSettings) print(agreementNote(flags, cluster.Spec.Labels));
   if (flags.autolock) await printUnlockKey(context);
   noteAddress(info.Swarm, flags);
-  const obstacle = encrypts(flags) && whyCannotEncrypt(await client.get<ClusterNode>(`/nodes/${nodeId}`));
-  if (obstacle)
-    printWarnings([`Warning: this node can't encrypt, so it gets no tasks with networks: ${obstacle}`]);
 }
 
 /** The first manager has nobody to ask whether it is behind NAT. */
@@ -398,7 +394,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   };
   const changes = specOf(flags);
   const routeSettings = readRouteSettings(flags);
-  if (routeSettings) await requireRoutes(context.client());
+  if (routeSettings) await context.client().requireShoal();
   await updateSwarm(context, (spec) => ({
     ...spec,
     Labels: { ...spec.Labels, ...labels, ...routeSettings?.(spec.Labels) },

@@ -30,7 +30,12 @@ import { packageVersion } from '../../proto/runtime/version.ts';
 import { silentManagerAdvice } from './addresses/join-advice.ts';
 import { withdraw } from './addresses/join-checks.ts';
 import { NodeAddresses } from './addresses/node-addresses.ts';
-import { type ClusterStart, startNewCluster, startRestoredCluster } from './cluster-bootstrap.ts';
+import {
+  type ClusterStart,
+  requireEncryptingHost,
+  startNewCluster,
+  startRestoredCluster,
+} from './cluster-bootstrap.ts';
 import type { DaemonOptions } from './daemon-options.ts';
 import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from './directory/left-swarms.ts';
 import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
@@ -169,6 +174,7 @@ export class Daemon implements ApiHost {
   /** Creates a cluster with this node as its first manager, or recovers one with ForceNewCluster. */
   async init(request: SwarmInitRequest): Promise<string> {
     if (request.ForceNewCluster && this.#state.kind !== 'none') return this.#forceNewCluster(request);
+    requireEncryptingHost(request, this.#node.hostNetwork);
     return this.#startCluster(request, ({ advertiseAddress }) =>
       startNewCluster(request, advertiseAddress, this),
     );

@@ -58,6 +58,18 @@ function errorFindings(where: string, host: HostCheck): Finding[] {
   return [{ where, what: `its host could not be checked: ${host.Error}`, ...remedies(remedy) }];
 }
 
+/** Returns the closed ports of WireGuard. Nodes that can't reach each other without encryption either don't count, because they lose nothing. */
+export function wireguardFindings(nodes: readonly ListedNode[], checks: HostChecks): Finding[] {
+  const closed = new Set(checks.BlockedPorts.map(({ From, To, Use }) => `${From} ${To} ${Use}`));
+  const BlockedPorts = checks.BlockedPorts.filter(
+    ({ From, To, Use }) =>
+      Use === 'wireguard' && !(closed.has(`${From} ${To} vxlan`) && closed.has(`${To} ${From} vxlan`)),
+  );
+  const ofWireguard = { ...checks, BlockedPorts, UnknownSources: [], IsEncrypted: true };
+  const names = new Map(nodes.map((node) => [node.ID, nodeName(node)]));
+  return [...portFindings(ofWireguard, names), ...natFindings(nodes, ofWireguard)];
+}
+
 /** Returns one finding for each port of a node that a firewall blocks. */
 function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<string, string>): Finding[] {
   const groups = groupBy(

@@ -26,7 +26,6 @@ import {
   trustedProxiesLabel,
   withoutEmptyRouteSettings,
 } from '../../proto/routes/settings.ts';
-import type { ApiClient } from '../client/api-client.ts';
 import { collect } from '../client/command-context.ts';
 import { readTextFile } from '../client/text-files.ts';
 import { UsageError } from '../usage-error.ts';
@@ -85,12 +84,6 @@ export function withCertificates(
   if (secrets.length > 0) return withLabel(spec, certificateLabel, secrets.filter(Boolean).join(','));
   const hasLostRoutes = before?.Labels[routeLabel] !== undefined && spec.Labels[routeLabel] === undefined;
   return hasLostRoutes ? withLabel(spec, certificateLabel, '') : spec;
-}
-
-/** Requires a daemon that supports routes. Docker's own daemon would store the route labels and ignore them. */
-export async function requireRoutes(client: ApiClient): Promise<void> {
-  const { Components } = await client.get<{ Components?: { Name: string }[] }>('/version');
-  if (!Components?.some(({ Name }) => Name === 'Shoal')) throw client.notShoalError();
 }
 
 export interface RouteSettingFlags {

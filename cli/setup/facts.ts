@@ -129,8 +129,3 @@ export function versionOf(node: ListedNode): string | undefined {
 export function isHealthy({ Status, Spec, ManagerStatus }: ListedNode): boolean {
   return Status.State === 'ready' && (Spec.Role !== 'manager' || ManagerStatus?.Reachability === 'reachable');
 }
-
-/** Compares the numbers in two versions. The result is negative if `a` is older. */
-export function compareVersions(a: string, b: string): number {
-  return a.localeCompare(b, 'en', { numeric: true });
-}

@@ -1,9 +1,11 @@
 /** Finds what keeps hosts from being set up or upgraded, and what must be installed on them. Pure. */
+
 import { nodeName } from '../../proto/objects/node.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { binarySize } from '../../proto/syntax/quantity.ts';
-import { compareVersions, type Facts, type HostFacts, isMember, nodeOf } from './facts.ts';
+import { compareVersions } from '../../proto/syntax/release.ts';
+import { type Facts, type HostFacts, isMember, nodeOf } from './facts.ts';
 import { clusterPort, type Installation } from './host-scripts.ts';
 
 /** The release to install. */

@@ -1,8 +1,11 @@
 /** Decides what `shoal setup` does. In: the hosts' facts, the test connections that succeeded, and the flags. Out: steps or faults. Pure. */
+
+import { firstEncryptingVersion } from '../../proto/networks/cluster-encryption.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { wireguardPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
+import { compareVersions } from '../../proto/syntax/release.ts';
 import { counted, shortList } from '../../proto/syntax/wording.ts';
 import {
   candidatesOf,
@@ -14,7 +17,7 @@ import {
   type Probe,
   Reach,
 } from './addresses.ts';
-import { compareVersions, type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
+import { type Facts, type HostFacts, isMember, nodeOf, versionOf } from './facts.ts';
 import { firewallCommands } from './firewall.ts';
 import { clusterFaults, hostFaults, installationOf, installationText, type Release } from './host-faults.ts';
 import { clusterPort, type Installation } from './host-scripts.ts';
@@ -43,7 +46,6 @@ export interface Plan {
   readonly encrypts: boolean;
 }
 
-const firstEncryptingVersion = '0.4.0';
 const ports = `${clusterPort}/tcp and ${wireguardPorts.join(',')}/udp`;
 
 export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wishes): Plan {

@@ -1,15 +1,9 @@
 /** Decides which hosts `shoal setup --upgrade` upgrades, and in which order. Pure. */
+
 import { nodeName } from '../../proto/objects/node.ts';
+import { compareVersions } from '../../proto/syntax/release.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
-import {
-  compareVersions,
-  type Facts,
-  type HostFacts,
-  isHealthy,
-  isMember,
-  nodeOf,
-  versionOf,
-} from './facts.ts';
+import { type Facts, type HostFacts, isHealthy, isMember, nodeOf, versionOf } from './facts.ts';
 import { clusterFaults, hostFaults, type Release } from './host-faults.ts';
 
 export interface UpgradePlan {

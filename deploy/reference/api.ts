@@ -110,7 +110,8 @@ export const extensions: Record<string, Record<string, string>> = {
   },
   Monitoring: {
     'GET /swarm/problems': 'Lists the [problems](../problems.md#the-json-format).',
-    'GET /swarm/checks': 'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts).',
+    'GET /swarm/checks':
+      'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts). `wireguard=true` includes its ports while nothing is encrypted.',
     'GET /swarm/overview': 'Streams [summaries of all objects](#the-overview).',
     'GET /swarm/usage':
       'Returns the `History` of CPU and memory, for all tasks or by `service`, `stack` or `node`. `Latest` is by node ID and service ID.',

@@ -141,7 +141,7 @@ export interface ManagedCluster {
   readonly dataPlanes: DataPlanes;
   /** Checks and cleans up the nodes' hosts through the leader; see Maintenance. */
   readonly maintenance: {
-    checkHosts(): Promise<HostChecks>;
+    checkHosts(testsWireguard: boolean): Promise<HostChecks>;
     promotionObstacle(nodeId: NodeId): Promise<string>;
     pruneImages(nodeId: NodeId): Promise<number>;
     reboot(nodeId: NodeId, force: boolean): Promise<void>;

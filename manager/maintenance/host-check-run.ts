@@ -32,7 +32,7 @@ export class HostCheckRun {
     this.#ask = ask;
   }
 
-  async run(): Promise<HostChecks> {
+  async run(testsWireguard: boolean): Promise<HostChecks> {
     const nodes = this.#store.list('node');
     const testers = nodes.filter(canBeChecked);
     const hosts = new Map<NodeId, HostCheck>();
@@ -47,12 +47,13 @@ export class HostCheckRun {
     );
     const toRoutes = routePaths(testers);
     const [probed, FailedProbes] = await Promise.all([
-      this.#probe([...portPaths(this.#store, testers), ...toRoutes]),
+      this.#probe([...portPaths(this.#store, testers, testsWireguard), ...toRoutes]),
       networks.run(testers),
     ]);
-    const { blocked, unknownSources, hidden } = judgePorts(nodes, probed);
-    const blockedRoutes = blocked.filter(({ Use }) => Use === 'routes');
     const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
+    const IsEncrypted = encryptsTraffic({ Spec });
+    const { blocked, unknownSources, hidden } = judgePorts(nodes, probed, IsEncrypted);
+    const blockedRoutes = blocked.filter(({ Use }) => Use === 'routes');
     return {
       NowMs: this.#clock.now(),
       RootExpiresMs: Date.parse(readCertificates(TLSInfo.TrustRoot)[0]!.validTo),
@@ -70,7 +71,7 @@ export class HostCheckRun {
       BlockedPorts: blocked.filter(({ Use }) => Use !== 'routes'),
       DataPathPort,
       FailedProbes,
-      IsEncrypted: encryptsTraffic({ Spec }),
+      IsEncrypted,
       UnknownSources: unknownSources,
     };
   }

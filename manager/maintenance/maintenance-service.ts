@@ -24,9 +24,9 @@ export function registerMaintenance(
       await readBarrier();
       return maintenance().needed(request);
     }),
-    CheckHosts: unaryHandler(async (_request, call) => {
+    CheckHosts: unaryHandler(async ({ wireguard }, call) => {
       requireCaller(call, 'manager');
-      return { json: JSON.stringify(await maintenance().checkHosts()) };
+      return { json: JSON.stringify(await maintenance().checkHosts(wireguard)) };
     }),
     PlanCleanup: unaryHandler(async ({ node_id = '', policy }, call) => {
       requireCaller(call, 'manager');

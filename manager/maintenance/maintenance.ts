@@ -36,7 +36,7 @@ export class Maintenance {
   readonly #streams: RequestStreams<HostRequest, HostResponse>;
   readonly #candidates = new Map<NodeId, Promise<string>>();
   #isNeededImage: ((name: string) => boolean) | undefined;
-  #checking: Promise<HostChecks> | undefined;
+  #checking: { testsWireguard: boolean; result: Promise<HostChecks> } | undefined;
 
   constructor(store: View, clock: Clock) {
     this.#store = store;
@@ -83,14 +83,18 @@ export class Maintenance {
     };
   }
 
-  /** Concurrent calls share one run, because a node can count the probes of only one run at a time. */
-  checkHosts(): Promise<HostChecks> {
-    this.#checking ??= new HostCheckRun(this.#store, this.#clock, (id, request) => this.#ask(id, request))
-      .run()
-      .finally(() => {
+  /** Concurrent calls share one run or wait for it, because a node can count the probes of only one run at a time. */
+  async checkHosts(testsWireguard = false): Promise<HostChecks> {
+    while (this.#checking && this.#checking.testsWireguard !== testsWireguard)
+      await this.#checking.result.catch(() => {});
+    const run = new HostCheckRun(this.#store, this.#clock, (id, request) => this.#ask(id, request));
+    this.#checking ??= {
+      testsWireguard,
+      result: run.run(testsWireguard).finally(() => {
         this.#checking = undefined;
-      });
-    return this.#checking;
+      }),
+    };
+    return this.#checking.result;
   }
 
   /** Removes a node's untagged images that nothing needs. Resolves with the number of removed images. */

@@ -7,24 +7,23 @@ import { type ClusterNode, isEncrypted } from '../../proto/objects/objects.ts';
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort, trustedProxiesOf } from '../../proto/routes/settings.ts';
-import { groupBy } from '../../proto/runtime/grouping.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node exchanges probes with this many other nodes, so that the work grows linearly with the cluster. */
 const maxPeers = 16;
 
-/** Returns the network paths that the cluster needs and that the agents on `testers` can test. */
-export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath[] {
+/** Returns the network paths that the cluster needs and that the agents on `testers` can test. `testsWireguard` adds those that encryption would need. */
+export function portPaths(view: View, testers: readonly ClusterNode[], testsWireguard = false): PortPath[] {
   const ready = view.list('node').filter((node) => node.Status.State === 'ready');
   const managers = ready.filter((node) => node.ManagerStatus?.Addr);
   const stock = ready.filter((node) => dataPlaneOf(node).kind === 'docker');
   const overlay = testers.filter((node) => dataPlaneOf(node).kind === 'vxlan');
   const encryptsAll = encryptsTraffic(view.cluster());
-  const isEncrypting = encryptsAll || view.list('network').some(isEncrypted);
+  const isEncrypting = testsWireguard || encryptsAll || view.list('network').some(isEncrypted);
   const encrypting = overlay.filter((node) => isEncrypting && canEncrypt(node, dataPlaneOf(node)));
-  // With encryption, only nodes behind the same router need the vxlan port, on which they find each other's LAN addresses.
-  const vxlanGroups = encryptsAll ? [...groupBy(overlay, dataPathAddress).values()] : [overlay];
+  // With encryption, the vxlan port carries only the probes with which nodes behind NAT find each other's own addresses.
+  const vxlan = encryptsAll && !overlay.some(isBehindNat) ? [] : overlay;
   return [
     ...testers.flatMap((from) =>
       managers.filter(({ ID }) => ID !== from.ID).map((to) => clusterPath(from, to)),
@@ -32,7 +31,7 @@ export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath
     ...testers
       .filter((node) => node.ManagerStatus)
       .flatMap((from) => stock.map((to) => tcpPath(from, to, to.Status.Addr, gossipPort, 'gossip'))),
-    ...vxlanGroups.flatMap((nodes) => udpPaths(nodes, view.cluster()!.DataPathPort, 'vxlan')),
+    ...udpPaths(vxlan, view.cluster()!.DataPathPort, 'vxlan'),
     ...wireguardPorts.flatMap((port) => udpPaths(encrypting, port, 'wireguard')),
   ];
 }

@@ -4,6 +4,7 @@
  */
 import {
   candidateAddresses,
+  dataPathAddress,
   isBehindNat,
   isPrivateAddress,
   isPublicAddress,
@@ -29,8 +30,13 @@ export interface PortVerdicts {
   readonly hidden: ReadonlySet<NodeId>;
 }
 
-/** `probed` may have several addresses for one port of a node. The first is the node's address in the cluster. */
-export function judgePorts(nodes: readonly ClusterNode[], probed: readonly ProbedPath[]): PortVerdicts {
+/** `all` may have several addresses for one port of a node. The first is the node's address in the cluster. */
+export function judgePorts(
+  nodes: readonly ClusterNode[],
+  all: readonly ProbedPath[],
+  encryptsAll: boolean,
+): PortVerdicts {
+  const probed = encryptsAll ? withoutUnusedVxlan(nodes, all) : all;
   const behindNat = new Set(nodes.filter(isBehindNat).map(({ ID }) => ID));
   const known = new Map(nodes.map((node) => [node.ID, candidateAddresses(node)]));
   const isUnknown = ({ path, source }: ProbedPath) =>
@@ -73,6 +79,20 @@ export function judgePorts(nodes: readonly ClusterNode[], probed: readonly Probe
     return isRefused ? [{ ...first.path, FromAddress: first.source! }] : [];
   });
   return { blocked, unknownSources, hidden };
+}
+
+/** With encryption, a pair needs the vxlan port only to find other addresses, if WireGuard's packets arrive at no usual address. */
+function withoutUnusedVxlan(nodes: readonly ClusterNode[], probed: readonly ProbedPath[]): ProbedPath[] {
+  const usual = new Map(nodes.map((node) => [node.ID, dataPathAddress(node)]));
+  const pairOf = ({ path }: ProbedPath) => [path.From, path.To].sort().join(' ');
+  const arrivals = groupBy(
+    probed.filter(({ path, hasArrived }) => path.Use === 'wireguard' && hasArrived),
+    pairOf,
+  );
+  const needsProbes = (one: ProbedPath) =>
+    arrivals.get(pairOf(one))?.every(({ path }) => path.Address !== usual.get(path.To)) ??
+    usual.get(one.path.From) === usual.get(one.path.To);
+  return probed.filter((one) => one.path.Use !== 'vxlan' || needsProbes(one));
 }
 
 function keyOf(from: NodeId, to: NodeId, use: PortPath['Use']): string {

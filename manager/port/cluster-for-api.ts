@@ -114,10 +114,10 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
     return callNewerLeader(context, address, (channel, deadline) => call(channel, deadline + nodesWaitMs));
   };
   return {
-    checkHosts: () =>
-      manager.leading()?.maintenance.checkHosts() ??
+    checkHosts: (wireguard) =>
+      manager.leading()?.maintenance.checkHosts(wireguard) ??
       forward(async (channel, deadline) => {
-        const { json = '' } = await channel.call('Maintenance', 'CheckHosts', {}, { deadline });
+        const { json = '' } = await channel.call('Maintenance', 'CheckHosts', { wireguard }, { deadline });
         return JSON.parse(json);
       }),
     planCleanup: (node_id, policy) =>

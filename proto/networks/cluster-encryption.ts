@@ -7,6 +7,8 @@ import { encryptsTraffic } from '../options/cluster-settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { canEncrypt, type DescribedNode, dataPlaneOf } from './data-plane.ts';
 
+export const firstEncryptingVersion = '0.4.0';
+
 /** Whether the network's own option or the cluster's setting encrypts it. */
 export function isEncryptedIn(cluster: Cluster | undefined, network: Pick<Network, 'Spec'>): boolean {
   return encryptsTraffic(cluster) || isEncrypted(network);
@@ -20,7 +22,8 @@ export function whyCannotEncrypt(node: DescribedNode): string | undefined {
   if (plane.kind === 'docker') return 'it is a stock Docker Engine; install Shoal on it';
   if (plane.kind === 'proxy')
     return `it has no overlay networks (${Labels[dataPlaneMissingLabel]}); see shoal doctor`;
-  if (!hasCapability(Labels, 'cluster-encryption')) return 'it runs a release before 0.4.0; upgrade it';
+  if (!hasCapability(Labels, 'cluster-encryption'))
+    return `it runs a release before ${firstEncryptingVersion}; upgrade it`;
   return canEncrypt(node, plane)
     ? undefined
     : `${Labels[encryptionMissingLabel]}; install what is missing, and restart shoald`;

@@ -7,7 +7,6 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { spanOf } from '../../../proto/syntax/duration.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
-import { requireRoutes } from '../../flags/route-flags.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { addHints } from '../docker-command-hints.ts';
@@ -53,7 +52,7 @@ export function addRouteCommands(program: Command, context: Context): void {
 function readRoutes(context: Context, filter?: string[]): Promise<RouteList> {
   const client = context.client();
   return client.get<RouteList>('/swarm/routes', { filters: filterQuery(filter) }).catch(async (error) => {
-    await requireRoutes(client);
+    await client.requireShoal();
     throw error;
   });
 }
@@ -73,7 +72,7 @@ async function renew(
   if (all === texts.length > 0) throw new ShoalError('invalid-argument', 'give either host names or --all');
   const client = context.client();
   const wanted = all ? { all: 'true' } : { hosts: texts.map(hostIn).join() };
-  await requireRoutes(client);
+  await client.requireShoal();
   const { Hosts } = await client.post<{ Hosts: string[] }>('/swarm/routes/renew', undefined, wanted);
   for (const host of Hosts) print(host);
   printNote(

@@ -8,7 +8,7 @@ import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { type RegistryAccess, registryAccess } from '../../client/image-look-up.ts';
 import { readEnvFile } from '../../flags/environment.ts';
-import { addCertificateFlag, requireRoutes, routeFlag, withCertificates } from '../../flags/route-flags.ts';
+import { addCertificateFlag, routeFlag, withCertificates } from '../../flags/route-flags.ts';
 import {
   refusedFlags,
   scalarFlags,
@@ -121,7 +121,7 @@ export function addCreate(service: Command, context: Context): void {
   addSharedFlags(command).action(async (image: string, args: string[], flags: ServiceFlags) => {
     const given = await createSpec(image, args, flags, context.client);
     const client = context.client();
-    if (hasRouteFlags(flags)) await requireRoutes(client);
+    if (hasRouteFlags(flags)) await client.requireShoal();
     const access = registryAccess(client, flags.withRegistryAuth === true, [image], printNote);
     const spec = await withResolvedImage(given, flags, access);
     const answer = await client.post<CreateAnswer>('/services/create', spec, {}, access.headersOf(image));
@@ -212,7 +212,7 @@ export function addUpdate(service: Command, context: Context): void {
   refuseFlags(command, ['--route <route>'], 'is only for service create: use --route-add or --route-rm');
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);
-    if (hasRouteFlags(flags)) await requireRoutes(context.client());
+    if (hasRouteFlags(flags)) await context.client().requireShoal();
     const images = typeof flags.image === 'string' ? [flags.image] : [];
     const access = registryAccess(context.client(), flags.withRegistryAuth === true, images, printNote);
     let routes: string[] = [];

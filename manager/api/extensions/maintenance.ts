@@ -17,7 +17,8 @@ export function maintenanceHandlers(host: ApiHost): Router {
     response.json((await managedCluster(host, request)).problems());
   });
   router.get('/swarm/checks', async (request, response) => {
-    response.json(await (await managedCluster(host, request)).maintenance.checkHosts());
+    const { maintenance } = await managedCluster(host, request);
+    response.json(await maintenance.checkHosts(strictFlag(request, 'wireguard')));
   });
   router.post('/nodes/:id/renew-certificate', async (request, response) => {
     const cluster = await managedCluster(host, request);

@@ -18,7 +18,9 @@ describe('client: unsupported daemons', () => {
       requests.push(method!);
       const isUnknown = /\/swarm\/(volumes|images|webhooks|problems|overview)/.test(url);
       response.writeHead(isUnknown ? 404 : 200, { Server: server });
-      response.end(isUnknown ? '{"message":"page not found"}' : '[]');
+      const [Name, Version] = server.split(/[/ ]/);
+      const body = url.endsWith('/version') ? { Components: [{ Name, Version }] } : [];
+      response.end(JSON.stringify(isUnknown ? { message: 'page not found' } : body));
     });
     await once(daemon.listen(join(folder, 'api.sock')), 'listening');
   });
@@ -45,6 +47,7 @@ describe('client: unsupported daemons', () => {
     'notify ls',
     'dashboard',
     'swarm update --acme-agree',
+    'swarm init --encrypt',
   ];
 
   for (const version of ['0.1.0', '0.2.0']) {
@@ -55,6 +58,11 @@ describe('client: unsupported daemons', () => {
         await assertRefused(line, message);
     });
   }
+
+  it('creates no cluster with --encrypt when the daemon is Shoal 0.3.0, which would not encrypt', async () => {
+    server = 'Shoal/0.3.0 (linux)';
+    await assertRefused('swarm init --encrypt', /needs Shoal 0\.4\.0, and the daemon runs 0\.3\.0: upgrade/);
+  });
 
   it('says that the command needs Shoal when the daemon is Docker', async () => {
     server = 'Docker/28.5.2 (linux)';

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { examine, needsAttention } from '../../../cli/diagnosis/findings.ts';
+import { wireguardFindings } from '../../../cli/diagnosis/host-findings.ts';
 import { portPaths } from '../../../manager/maintenance/port-paths.ts';
 import { judgePorts, type ProbedPath } from '../../../manager/maintenance/port-verdicts.ts';
 import type { PortPath } from '../../../proto/objects/host-checks.ts';
@@ -29,16 +30,24 @@ function manager(one: ClusterNode, host: string, Reachability: 'reachable' | 'un
 
 type Network = (path: PortPath) => Omit<ProbedPath, 'path'>;
 
-function doctor(nodes: readonly ClusterNode[], IsEncrypted: boolean, network: Network) {
+function check(
+  nodes: readonly ClusterNode[],
+  IsEncrypted: boolean,
+  network: Network,
+  testsWireguard = false,
+) {
   const bed = new TestBed();
   const Spec = { Labels: IsEncrypted ? { 'shoal.encrypt': 'true' } : {} };
   bed.commit({ op: 'create', kind: 'cluster', object: makeCluster({ DataPathPort: 4789, Spec }) });
   for (const object of nodes) bed.commit({ op: 'create', kind: 'node', object });
-  const probed = portPaths(bed.store, nodes).map((path) => ({ path, ...network(path) }));
-  const { blocked: BlockedPorts, unknownSources: UnknownSources } = judgePorts(nodes, probed);
+  const probed = portPaths(bed.store, nodes, testsWireguard).map((path) => ({ path, ...network(path) }));
+  const { blocked: BlockedPorts, unknownSources: UnknownSources } = judgePorts(nodes, probed, IsEncrypted);
   const checks = { NowMs: 0, RootExpiresMs: Infinity, HasCleanupPolicy: false, Hosts: [] };
-  return examine([], nodes, { ...checks, BlockedPorts, UnknownSources, IsEncrypted });
+  return { ...checks, BlockedPorts, UnknownSources, IsEncrypted };
 }
+
+const doctor = (nodes: readonly ClusterNode[], isEncrypted: boolean, network: Network) =>
+  examine([], nodes, check(nodes, isEncrypted, network));
 
 const faults = (...args: Parameters<typeof doctor>) =>
   doctor(...args)
@@ -72,6 +81,33 @@ describe('shoal doctor behind NAT', () => {
       faults([open, home1, home2], true, closed),
       /^home2: 4789\/udp .* -s 192\.168\.9\.1 -j ACCEPT/,
     );
+  });
+
+  it('reports a closed vxlan port with encryption only between nodes that need their private addresses', () => {
+    const pair = [1, 2].map((n) => node(`cloud${n}`, `198.51.100.${n}`, `10.0.0.${n}`));
+    const reachableAt =
+      (prefix: string): Network =>
+      ({ Use, Address, FromAddress }) => {
+        if (!Address.startsWith(prefix)) return { hasArrived: false };
+        return { hasArrived: Use !== 'vxlan', source: `${prefix}${FromAddress.at(-1)}` };
+      };
+    assert.equal(faults(pair, true, reachableAt('198.51.100.')), '');
+    assert.match(
+      faults(pair, true, reachableAt('10.0.0.')),
+      /^cloud1: 4789\/udp .* -s 10\.0\.0\.2 -j ACCEPT/m,
+    );
+  });
+
+  it('finds obstacles to encryption only between nodes that would lose their connection', () => {
+    const obstacles = (nodes: ClusterNode[], network: Network) =>
+      wireguardFindings(nodes, check(nodes, false, network, true)).map(({ where }) => where);
+    const elsewhere = node('elsewhere', '203.0.113.98', '192.168.8.1');
+    const onlyPublic: Network = ({ To }) => ({ hasArrived: To === open.ID });
+    const onlyVxlan: Network = ({ Use }) => ({ hasArrived: Use === 'vxlan' });
+    assert.deepEqual(obstacles([open, home1, home2], router), []);
+    assert.deepEqual(obstacles([open, home1, elsewhere], onlyPublic), []);
+    assert.deepEqual(obstacles([open, home1], onlyVxlan), ['open', 'open']);
+    assert.deepEqual(obstacles([home1, elsewhere], onlyVxlan), ['elsewhere']);
   });
 
   it('tests the way back from each node behind NAT in a large cluster', () => {

@@ -101,6 +101,17 @@ describe('lab: joins and doctor behind NAT', () => {
     });
   }
 
+  it('creates no encrypted cluster on a node that can’t encrypt', async () => {
+    await restart(h1, '--data-plane', 'proxy');
+    const message = await refusal(h1.shoal('swarm', 'init', '--encrypt'));
+    assert.match(
+      message,
+      /can't encrypt its traffic: shoald runs with --data-plane proxy.* leave out --encrypt/,
+    );
+    assert.equal((await swarmOf(h1)).LocalNodeState, 'inactive');
+    await restart(h1);
+  });
+
   it('refuses joins while the first manager advertises its private address, and the remedy works', async () => {
     assert.match((await h1.shoal('swarm', 'init')).stderr, /advertises the private address 192\.168\.1\.11/);
     const [throughPublic, throughPrivate] = await Promise.all([
@@ -189,6 +200,17 @@ describe('lab: joins and doctor behind NAT', () => {
     await tasksReachEachOther(h1, h3);
     assert.deepEqual(await faults(), []);
     await h3.exec('iptables', '-D', ...rule);
+  });
+
+  it('refuses to encrypt while a firewall closes a port of WireGuard, and the remedy works', async () => {
+    const rule = ['INPUT', '-p', 'udp', '--dport', '51841', '-j', 'DROP'];
+    await h1.exec('iptables', '-I', ...rule);
+    const message = await refusal(h1.shoal('swarm', 'update', '--encrypt'));
+    assert.match(message, /until these ports are open:\nh1: 51841\/udp /);
+    assert.doesNotMatch((await h1.shoal('info')).stdout, /encrypted/);
+    await h1.exec('sh', '-ec', /on h1: (iptables .*)/.exec(message)![1]!);
+    assert.match((await h2.shoal('swarm', 'update', '--encrypt', '--dry-run')).stdout, /Nothing was changed/);
+    await h1.exec('iptables', '-D', ...rule);
   });
 
   it('names packets from an unknown address, and finds nothing after encryption, even with 4789/udp closed', async () => {

@@ -40,6 +40,11 @@ describe('lab: shoal setup', function () {
     if (!debianLabMissing()) await lab.down();
   });
 
+  it('is recommended first on a machine without a daemon or a saved connection', async () => {
+    const output = await workstation.shell('shoal node ls 2>&1 || true');
+    assert.match(output, /nothing listens there\. To create a cluster .* run "shoal setup"/);
+  });
+
   it('reports the faults of all hosts together, and changes nothing', async () => {
     await h1.shell('systemd-run --unit other --socket-property ListenStream=2377 true');
     await h4.shell(`hostname h1; docker swarm init --advertise-addr ${h4.address}`);
