@@ -39,7 +39,9 @@ import { ProgrammingLatency } from './programming-latency.ts';
 import type { PlanOptions } from './reconcile-plan.ts';
 import { DataPlaneReconciler, periodMs, type ReconcilerOptions } from './reconciler.ts';
 import { RuleUpdates } from './rule-updates.ts';
+import { withoutSilentTasks } from './silent-tasks.ts';
 import { StateFile } from './state-file.ts';
+import { TaskWatch } from './task-watch.ts';
 import { answerQuery } from './trace/diagnostics.ts';
 import type { TraceContext } from './trace/task-trace.ts';
 
@@ -96,11 +98,12 @@ export class DataPlane {
   readonly #stateFile: StateFile;
   readonly #guard: HostGuard;
   readonly #addresses: PeerAddresses;
+  readonly #tasks: TaskWatch;
   /** Resolves when the DNS server uses the newest state, or on a timeout. */
   #dnsUpdated: Promise<void> = Promise.resolve();
   /** The desired state as received from the managers, with the peers' addresses that answer. */
   #received: DesiredDataPlane = emptyDataPlane;
-  /** The received state without the networks that would harm the host. */
+  /** The received state without the networks that would harm the host, and without the tasks that don't answer. */
   #desired: DesiredDataPlane = emptyDataPlane;
   #timer: Timer | undefined;
   #running: Promise<void> | undefined;
@@ -118,6 +121,11 @@ export class DataPlane {
     this.#stateFile = new StateFile(options);
     this.#guard = new HostGuard(options);
     this.#addresses = new PeerAddresses(options, () => this.#onPeerAddress());
+    this.#tasks = new TaskWatch(
+      options,
+      () => this.#guard.accept(this.#received),
+      () => this.#onSilentTasks(),
+    );
     this.#readiness = new NetworkReadiness(
       options.clock,
       (id) => this.#desired.networks.find((network) => network.id === id),
@@ -159,11 +167,12 @@ export class DataPlane {
   async start(): Promise<void> {
     this.#received = this.#addresses.choose((await this.#stateFile.read()) ?? emptyDataPlane);
     await this.#guard.read();
-    this.#desired = this.#guard.accept(this.#received);
+    this.#desired = this.#accepted();
     this.#updates.programmedState = this.#desired;
     await this.#reconciler.load();
     await this.#keyring?.start();
     this.#monitor.start();
+    this.#tasks.setConnected(this.#send !== undefined);
     this.#dnsUpdated = this.#dns.setState(this.#desired);
     // The previous process's bridges still exist, so DNS can start before anything else. The first reconciliation reports any
     // address that can't be opened yet.
@@ -180,6 +189,7 @@ export class DataPlane {
     this.#monitor.stop();
     this.#guard.stop();
     this.#addresses.stop();
+    this.#tasks.stop();
     this.#keyring?.stop();
     await this.#running;
     if ((await this.#options.hasContainers?.(this.#desired)) ?? true) this.#dns.stop();
@@ -200,6 +210,7 @@ export class DataPlane {
     this.#updates.stop();
     this.#monitor.stop();
     this.#addresses.stop();
+    this.#tasks.stop();
     await this.#running;
     this.#received = emptyDataPlane;
     this.#desired = emptyDataPlane;
@@ -214,6 +225,7 @@ export class DataPlane {
   /** Sets the function that sends reports, and sends a report immediately. Pass undefined when no manager is connected. */
   connect(send: SendReport | undefined): void {
     this.#send = send;
+    this.#tasks.setConnected(send !== undefined);
     this.#report();
   }
 
@@ -222,17 +234,23 @@ export class DataPlane {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
     const [before, accepted] = [this.#received, this.#desired];
     this.#received = this.#addresses.choose(withUpdate(before, update));
-    this.#desired = this.#guard.accept(this.#received);
+    this.#desired = this.#accepted();
     this.#latency.received(this.#desired.revision, update.complete === true);
     const haveNetworksChanged =
       before.networks !== this.#received.networks || accepted.networks !== this.#desired.networks;
     if (haveNetworksChanged) this.#invalidate();
     // If networks are refused, send the DNS server the whole state, because the update may contain the refused networks.
     const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
-    this.#dnsUpdated = this.#dns.setState(
-      this.#desired,
-      haveNetworksChanged && hasRefusals ? undefined : update,
-    );
+    this.#apply((haveNetworksChanged && hasRefusals) || this.#tasks.silent.size > 0 ? undefined : update);
+  }
+
+  #accepted(): DesiredDataPlane {
+    return withoutSilentTasks(this.#guard.accept(this.#received), this.#tasks.silent);
+  }
+
+  /** Passes the desired state on to DNS, the rules and routes. `update` is its only difference from the state before. */
+  #apply(update?: EndpointsUpdate): void {
+    this.#dnsUpdated = this.#dns.setState(this.#desired, update);
     this.#updates.change();
     this.#options.routes?.follow(this.#desired);
     this.#schedule(gatherMs);
@@ -250,9 +268,14 @@ export class DataPlane {
     this.onEngine();
   }
 
+  #onSilentTasks(): void {
+    this.#desired = this.#accepted();
+    this.#apply();
+  }
+
   #onPeerAddress(): void {
     this.#received = this.#addresses.choose(this.#received);
-    this.#desired = this.#guard.accept(this.#received);
+    this.#desired = this.#accepted();
     this.onEngine();
   }
 
@@ -376,7 +399,7 @@ export class DataPlane {
   async #checkHost(): Promise<Problem[]> {
     await this.#guard.read();
     const before = this.#desired;
-    this.#desired = this.#guard.accept(this.#received);
+    this.#desired = this.#accepted();
     if (before.networks !== this.#desired.networks) this.#dnsUpdated = this.#dns.setState(this.#desired);
     return this.#guard.updateBridges();
   }

@@ -94,13 +94,12 @@ const notFromItself = 'ip6 daddr ::1 return';
  */
 const secondPriority = -105;
 /**
- * Drops ICMP "host unreachable" errors, so that a client on this host can reach another task when a node is lost. The kernel does not retransmit a SYN
- * while it waits for ARP, and after 3 s it would fail the connection with this ICMP error. When the error is dropped, the kernel retransmits the SYN
- * instead.
+ * Drops this host's ICMP "host unreachable" errors, so that a client can reach another task when a node is lost. The kernel sends that error when ARP
+ * finds no task, and it would fail the client's connection. Without the error, the client retransmits its SYN instead.
  */
 const keepsRetrying = ['icmp type 3 icmp code 1', 'icmpv6 type 1 icmpv6 code 3'].map(
   (unreachable) =>
-    `iifname "lo" ${unreachable} ${isRewritten} ct protocol ${tcpNumber} ct protocol . ct original proto-dst @shoal_published drop`,
+    `${unreachable} ${isRewritten} ct protocol ${tcpNumber} ct protocol . ct original proto-dst @shoal_published drop`,
 );
 /**
  * Drops packets that a neighbour sends to this host's loopback range. The kernel's own check is not enough, because it is disabled on the ingress
@@ -347,17 +346,17 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ],
     [
       'shoal_leave',
-      { hook: hook('filter', 'output', -300), rules: [dropUnencrypted('oifname', desired.dataPathPort)] },
+      {
+        hook: hook('filter', 'output', -300),
+        rules: [dropUnencrypted('oifname', desired.dataPathPort), ...retried],
+      },
     ],
     ['shoal_pre', { hook: hook('nat', 'prerouting', -110), rules: destinations }],
     ['shoal_pre_again', { hook: hook('nat', 'prerouting', secondPriority), rules: destinations }],
     ['shoal_out', { hook: hook('nat', 'output', -110), rules: [...tunnelled, notFromItself, published] }],
     ['shoal_out_again', { hook: hook('nat', 'output', secondPriority), rules: [notFromItself, published] }],
     ['shoal_post', { hook: hook('nat', 'postrouting', 90), rules: post }],
-    [
-      'shoal_in',
-      { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...retried, ...refusalRules()] },
-    ],
+    ['shoal_in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
     ['shoal_through', { hook: hook('filter', 'forward', -10), rules: isolationRules(desired.networks) }],
     ...draft.chains,
   ]);
