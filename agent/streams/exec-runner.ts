@@ -9,6 +9,7 @@ import type { ContainerStream } from '../../proto/engine/exec-command.ts';
 import type { ExecMake__Output as ExecMake } from '../../proto/generated/shoal/v1/ExecMake.ts';
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import { waitForDrain } from '../../proto/rpc/backpressure.ts';
+import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { EngineExecs } from '../engine/engine.ts';
@@ -164,6 +165,7 @@ class RunningCommand {
   async #sendOutput(stream: Duplex): Promise<void> {
     try {
       for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
+        countDeadBytes((chunk as Buffer).length);
         await this.#connection.send({ output: chunk as Buffer });
       }
     } catch {
@@ -178,6 +180,7 @@ class RunningCommand {
   }
 
   async #input(bytes: Buffer): Promise<void> {
+    countDeadBytes(bytes.length);
     const stream = this.#stream;
     if (stream === undefined || stream.destroyed || stream.writableEnded || stream.write(bytes)) return;
     await waitForDrain(stream);

@@ -9,6 +9,7 @@ import type { ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport__Output as ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { Sink } from '../../proto/rpc/grpc-stream.ts';
+import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { type ErrorCode, errorTable, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Runtime, Timer } from '../../proto/runtime/runtime.ts';
 import type { ExecFacts, ExecHandle, ExecOutput, ExecTask, TaskExec } from './task-exec.ts';
@@ -130,7 +131,10 @@ export class ExecSessions implements TaskExec {
     await entry.started.promise;
     return {
       over: entry.over.promise,
-      input: (bytes) => agent.send({ input: Buffer.from(bytes) }),
+      input: (bytes) => {
+        countDeadBytes(bytes.length);
+        return agent.send({ input: Buffer.from(bytes) });
+      },
       endInput: () => void agent.send({ input_end: {} }).catch(() => undefined),
       close: () =>
         this.#end(entry, new ShoalError('unavailable', 'the client disconnected'), entry.isRunning),
@@ -191,6 +195,7 @@ export class ExecSessions implements TaskExec {
         entry.started.resolve();
         return false;
       case 'output':
+        countDeadBytes(report.output?.length ?? 0);
         if (report.output) await entry.output?.write(report.output);
         return false;
       case 'over':
