@@ -15,6 +15,8 @@ const payload = 'HIDDEN-FROM-THE-WIRE';
 
 /** Host N gets 192.168.N.2, and the switch takes over its former address. */
 async function moveBehindNat(): Promise<void> {
+  // A bridge without a fixed MAC address takes that of a port, and would change it when the port leaves.
+  await lab.onSwitch('sh', '-ec', "ip link set br0 address $(ip -brief link show br0 | awk '{ print $3 }')");
   await lab.onSwitch(
     'sh',
     '-ec',
