@@ -69,7 +69,12 @@ export class TaskWatch {
     const silent = targets.filter((_, at) => isSilent[at]).map(({ taskId }) => taskId);
     if (this.#isStopped || (silent.length === before.size && silent.every((id) => before.has(id)))) return;
     this.#silent = new Set(silent);
-    log.info({ tasks: silent }, 'the tasks that don’t answer this node have changed');
+    if (silent.length > 0)
+      log.warn(
+        { tasks: silent },
+        'these tasks don’t answer, so this node prefers other tasks of their services',
+      );
+    else log.info({}, 'this node no longer skips any task');
     this.#onChange();
   }
 }

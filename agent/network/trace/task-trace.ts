@@ -308,7 +308,11 @@ function stepsToward(
 /** The steps from this node to an endpoint's node. */
 export function stepsToNode(endpoint: Endpoint, network: DesiredNetwork, context: TraceContext): Step[] {
   const draining = endpoint.isDraining
-    ? [passingStep('the task is stopping: it gets no new connections once the rules are updated')]
+    ? [
+        passingStep(
+          'the task is stopping, or does not answer this node: it gets no new connections once the rules are updated',
+        ),
+      ]
     : [];
   const rest =
     endpoint.nodeId === context.options.nodeId
