@@ -6,7 +6,7 @@ import { planRestore } from '../../manager/backup/restore.ts';
 import { bootstrapCluster } from '../../manager/ca/bootstrap.ts';
 import type { ManagerStart } from '../../manager/server.ts';
 import { openBackup } from '../../proto/backup/backup-file.ts';
-import { encryptLabel } from '../../proto/options/cluster-settings.ts';
+import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Runtime } from '../../proto/runtime/runtime.ts';
@@ -17,10 +17,10 @@ export interface ClusterStart {
   readonly start: Extract<ManagerStart, { readonly kind: 'bootstrap' | 'restore' }>;
 }
 
-/** Refuses a cluster that would encrypt all traffic if this host can't. A host without networks between hosts has nothing to encrypt. */
+/** Refuses a cluster that would encrypt all traffic if this host can't. A host with neither overlay networks nor the proxy sends nothing to encrypt. */
 export function requireEncryptingHost({ Spec }: SwarmInitRequest, host: HostNetwork = {}): void {
   const lack = host.proxy ? host.dataPlaneMissing : host.dataPlane?.encryptionMissing;
-  if (lack === undefined || Spec?.Labels?.[encryptLabel] !== 'true') return;
+  if (lack === undefined || !encryptsTraffic({ Spec: { Labels: Spec?.Labels ?? {} } })) return;
   throw new ShoalError(
     'failed-precondition',
     `this node can't encrypt its traffic: ${lack}. Correct that and restart shoald, or leave out --encrypt`,

@@ -81,7 +81,10 @@ export function judgePorts(
   return { blocked, unknownSources, hidden };
 }
 
-/** With encryption, a pair needs the vxlan port only to find other addresses, if WireGuard's packets arrive at no usual address. */
+/**
+ * With encryption, the vxlan port carries only address probes. Two nodes need them if WireGuard's packets arrive only at their private addresses. If none
+ * arrive, they are assumed to need them only behind the same router.
+ */
 function withoutUnusedVxlan(nodes: readonly ClusterNode[], probed: readonly ProbedPath[]): ProbedPath[] {
   const usual = new Map(nodes.map((node) => [node.ID, dataPathAddress(node)]));
   const pairOf = ({ path }: ProbedPath) => [path.From, path.To].sort().join(' ');
