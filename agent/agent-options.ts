@@ -1,4 +1,5 @@
 /** The options and dependencies that the daemon passes to its agent. */
+
 import type { NetworkCauses } from '../proto/objects/node-labels.ts';
 import type { GenericResource, TLSInfo } from '../proto/objects/objects.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
@@ -7,6 +8,7 @@ import type { Runtime } from '../proto/runtime/runtime.ts';
 import type { ConnectDispatcher } from './dispatcher-client.ts';
 import type { DockerSocketOptions } from './docker-socket/docker-socket.ts';
 import type { Engine } from './engine/engine.ts';
+import type { KeepalivedOptions } from './entry-address/entry-address.ts';
 import type { RebootableHost } from './maintenance/maintenance.ts';
 import type { KernelRules } from './network/capability-probe.ts';
 import type { DataPlaneOptions } from './network/data-plane.ts';
@@ -73,6 +75,8 @@ export interface AgentOptions extends Runtime {
     readonly rules?: KernelRules;
     /** Settings for HAProxy. Absent when this node serves no routes. */
     readonly haproxy?: HaproxyOptions;
+    /** Absent when this node holds no entry address. */
+    readonly keepalived?: KeepalivedOptions;
   };
   /** Settings for the Docker socket that shoald provides to tasks. When absent, tasks that mount the socket get the engine's socket. */
   readonly dockerSocket?: Pick<DockerSocketOptions, 'program' | 'enginePath'> | undefined;

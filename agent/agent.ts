@@ -13,6 +13,7 @@ import { agentStreams } from './agent-streams.ts';
 import { grpcDispatcher } from './dispatcher-client.ts';
 import { DockerSocket } from './docker-socket/docker-socket.ts';
 import type { EngineEvent } from './engine/engine.ts';
+import type { EntryAddress } from './entry-address/entry-address.ts';
 import { ClusterImages } from './images/images.ts';
 import type { WireSessionMessage } from './message-conversion.ts';
 import type { AttachmentRequests, ContainerNetwork } from './network/bridge/container-attachments.ts';
@@ -50,6 +51,7 @@ export class Agent {
   readonly #dataPlane: DataPlane | ProxyDataPlane | undefined;
   readonly #attachments: AttachmentRequests | undefined;
   readonly #routes: RouteServer | undefined;
+  readonly #entry: EntryAddress | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
   readonly #engineListeners: ((event: EngineEvent) => void)[] = [];
   #removeIdentityListener: () => void = () => {};
@@ -95,6 +97,7 @@ export class Agent {
     this.#dataPlane = network.dataPlane;
     this.#attachments = network.attachments;
     this.#routes = network.routes;
+    this.#entry = network.entry;
     this.#streams = agentStreams({
       ...options,
       nodeId,
@@ -105,6 +108,7 @@ export class Agent {
       engineDirectories: () => describer.engine?.directories,
       endpoints: network.dataPlane,
       routes: network.routes?.stream,
+      entry: network.entry,
       routeLog: network.routes?.readLog.bind(network.routes),
       volumes,
       clusterImages: this.#clusterImages,
@@ -139,6 +143,7 @@ export class Agent {
     ]);
     // The data plane starts first, so that DNS and rules work even when the engine is busy.
     await this.#dataPlane?.start();
+    await this.#entry?.restore();
     this.#attachments?.start();
     await this.#describer.describeEngine();
     if (!this.#isRunning) return;
@@ -158,6 +163,7 @@ export class Agent {
    * managers first, which takes a few seconds at most. A manager in this process must keep running during that time.
    */
   async stop(end?: OrderlyEnd): Promise<void> {
+    await this.#entry?.stop(end === 'host');
     // Don't announce a restart while the engine is down. The tasks may not be running, so the managers should not wait for this node.
     if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
       await announceEnd(end, this.#session, this.#options.clock, this.#options.log);
@@ -183,6 +189,7 @@ export class Agent {
   async leave(isAnnounced = false): Promise<string[]> {
     if (isAnnounced) await announceLeave(this.#session, this.#options.clock, this.#options.log);
     this.#session.stop();
+    await this.#entry?.leave();
     const leftovers = (await this.#routes?.leave()) ?? [];
     const left = await within(
       this.#options.clock,

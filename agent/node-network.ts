@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import { within } from '../proto/runtime/runtime.ts';
 import type { AgentOptions } from './agent-options.ts';
+import { EntryAddress } from './entry-address/entry-address.ts';
 import { AttachmentRequests, holdsContainers } from './network/bridge/container-attachments.ts';
 import type { TaskNetworks } from './network/bridge/task-networks.ts';
 import { DataPlane } from './network/data-plane.ts';
@@ -26,6 +27,7 @@ export function createNodeNetwork(
   dataPlane?: DataPlane | ProxyDataPlane;
   attachments?: AttachmentRequests;
   routes?: RouteServer | undefined;
+  entry?: EntryAddress | undefined;
 } {
   const { dataPlane, proxy, clock, random, log, dataDir, runDir, engine, onProgrammed } = options;
   const folder = join(dataDir, 'agent');
@@ -49,17 +51,20 @@ export function createNodeNetwork(
           ...{ program, clock, log, folder: runDir, version: dnsProcessVersion },
           onLost: () => plane.onNamesLost(),
         });
-  const { haproxy } = dataPlane;
+  const { haproxy, keepalived, kernel } = dataPlane;
   const nodeKey = () => options.identity.current()?.identity.keyPem ?? '';
   const routes = haproxy && new RouteServer({ haproxy, dataDir, runDir, nodeKey, clock, random, log });
+  const lacksRoutes = () => routes?.lacksRoutes === true;
+  const entry =
+    keepalived && new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, clock, log });
   const plane: DataPlane = new DataPlane({
     ...dataPlane,
-    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes },
+    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes, entry },
     managers: () => remotes.list().map(({ address }) => address),
     hasContainers: async (desired) =>
       (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
   });
-  const namespaces = new ContainerNamespaces(dataPlane.kernel, log);
+  const namespaces = new ContainerNamespaces(kernel, log);
   networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
-  return { dataPlane: plane, attachments, routes };
+  return { dataPlane: plane, attachments, routes, entry };
 }

@@ -9,7 +9,7 @@ import type { NodeRouteLog, NodeRouteLogQuery } from '../../proto/api/routes.ts'
 import type { HostDisk } from '../../proto/generated/shoal/v1/HostDisk.ts';
 import type { HostRequest__Output as HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
-import type { HostFirewall } from '../../proto/objects/host-checks.ts';
+import type { HostEntry, HostFirewall } from '../../proto/objects/host-checks.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
@@ -36,6 +36,7 @@ export interface HostMaintenanceOptions extends ClockAndLog {
   readonly engine: Pick<Engine, 'storage'>;
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
   readonly routeLog: ((query: NodeRouteLogQuery) => Promise<NodeRouteLog>) | undefined;
+  readonly entry?: { check(): Promise<HostEntry> } | undefined;
   readonly promotionObstacle?: (() => Promise<string>) | undefined;
   readonly dataDir: string;
   readonly engineDirectories: () => EngineDirectories | undefined;
@@ -80,7 +81,7 @@ export class HostMaintenance {
   }
 
   async #execute(request: HostRequest): Promise<HostResponse> {
-    const { clock, dataPlane, identity, routeLog, rebootableHost, log } = this.#options;
+    const { clock, dataPlane, identity, routeLog, entry, rebootableHost, log } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
     if (request.read_state) {
       return {
@@ -112,6 +113,7 @@ export class HostMaintenance {
     if (request.read_firewall && dataPlane) {
       return { firewall_json: JSON.stringify(await readFirewall(dataPlane.kernel)) };
     }
+    if (request.read_entry && entry) return { entry_json: JSON.stringify(await entry.check()) };
     if (request.read_route_log && routeLog) {
       const query = JSON.parse(request.read_route_log.json ?? '');
       return { route_log_json: JSON.stringify(await routeLog(query)) };

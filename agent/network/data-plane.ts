@@ -83,6 +83,7 @@ export interface DataPlaneOptions extends ReconcilerOptions {
         drained(): Promise<unknown> | undefined;
       }
     | undefined;
+  readonly entry?: { follow(setting: EndpointsUpdate['entry']): void } | undefined;
 }
 
 export class DataPlane {
@@ -232,6 +233,7 @@ export class DataPlane {
   /** Applies an update from a manager. */
   follow(update: EndpointsUpdate): void {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
+    if (update.entry || update.complete) this.#options.entry?.follow(update.entry);
     const [before, accepted] = [this.#received, this.#desired];
     this.#received = this.#addresses.choose(withUpdate(before, update));
     this.#desired = this.#accepted();

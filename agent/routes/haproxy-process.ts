@@ -6,7 +6,13 @@ import { existsSync } from 'node:fs';
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { connected, moveToOwnScope, startDetached } from '../../proto/runtime/detached-process.ts';
+import {
+  connected,
+  moveToOwnScope,
+  pidInFile,
+  sendSignal,
+  startDetached,
+} from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
@@ -175,7 +181,7 @@ export class HaproxyProcess {
         if (now.workers[0] === old.pid) break;
         if (!/^Stopping: 0/m.test(await this.#exchange(files.masterSocket, `@!${old.pid} show info`))) {
           this.#silent.clear();
-          for (const pid of now.workers.slice(1 + maxOldWorkers)) signal(pid, 'SIGTERM');
+          for (const pid of now.workers.slice(1 + maxOldWorkers)) sendSignal(pid, 'SIGTERM');
           return;
         }
       }
@@ -196,20 +202,17 @@ export class HaproxyProcess {
   async #signalMaster(name: NodeJS.Signals, mayWait?: () => boolean): Promise<void> {
     const pid = await this.#masterPid();
     if (pid === undefined) return;
-    signal(pid, name);
+    sendSignal(pid, name);
     const untilMs = this.#clock.monotonicMs() + responseTimeoutMs;
     while (mayWait?.() ?? this.#clock.monotonicMs() < untilMs) {
       if (!(await isRunning(pid))) return;
       await delay(this.#clock, pollMs);
     }
-    if (mayWait === undefined) signal(-pid, 'SIGKILL');
+    if (mayWait === undefined) sendSignal(-pid, 'SIGKILL');
   }
 
-  /** The pid file may be stale, and its pid may belong to another process. */
-  async #masterPid(): Promise<number | undefined> {
-    const pid = Number(await readFile(this.#path(files.pid), 'utf8').catch(() => ''));
-    const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
-    return commandLine.includes(this.#path(files.masterSocket)) ? pid : undefined;
+  #masterPid(): Promise<number | undefined> {
+    return pidInFile(this.#path(files.pid), this.#path(files.masterSocket));
   }
 
   async #processes(timeoutMs?: number) {
@@ -243,12 +246,4 @@ export class HaproxyProcess {
 
 async function isRunning(pid: number): Promise<boolean> {
   return /^State:\s+[^ZX\s]/m.test(await readFile(`/proc/${pid}/status`, 'utf8').catch(() => ''));
-}
-
-function signal(pid: number, name: NodeJS.Signals): void {
-  try {
-    process.kill(pid, name);
-  } catch {
-    // The process has already exited.
-  }
 }

@@ -119,7 +119,7 @@ export async function programOnPort(port: number, clock: Clock): Promise<string 
   return name && `${name} (process ${pid})`;
 }
 
-function bindError(host: string, port: number): Promise<NodeJS.ErrnoException | undefined> {
+export function bindError(host: string, port: number): Promise<NodeJS.ErrnoException | undefined> {
   const server = createServer((socket) => socket.destroy());
   return new Promise((resolve) => {
     server.once('error', resolve);

@@ -132,6 +132,11 @@ export class RouteServer {
     return figuresOf(this.#routes.table.backends, await this.#haproxy.counters().catch(() => ({})));
   }
 
+  /** Whether there are routes that this node doesn't answer. */
+  get lacksRoutes(): boolean {
+    return this.#hasRoutes && !this.#haproxy.isServing;
+  }
+
   readLog(query: NodeRouteLogQuery): Promise<NodeRouteLog> {
     return this.#haproxy.requests.read(query);
   }

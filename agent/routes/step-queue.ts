@@ -1,4 +1,4 @@
-/** Runs operations on HAProxy one at a time, and holds the timer for the next periodic operation. */
+/** Runs operations on HAProxy or keepalived one at a time, and holds the timer for the next periodic operation. */
 import pLimit from 'p-limit';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 

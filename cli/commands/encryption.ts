@@ -22,13 +22,16 @@ export function encrypts({ encrypt }: { encrypt?: string | true }): boolean | un
   return encrypt === undefined ? undefined : parseBoolean(String(encrypt), '--encrypt');
 }
 
-/** An older daemon would store the setting as a label, and not encrypt. */
-export async function requireEncryptingDaemon(client: ApiClient): Promise<void> {
+/** An older daemon would store the setting of `flag` as a label, and ignore it. */
+export async function requireDaemonFor(
+  flag: '--encrypt' | '--entry-address',
+  client: ApiClient,
+): Promise<void> {
   const version = await client.requireShoal();
   if (compareVersions(version, firstEncryptingVersion) >= 0) return;
   throw new ShoalError(
     'not-supported',
-    `--encrypt needs Shoal ${firstEncryptingVersion}, and the daemon runs ${version}: upgrade it first`,
+    `${flag} needs Shoal ${firstEncryptingVersion}, and the daemon runs ${version}: upgrade it first`,
   );
 }
 

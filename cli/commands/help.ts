@@ -26,7 +26,7 @@ const serviceFlags: Groups = {
 
 const swarmFlags: Groups = {
   'Common options': 'advertise-addr listen-addr availability autolock force-new-cluster dry-run help',
-  Networking: 'encrypt default-addr-* data-path-*',
+  Networking: 'encrypt entry-address default-addr-* data-path-*',
   'Routes and their certificates': 'acme-* route-*',
   Backups: 'backup-*',
   'Services and cleanup': 'allow-privileges max-replicas task-history-limit cleanup-*',

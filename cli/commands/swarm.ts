@@ -17,6 +17,7 @@ import {
   returnWithinLabel,
 } from '../../proto/options/cluster-settings.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
+import { entryAddressLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
@@ -39,7 +40,8 @@ import {
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printCleanupPlans } from './cleanup-plan.ts';
-import { announceEncryption, encrypts, requireEncryptingDaemon } from './encryption.ts';
+import { announceEncryption, encrypts, requireDaemonFor } from './encryption.ts';
+import { printEntryCandidates, readEntryAddresses } from './entry-address.ts';
 import { printWarnings } from './service/service-edit.ts';
 
 export function addSwarmCommands(program: Command, context: Context): void {
@@ -102,7 +104,7 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   const client = context.client();
   const routeSettings = readRouteSettings(flags);
   if (routeSettings) await client.requireShoal();
-  if (encrypts(flags)) await requireEncryptingDaemon(client);
+  if (encrypts(flags)) await requireDaemonFor('--encrypt', client);
   const nodeId = await client.post<string>('/swarm/init', initBody(flags));
   if (routeSettings)
     await updateSwarm(context, (spec) => ({
@@ -350,6 +352,11 @@ function addUpdate(swarm: Command, context: Context): void {
       'remove unused images and stopped containers, oldest first, while free disk space is below this percentage (default 0%: off)',
     )
     .option(
+      '--entry-address <address>',
+      'unused address that one serving node on its LAN holds, for routes and published ports; repeat for IPv4 and IPv6 (empty: none)',
+      (value: string, before: string[] = []) => [...before, value],
+    )
+    .option(
       '--dry-run',
       'show what the cleanup policy would remove or what --encrypt would do, and change nothing',
     );
@@ -368,6 +375,7 @@ interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags {
   restartGrace?: string;
   cleanupAfter?: string;
   cleanupMinFree?: string;
+  entryAddress?: string[];
   dryRun?: true;
 }
 
@@ -382,7 +390,10 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   const autolock =
     flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');
   const { allowPrivileges, returnWithin, maxReplicas, restartGrace, cleanupAfter, cleanupMinFree } = flags;
+  const entryAddresses = flags.entryAddress && readEntryAddresses(flags.entryAddress);
+  if (entryAddresses) await requireDaemonFor('--entry-address', context.client());
   const labels = {
+    ...(entryAddresses && { [entryAddressLabel]: entryAddresses.join() }),
     ...(allowPrivileges !== undefined && { [allowLabel]: allowPrivileges }),
     ...(returnWithin !== undefined && { [returnWithinLabel]: returnWithin }),
     ...(maxReplicas !== undefined && { [maxReplicasLabel]: maxReplicas }),
@@ -408,6 +419,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   if (routeSettings) print(agreementNote(flags, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
   if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
   if (autolock) await printUnlockKey(context);
+  if (entryAddresses) await printEntryCandidates(context.client(), entryAddresses);
 }
 
 async function printUnlockKey(context: Context): Promise<void> {

@@ -10,6 +10,7 @@ import {
   acmeDirectoryOf,
   acmeEmailLabel,
   agreedAcmeSettings,
+  entryAddressesOf,
   trustedProxiesLabel,
 } from '../../proto/routes/settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -139,6 +140,7 @@ function infoLines(info: Info): string[] {
     ...(Swarm.NodeAddr ? [` Node Address: ${Swarm.NodeAddr}`] : []),
     ...managerLines(Swarm.RemoteManagers ?? []),
     ...(encryptsTraffic(Swarm.Cluster) ? [' Traffic Between Nodes: encrypted'] : []),
+    ...entryAddressesOf(Swarm.Cluster).map((address) => ` Entry Address: ${address}`),
     ...routeLines(Swarm.Cluster?.Spec.Labels ?? {}),
   ];
 }

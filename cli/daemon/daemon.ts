@@ -7,6 +7,7 @@
 
 import { mkdirSync, rmSync } from 'node:fs';
 import type { Agent } from '../../agent/agent.ts';
+import { KeepalivedProcess } from '../../agent/entry-address/keepalived-process.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
 import { endHaproxy } from '../../agent/routes/haproxy-process.ts';
@@ -390,6 +391,7 @@ export class Daemon implements ApiHost {
     // If the agent wasn't running, its containers remain. The stored node id lets the next start remove them.
     if (wasMember) forgetNodeId(runDir);
     await endHaproxy(runDir, this.clock);
+    await new KeepalivedProcess(runDir, this.clock).end();
     return kept;
   }
 

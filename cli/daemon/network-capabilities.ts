@@ -48,7 +48,9 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   if (limits !== undefined) log.warn({ reason: limits }, 'this node’s overlay networks have limits');
   const encryption = await probeEncryption(kernel);
   const cause = limits === undefined ? undefined : rules.lacksBridgeFilter ? 'br_netfilter' : 'ct-timeouts';
-  const plane = { kernel, limits, rules, namesProgram, haproxy: haproxyOptions() };
+  const haproxy = { programs: pathsOf('haproxy'), httpPort, httpsPort, addresses: ['0.0.0.0', '::'] };
+  const keepalived = { programs: pathsOf('keepalived'), isInContainer: process.env.container === 'docker' };
+  const plane = { kernel, limits, rules, namesProgram, haproxy, keepalived };
   if ('kind' in encryption) {
     const dataPlane = { ...plane, encryption: { kind: encryption.kind, rotateEveryMs } };
     return { dataPlane, networkCauses: { dataPlane: cause } };
@@ -58,10 +60,9 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   return { dataPlane, networkCauses: { dataPlane: cause, encryption: encryption.cause } };
 }
 
-function haproxyOptions() {
+function pathsOf(program: string): string[] {
   const folders = [...(process.env.PATH ?? '').split(':').filter(isAbsolute), '/usr/sbin'];
-  const programs = folders.map((folder) => join(folder, 'haproxy'));
-  return { programs, httpPort, httpsPort, addresses: ['0.0.0.0', '::'] };
+  return folders.map((folder) => join(folder, program));
 }
 
 /** `hasProxy` says whether a proxy serves the published ports. */

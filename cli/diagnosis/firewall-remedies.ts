@@ -1,5 +1,6 @@
 /** Finds the part of a host's firewall that explains a failure, and the command that lets the traffic through. Pure. */
 
+import { vrrpProtocol } from '../../proto/networks/entry-address.ts';
 import type { DroppingChain, FailedProbe, HostFirewall, PortPath } from '../../proto/objects/host-checks.ts';
 import { dnsServerPort } from '../../proto/options/ports.ts';
 
@@ -39,6 +40,16 @@ export function openPortCommand(
   return (
     commands.join(' && ') ||
     `${program} -I INPUT -p ${Protocol} --dport ${Port}${sources ? ` -s ${sources.join(',')}` : ''} -j ACCEPT`
+  );
+}
+
+/** Returns the command that accepts VRRP from `sources`. ufw and firewalld need none, because they accept those packets as replies. */
+export function allowVrrpCommand(firewall: HostFirewall | undefined, sources: readonly string[]): string {
+  const family = sources[0]?.includes(':') ? 'ip6' : 'ip';
+  const rule = `${family} saddr { ${sources.join(', ')} } meta l4proto ${vrrpProtocol} accept`;
+  const commands = chainsAt(firewall, 'input', family).map((chain) => insert(chain, rule));
+  return (
+    commands.join(' && ') || `${family}tables -I INPUT -p ${vrrpProtocol} -s ${sources.join(',')} -j ACCEPT`
   );
 }
 

@@ -8,6 +8,7 @@ import { pruneRemedy, readOnly } from '../../proto/problems/remedies.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { expiryOf, spanOf } from '../../proto/syntax/duration.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
+import { entryFindings } from './entry-findings.ts';
 import { type Finding, remedies } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
 import { natFindings } from './nat-findings.ts';
@@ -37,6 +38,7 @@ export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): 
     ...natFindings(nodes, checks),
     ...portFindings(checks, names),
     ...probeFindings(checks, names),
+    ...entryFindings(nodes, checks),
     ...checks.Hosts.flatMap((host) => {
       const node = byId.get(host.NodeID);
       if (!node) return [];

@@ -1,5 +1,7 @@
 /** What `shoal setup` knows about hosts and their cluster. In: the output of the script for facts. Pure. */
+
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
+import { entryInterfaceLabel } from '../../proto/networks/entry-address.ts';
 import type { DroppingChain } from '../../proto/objects/host-checks.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 
@@ -87,8 +89,8 @@ export function parseFacts(
       packageOf('docker.io')?.isComplete === false ? undefined : /\d+\.\d+/.exec(one('docker'))?.[0],
     shoal: packageOf('shoal'),
     networks: [
-      ...rows('link').flatMap(([, link = '', , address = '']) =>
-        containerInterface.test(link) ? [] : address,
+      ...rows('link').flatMap(([, link = '', , address = '', ...rest]) =>
+        containerInterface.test(link) || rest.join().includes(entryInterfaceLabel) ? [] : address,
       ),
       ...rows('addresses').flatMap((row) => row.filter((address) => /^[\d.]+$/.test(address))),
     ].map((address) => (address.includes('/') ? address : `${address}/32`)),

@@ -29,7 +29,7 @@ export function installationOf(
   const lacks = (thing: string) => !host.has.includes(thing);
   const packages = [
     ...(host.dockerVersion ? [] : ['docker.io']),
-    ...['haproxy', 'rsync', 'restic'].filter(lacks),
+    ...['haproxy', 'keepalived', 'rsync', 'restic'].filter(lacks),
     ...(lacks('wg') ? ['wireguard-tools'] : []),
     ...(lacks('kernel-wireguard') && lacks('wireguard-go') ? ['wireguard-go'] : []),
   ];

@@ -31,7 +31,7 @@ say disk df -Pk /var
 [ -d /run/systemd/system ] && echo has systemd
 say package dpkg-query -W -f '\${Package} \${db:Status-Status} \${Version}\\n' shoal docker.io wireguard-go
 [ -n "$(dpkg --audit 2>/dev/null; ls /var/lib/dpkg/updates 2>/dev/null)" ] && echo has unfinished-dpkg
-for program in haproxy rsync restic wg wireguard-go perl podman shoald; do has $program && echo "has $program"; done
+for program in haproxy keepalived rsync restic wg wireguard-go perl podman shoald; do has $program && echo "has $program"; done
 [ -e /run/shoal/shoal.sock ] && systemctl -q is-active shoald && echo has shoald
 [ -e /var/lib/shoal/node.json ] && echo has state
 [ -e /snap/bin/docker ] && echo has snap-docker

@@ -19,6 +19,7 @@ const clusterFlags = {
   'shoal.cleanup.after': '--cleanup-after',
   'shoal.cleanup.min-free': '--cleanup-min-free',
   'shoal.encrypt': '--encrypt',
+  'shoal.entry-address': '--entry-address',
   'shoal.max-replicas': '--max-replicas',
   'shoal.restart-grace': '--restart-grace',
   'shoal.return-within': '--return-within',

@@ -21,6 +21,7 @@ export interface Findings {
   readonly allowedIssuers: readonly string[];
   /** The nodes that should serve routes. */
   readonly servers: readonly ClusterNode[];
+  readonly entryAddresses?: readonly string[];
 }
 
 const longestDetail = 240;
@@ -155,10 +156,12 @@ function rateLimit(detail: string, host: string, retry: string): [what: string, 
 }
 
 /** Finds the most likely cause in the name's DNS records. It is only a guess, because nodes may be behind NAT or a load balancer. */
-function wrongAddress({ addresses, servers }: Findings): Finding | undefined {
+function wrongAddress({ addresses, servers, entryAddresses }: Findings): Finding | undefined {
   const failed = addresses.map((address) => failedNodeAt(address, servers)).find(Boolean);
   if (failed) return failed;
-  const foreign = addresses.filter((address) => !nodeAt(address, servers));
+  const foreign = addresses.filter(
+    (address) => !nodeAt(address, servers) && !entryAddresses?.includes(address),
+  );
   const ipv6 = foreign.find(isIpv6);
   if (ipv6) {
     return {
@@ -167,9 +170,10 @@ function wrongAddress({ addresses, servers }: Findings): Finding | undefined {
     };
   }
   if (foreign.length === 0) return undefined;
+  const target = entryAddresses?.find((one) => !isIpv6(one)) ?? 'a node';
   return {
     finding: `${foreign[0]} is not the address of a node that serves routes`,
-    remedy: `point the name to a node, or forward port 80 of ${foreign[0]} to a node`,
+    remedy: `point the name to ${target}, or forward port 80 of ${foreign[0]} to ${target}`,
   };
 }
 

@@ -2,10 +2,11 @@
  * One attempt to get a host name's certificate. The attempt stores each value before using it, and queries the authority for the
  * order's state. It can therefore continue another leader's order from any step.
  */
+
 import type { CertificateId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { fitsKey, readCertificates } from '../../proto/pki/certificate.ts';
-import { type AcmeSettings, isPrivateName } from '../../proto/routes/settings.ts';
+import { type AcmeSettings, entryAddressesOf, isPrivateName } from '../../proto/routes/settings.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
@@ -234,7 +235,12 @@ export class OrderAttempt {
   async #refusal(problem: Problem): Promise<Fault> {
     const { store, resolver } = this.#options;
     const allowedIssuers = problem.type === 'caa' ? await resolver.allowedIssuers(this.#host) : [];
-    const findings = { addresses: this.#addresses, allowedIssuers, servers: chosenRouteServers(store) };
+    const findings = {
+      addresses: this.#addresses,
+      allowedIssuers,
+      servers: chosenRouteServers(store),
+      entryAddresses: entryAddressesOf(store.cluster()),
+    };
     const canContinue = problem.type === 'rateLimited' && this.#record().Order?.URL !== undefined;
     return { ...refusal(problem, this.#host, findings), endsOrder: !canContinue };
   }

@@ -9,9 +9,11 @@ import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { cleanupPolicyOf, encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { readCertificates, readNodeCertificate } from '../../proto/pki/certificate.ts';
+import { entryAddressesOf } from '../../proto/routes/settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
+import { entryCandidates } from '../model/routes/entry-candidates.ts';
 import type { View } from '../model/view.ts';
 import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
 import { closedRoutePorts, portPaths, routePaths } from './port-paths.ts';
@@ -36,10 +38,14 @@ export class HostCheckRun {
     const nodes = this.#store.list('node');
     const testers = nodes.filter(canBeChecked);
     const hosts = new Map<NodeId, HostCheck>();
+    const elections = entryAddressesOf(this.#store.cluster()).map(
+      (address) => [address, entryCandidates(this.#store, address).map(({ ID }) => ID)] as const,
+    );
+    const candidates = elections.flatMap(([, ids]) => ids);
     await this.#onEach(
       testers.map(({ ID }) => ID),
       async (id) => {
-        hosts.set(id, await this.#read(id));
+        hosts.set(id, await this.#read(id, candidates.includes(id)));
       },
     );
     const networks = new NetworkCheckRun(this.#store, this.#clock, this.#ask, (ids, work) =>
@@ -48,7 +54,7 @@ export class HostCheckRun {
     const toRoutes = routePaths(testers);
     const [probed, FailedProbes] = await Promise.all([
       this.#probe([...portPaths(this.#store, testers, testsWireguard), ...toRoutes]),
-      networks.run(testers),
+      networks.run(testers, candidates),
     ]);
     const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
     const IsEncrypted = encryptsTraffic({ Spec });
@@ -73,10 +79,12 @@ export class HostCheckRun {
       FailedProbes,
       IsEncrypted,
       UnknownSources: unknownSources,
+      ...(elections.length > 0 && { EntryCandidates: Object.fromEntries(elections) }),
     };
   }
 
-  async #read(NodeID: NodeId): Promise<HostCheck> {
+  async #read(NodeID: NodeId, mayHoldEntry: boolean): Promise<HostCheck> {
+    const { entry_json } = mayHoldEntry ? await this.#ask(NodeID, { read_entry: true }) : {};
     const { disks = [], unmeasured_disk, certificate_pem } = await this.#ask(NodeID, { read_state: true });
     const askedAtMs = this.#clock.monotonicMs();
     const { now_ms = 0 } = await this.#ask(NodeID, { read_clock: true });
@@ -86,6 +94,7 @@ export class HostCheckRun {
       Clock: { AheadMs: now_ms + WithinMs - this.#clock.now(), WithinMs },
       // Uses the certificate that the node reports, because the node may have failed to save the last issued certificate.
       Certificate: lifetimeOf(certificate_pem),
+      ...(entry_json ? { Entry: JSON.parse(entry_json) } : {}),
       ...(unmeasured_disk ? { UnmeasuredDisk: unmeasured_disk } : {}),
       Disks: disks.map((disk) => ({
         Path: disk.path ?? '',

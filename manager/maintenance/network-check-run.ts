@@ -57,14 +57,16 @@ export class NetworkCheckRun {
     this.#onEach = onEach;
   }
 
-  async run(nodes: readonly ClusterNode[]): Promise<FailedProbe[]> {
+  async run(nodes: readonly ClusterNode[], entryCandidates: readonly NodeId[] = []): Promise<FailedProbe[]> {
     const store = this.#store;
     const senders = nodes.filter(
       (node) =>
         hasCapability(node.Description.Engine.Labels, 'network-probes') && dataPlaneOf(node).kind === 'vxlan',
     );
     this.#plan = planProbes(store, senders);
-    const servers = nodes.filter(({ RouteServer }) => RouteServer?.IsServing).map(({ ID }) => ID);
+    const servers = nodes
+      .filter(({ ID, RouteServer }) => RouteServer?.IsServing || entryCandidates.includes(ID))
+      .map(({ ID }) => ID);
     const examined = [...new Set([...this.#plan.keys(), ...servers])];
     const before = await this.#readFirewalls(examined);
     const first = await this.#round(this.#plan, firstTimeoutMs);

@@ -15,6 +15,8 @@ export interface HostChecks {
   readonly IsEncrypted?: boolean;
   /** The vxlan paths whose packets arrive from an address that the sender is not known to have. FromAddress is that address. */
   readonly UnknownSources?: readonly PortPath[];
+  /** The nodes that may hold each entry address. Absent when the cluster has no entry address. */
+  readonly EntryCandidates?: Readonly<Record<string, readonly NodeId[]>>;
 }
 
 export interface HostCheck {
@@ -34,6 +36,16 @@ export interface HostCheck {
   readonly ClosedRoutePorts?: readonly number[] | undefined;
   /** Why a probe from a task of this node could not be sent. */
   readonly ProbeError?: string | undefined;
+  /** Present if the node may hold an entry address. */
+  readonly Entry?: HostEntry | undefined;
+}
+
+export interface HostEntry {
+  /** The entry addresses that are on the host's interfaces. */
+  readonly Held: readonly string[];
+  readonly HasKeepalived: boolean;
+  /** Why keepalived could not be started, or the setting could not be saved. */
+  readonly Failure?: string | undefined;
 }
 
 /** A checked disk. Usage is given as fractions from 0 to 1. */

@@ -29,6 +29,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `route-options`: enforces the options of routes, and keeps a log of their requests
  * - `cluster-encryption`: encrypts networks whose MTU has no room for WireGuard's headers
  * - `reboot`: reboots its host if systemd runs it, and as a leader ends the drain of a rebooted node
+ * - `entry-address`: holds the cluster's entry addresses with keepalived
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -50,6 +51,7 @@ export const agentCapabilities = [
   'route-options',
   'cluster-encryption',
   'reboot',
+  'entry-address',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

@@ -1,7 +1,7 @@
 /** The cluster's settings for routes and their certificates: labels of its spec, set by `shoal swarm update`. Pure. */
 import type { Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { normalSubnet } from '../syntax/ip-address.ts';
+import { familyOf, formatAddress, normalSubnet, parseAddress } from '../syntax/ip-address.ts';
 
 export const httpPort = 80;
 export const httpsPort = 443;
@@ -23,6 +23,8 @@ export const acmeAgreedLabel = 'shoal.acme.agreed';
 export const acmeCaLabel = 'shoal.acme.ca';
 /** The label with the comma-separated addresses and subnets of proxies whose forwarding headers are trusted. */
 export const trustedProxiesLabel = 'shoal.routes.trusted-proxies';
+/** The label with the entry addresses, separated by commas. */
+export const entryAddressLabel = 'shoal.entry-address';
 
 export const defaultAcmeDirectory = 'https://acme-v02.api.letsencrypt.org/directory';
 
@@ -60,7 +62,25 @@ function proxyTexts(labels: Labels): string[] {
   return labels[trustedProxiesLabel]?.split(',').map((text) => text.trim()) ?? [];
 }
 
-const settingLabels = [acmeEmailLabel, acmeDirectoryLabel, acmeAgreedLabel, acmeCaLabel, trustedProxiesLabel];
+/** Returns the addresses in their normal form, or undefined unless `text` lists at most one address of each family. */
+export function parseEntryAddresses(text: string): string[] | undefined {
+  const parts = text === '' ? [] : text.split(',');
+  const addresses = parts.flatMap((part) => parseAddress(part.trim()) ?? []).map(formatAddress);
+  return new Set(addresses.map(familyOf)).size === parts.length ? addresses : undefined;
+}
+
+export function entryAddressesOf(cluster: { Spec: { Labels: Labels } } | undefined): string[] {
+  return parseEntryAddresses(cluster?.Spec.Labels[entryAddressLabel] ?? '') ?? [];
+}
+
+const settingLabels = [
+  acmeEmailLabel,
+  acmeDirectoryLabel,
+  acmeAgreedLabel,
+  acmeCaLabel,
+  trustedProxiesLabel,
+  entryAddressLabel,
+];
 
 /** An empty value removes a setting. Omitting the label is not enough, because an update without any labels keeps all existing labels. */
 export function withoutEmptyRouteSettings(labels: Labels): Labels {
@@ -90,6 +110,11 @@ export function checkRouteSettings(
     acmeCaLabel,
     (value) => value.includes('-----BEGIN CERTIFICATE-----') && !value.includes('PRIVATE KEY'),
     'certificates in PEM format, without a private key',
+  );
+  check(
+    entryAddressLabel,
+    (value) => parseEntryAddresses(value) !== undefined,
+    'an IPv4 address, an IPv6 address or one of each, without a prefix length',
   );
   check(
     trustedProxiesLabel,

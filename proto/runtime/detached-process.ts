@@ -1,6 +1,8 @@
 /** Starts the programs that keep running while shoald restarts, and connects to their Unix sockets. */
+
 import { execFile, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { createConnection, type Socket } from 'node:net';
 import { promisify } from 'node:util';
 import { messageOf } from './errors.ts';
@@ -39,6 +41,21 @@ export async function startDetached<Connection>(
     }
     if (reason !== undefined) throw failure(reason);
     await delay(clock, retryMs);
+  }
+}
+
+/** Returns the pid in `file` if that process has `argument` in its command line. The file may be stale, and its pid may belong to another process. */
+export async function pidInFile(file: string, argument: string): Promise<number | undefined> {
+  const pid = Number(await readFile(file, 'utf8').catch(() => ''));
+  const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+  return commandLine.includes(argument) ? pid : undefined;
+}
+
+export function sendSignal(pid: number, name: NodeJS.Signals): void {
+  try {
+    process.kill(pid, name);
+  } catch {
+    // The process has already exited.
   }
 }
 

@@ -2,6 +2,7 @@
  * Reads the host's own addresses, routes and resolvers. In: the output of `ip` and the resolver's configuration. Out: the entries that the node reports,
  * and the state of the data plane's bridges. The entries exclude the data plane's own interfaces.
  */
+import { entryInterfaceLabel } from '../../../proto/networks/entry-address.ts';
 import { rangeOf } from '../../../proto/networks/host-overlap.ts';
 import {
   engineBridge,
@@ -31,6 +32,10 @@ const script = [
 ].join(`\necho; echo ${separator}\n`);
 
 const ownInterface = /^(?:shoal|vx|shwg)\d+$/;
+/** An entry address is not the host's own, because it moves. See keepalived-config.ts. */
+const entryAddress = new RegExp(
+  ` ${entryInterfaceLabel}\\b|/128 scope global nodad deprecated noprefixroute`,
+);
 const localScope = /^(?:127\.|169\.254\.|0\.0\.0\.0|::1?$|fe80:)/i;
 /** Routes with a shorter prefix count as default routes, because VPN clients replace the default route with two /1 routes. */
 const widestRouteBits = 8;
@@ -75,7 +80,7 @@ function mostImportant(entries: readonly HostNetwork[]): HostNetwork[] {
 
 function addressOf(line: string): HostNetwork[] {
   const [, Device, Address] = /^\d+: (\S+)\s+inet6? (\S+)/.exec(line) ?? [];
-  return Device && Address ? [{ Kind: 'address', Address, Device }] : [];
+  return Device && Address && !entryAddress.test(line) ? [{ Kind: 'address', Address, Device }] : [];
 }
 
 function routeOf(line: string): HostNetwork[] {

@@ -4,6 +4,7 @@
  */
 
 import { Agent } from '../../../agent/agent.ts';
+import { KeepalivedProcess } from '../../../agent/entry-address/keepalived-process.ts';
 import { endHaproxy } from '../../../agent/routes/haproxy-process.ts';
 import { awaitReplacements } from '../../../manager/last-manager-shutdown.ts';
 import { keepAddressCurrent } from '../../../manager/manager-address.ts';
@@ -66,8 +67,11 @@ export class Member {
     const { manager } = this;
     identity.startRenewing();
     void removeStaleContainers(engine, runDir, held().certificate.nodeId, log);
-    // Stop an HAProxy left by an earlier daemon, because without a data plane nothing would update its list of tasks.
-    if (!this.#node.hostNetwork?.dataPlane) await endHaproxy(runDir, this.#node.clock);
+    // Stop an HAProxy or keepalived left by an earlier daemon, because without a data plane nothing would update them.
+    if (!this.#node.hostNetwork?.dataPlane) {
+      await endHaproxy(runDir, this.#node.clock);
+      await new KeepalivedProcess(runDir, this.#node.clock).end();
+    }
     await this.agent.start();
     if (manager) this.#followLeader(manager);
   }

@@ -3,6 +3,7 @@
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import { requireEncryptingNodes } from '../../../proto/networks/cluster-encryption.ts';
+import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
 import {
   backupSettingLabels,
@@ -12,13 +13,14 @@ import {
 import { checkClusterSettings, encryptsTraffic } from '../../../proto/options/cluster-settings.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
-import { withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
+import { entryAddressesOf, withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
 import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
 import { requireFeatureVersion } from '../../model/feature-version.ts';
+import { chosenRouteServers } from '../../model/routes/route-servers.ts';
 import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
@@ -188,6 +190,11 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
   if (encryptsTraffic({ Spec }) && !encryptsTraffic(cluster)) {
     requireFeatureVersion(managed.store, 3, 'encrypting all traffic');
     requireEncryptingNodes(managed.store.list('node'));
+  }
+  for (const address of entryAddressesOf({ Spec })) {
+    if (entryAddressesOf(cluster).includes(address)) continue;
+    requireFeatureVersion(managed.store, 3, 'an entry address');
+    requireUsableEntryAddress(address, managed.store.list('node'), chosenRouteServers(managed.store));
   }
   const changed = withLockKey({ ...cluster, Spec, Version: { Index: version } }, rotation, host.random);
   const object = rotatesRoot(cluster.Spec, Spec)

@@ -159,6 +159,7 @@ export class EndpointPublisher {
   onCommit(commit: Commit): void {
     if (commit.kind === 'restored') {
       this.#updates.forget();
+      this.#updates.refreshEntrySettings();
       for (const watcher of this.#watchers.byNode.values()) {
         watcher.dirtyNetworks = 'all';
         watcher.coalescer.wake();
@@ -168,7 +169,10 @@ export class EndpointPublisher {
     const services = new Set<ServiceId>();
     const networks = new Set<NetworkId>();
     for (const event of commit.events) this.#collectChanges(event, services, networks);
-    if (services.size + networks.size === 0) return;
+    const hasEntryChanged =
+      commit.events.some(({ kind }) => kind === 'cluster' || kind === 'node') &&
+      this.#updates.refreshEntrySettings();
+    if (services.size + networks.size === 0 && !hasEntryChanged) return;
     this.#updates.forget(services);
     for (const watcher of this.#watchers.byNode.values()) {
       for (const id of services) watcher.dirtyServices.add(id);

@@ -1,4 +1,5 @@
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import type { EntrySetting } from '../../../proto/generated/shoal/v1/EntrySetting.ts';
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
@@ -6,6 +7,7 @@ import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/Progr
 import { isProxy } from '../../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import { entrySettings } from '../../model/routes/entry-candidates.ts';
 import type { View } from '../../model/view.ts';
 import type { AttachmentRecords } from './container-attachments.ts';
 import {
@@ -40,6 +42,8 @@ export interface NodeProgress {
   dirtyServices: Set<ServiceId>;
   /** The last attachment responses that were sent to the node, serialized as text. */
   attachments: string;
+  /** The last entry setting that was sent to the node, serialized as text. */
+  entry?: string | undefined;
   isFirst: boolean;
   /** Index of the last update that was sent. */
   sent: number;
@@ -57,6 +61,7 @@ export class EndpointUpdates {
     ServiceId,
     { readonly state: OverlayService | undefined; readonly text: string }
   >();
+  #entrySettings: ReadonlyMap<NodeId, EntrySetting> | undefined;
 
   constructor(store: View, attachments: AttachmentRecords) {
     this.#store = store;
@@ -66,6 +71,13 @@ export class EndpointUpdates {
   /** Drops the cached states of services that have changed. */
   forget(services: Iterable<ServiceId> = this.#serviceStates.keys()): void {
     for (const id of services) this.#serviceStates.delete(id);
+  }
+
+  /** Computes the nodes' entry settings again, and returns whether they have changed. */
+  refreshEntrySettings(): boolean {
+    const before = JSON.stringify([...(this.#entrySettings ?? [])]);
+    this.#entrySettings = entrySettings(this.#store);
+    return JSON.stringify([...this.#entrySettings]) !== before;
   }
 
   /** Returns which nodes have programmed which parts of a network. */
@@ -99,7 +111,7 @@ export class EndpointUpdates {
   /** Builds the node's next update. Returns undefined when there is nothing to send. */
   updateFor(
     watcher: NodeProgress,
-  ): (Items & Pick<EndpointsUpdate, 'complete' | 'attachments' | 'has_attachments'>) | undefined {
+  ): (Items & Pick<EndpointsUpdate, 'complete' | 'attachments' | 'has_attachments' | 'entry'>) | undefined {
     const store = this.#store;
     const node = store.get('node', watcher.nodeId);
     if (node === undefined) return undefined;
@@ -142,11 +154,17 @@ export class EndpointUpdates {
     const text = JSON.stringify(attachments);
     const sendsAttachments = isFirst || text !== watcher.attachments;
     watcher.attachments = text;
+    this.#entrySettings ??= entrySettings(store);
+    const entry = this.#entrySettings.get(node.ID);
+    const entryText = entry && JSON.stringify(entry);
+    const sendsEntry = entryText !== watcher.entry;
+    watcher.entry = entryText;
     const isEmpty = Object.values(update).every((list: readonly unknown[]) => list.length === 0);
-    if (isEmpty && !sendsAttachments) return undefined;
+    if (isEmpty && !sendsAttachments && !sendsEntry) return undefined;
     return {
       ...update,
       complete: isFirst,
+      ...(sendsEntry ? { entry: entry ?? {} } : {}),
       ...(sendsAttachments ? { attachments, has_attachments: true } : {}),
     };
   }

@@ -185,17 +185,17 @@ describe('the plan of shoal setup', () => {
     [
       'Debian 13',
       {},
-      'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx',
+      'docker.io haproxy keepalived rsync restic wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx',
     ],
     [
       'Debian 12',
       { release: '12' },
-      'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor',
+      'docker.io haproxy keepalived rsync restic wireguard-tools + ca-certificates apparmor',
     ],
     [
       'Ubuntu',
       { system: 'ubuntu', release: '24.04' },
-      'docker.io haproxy rsync restic wireguard-tools + ca-certificates apparmor docker-compose-v2 docker-buildx',
+      'docker.io haproxy keepalived rsync restic wireguard-tools + ca-certificates apparmor docker-compose-v2 docker-buildx',
     ],
     [
       'a host with Docker, but without WireGuard in its kernel',

@@ -51,6 +51,33 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     }
   }
 
+  /** Checks that h2 hears the holder of an entry address through its firewall, and then takes the address over. */
+  async function expectOneHolder(): Promise<void> {
+    const address = h1.address.replace(/\d+$/, '100');
+    const holds = async (host: DebianHost) => (await host.shell(`ip -o address show to ${address}`)) !== '';
+    await h2.shell('conntrack -D -p 112 || true');
+    await h1.shell(
+      `shoal node update --label-add shoal.routes=false h2; shoal swarm update --entry-address ${address}`,
+    );
+    await waitFor('h1 to hold the address', minuteMs, () => holds(h1));
+    const since = await h2.shell('date +@%s');
+    await h1.shell('shoal node update --label-rm shoal.routes h2');
+    // A node that hears no holder claims the address after 3.2 s.
+    await h2.shell('until pgrep -x keepalived; do sleep 0.2; done; sleep 5');
+    const log = await h2.shell(`journalctl -t Keepalived_vrrp --since ${since}`);
+    assert.ok(log.includes('BACKUP') && !log.includes('MASTER'), log);
+    assert.match(
+      await h2.shell('cat /proc/$(pgrep -o -x keepalived)/cgroup'),
+      /shoal-entry-address-\d+\.scope/,
+    );
+    assert.equal(await h2.shell('systemctl is-active keepalived || true'), 'inactive');
+    await h1.shell('shoal node update --label-add shoal.routes=false h1');
+    await waitFor('h2 to take over', minuteMs, async () => (await holds(h2)) && !(await holds(h1)));
+    await h1.shell('shoal node update --label-rm shoal.routes h1');
+    await repair();
+    await h1.shell("shoal swarm update --entry-address ''");
+  }
+
   const closedPorts = (command: string) =>
     [4789, 51840, 51841].map(
       (port) => new RegExp(`^h2: ${port}/udp .* → to open the port, on h2: ${command}`),
@@ -60,6 +87,7 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     await h2.shell('ufw --force enable');
     await repair(...closedPorts(`ufw allow proto udp from ${h1.address} `));
     await repair();
+    await expectOneHolder();
     await h2.shell('ufw disable');
   });
 
@@ -78,5 +106,6 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
       /^h2: connections between its tasks and those on h1 fail .* firewalld was started after Docker/,
     );
     await repair();
+    await expectOneHolder();
   });
 });

@@ -10,6 +10,8 @@ describe('the network listing of a host', () => {
       [
         '2: eth0    inet 10.0.0.11/16 brd 10.0.255.255 scope global eth0\\       valid_lft forever',
         '2: eth0    inet6 fd12::11/64 scope global \\       valid_lft forever',
+        '2: eth0    inet 10.0.0.100/32 scope global shoal-entry\\       valid_lft forever',
+        '2: eth0    inet6 fd12::100/128 scope global nodad deprecated noprefixroute \\       valid_lft forever',
         '3: tun0    inet 10.8.0.6 peer 10.8.0.5/32 scope global tun0\\       valid_lft forever',
         '4: docker0    inet 172.17.0.1/16 brd 172.17.255.255 scope global docker0\\       valid_lft forever',
         '5: shoal5700000    inet 10.57.0.2/24 scope global shoal5700000\\       valid_lft forever',

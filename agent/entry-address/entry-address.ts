@@ -1,0 +1,156 @@
+/**
+ * Lets this node hold the cluster's entry addresses. In: the setting from the managers, which is kept on disk. Out: a running keepalived, which elects
+ * the holder with the other nodes and needs no manager. Without the setting, no timer or process runs.
+ */
+
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { EntrySetting } from '../../proto/generated/shoal/v1/EntrySetting.ts';
+import { vrrpProtocol } from '../../proto/networks/entry-address.ts';
+import type { HostEntry } from '../../proto/objects/host-checks.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
+import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
+import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
+import type { Kernel } from '../network/kernel/kernel.ts';
+import { bindError } from '../routes/host-checks.ts';
+import { StepQueue } from '../routes/step-queue.ts';
+import { keepalivedConfig } from './keepalived-config.ts';
+import { KeepalivedProcess } from './keepalived-process.ts';
+
+const checkMs = 1_000;
+const retryMs = 5_000;
+
+export interface KeepalivedOptions {
+  /** The candidate paths of the keepalived executable. */
+  readonly programs: readonly string[];
+  /** Whether shoald runs in a container, whose end would kill keepalived and leave the address behind. */
+  readonly isInContainer: boolean;
+}
+
+export interface EntryAddressOptions extends KeepalivedOptions, ClockAndLog {
+  readonly kernel: Kernel;
+  readonly dataDir: string;
+  readonly runDir: string;
+  readonly lacksRoutes: () => boolean;
+}
+
+export class EntryAddress {
+  readonly #options: EntryAddressOptions;
+  readonly #keepalived: KeepalivedProcess;
+  readonly #steps: StepQueue;
+  readonly #file: string;
+  #setting: EntrySetting | undefined;
+  #saved: EntrySetting | undefined;
+  #failure: string | undefined;
+
+  constructor(options: EntryAddressOptions) {
+    this.#options = options;
+    this.#keepalived = new KeepalivedProcess(options.runDir, options.clock);
+    this.#steps = new StepQueue(options.clock);
+    this.#file = join(options.dataDir, 'agent', 'entry-address.json');
+  }
+
+  /** Continues with the setting that the previous process saved. */
+  async restore(): Promise<void> {
+    const consequence = 'this node can hold the entry address again when a manager answers';
+    this.#saved = await readRebuildableJsonFile<EntrySetting>(this.#file, this.#options.log, consequence);
+    this.#setting = this.#saved;
+    if (this.#setting || this.#keepalived.isInUse) this.#sync();
+  }
+
+  follow(setting: EntrySetting | null | undefined): void {
+    const wanted = setting?.addresses?.length ? setting : undefined;
+    if (JSON.stringify(wanted) === JSON.stringify(this.#setting)) return;
+    this.#setting = wanted;
+    this.#sync();
+  }
+
+  /** Stops managing keepalived. It keeps running, unless `handsOver` is set. */
+  async stop(handsOver: boolean): Promise<void> {
+    await this.#steps.stop();
+    if (handsOver || this.#options.isInContainer)
+      await this.#keepalived.end().catch((error: unknown) => this.#onFailure(error));
+  }
+
+  async leave(): Promise<void> {
+    await this.stop(true);
+    await rm(this.#file, { force: true });
+  }
+
+  async check(): Promise<HostEntry> {
+    const listing = await this.#options.kernel.run('ip', ['-o', 'address']);
+    const addresses = (this.#setting?.addresses ?? []).map(({ address = '' }) => address);
+    return {
+      Held: addresses.filter((address) => listing.includes(` ${address}/`)),
+      HasKeepalived: this.#program !== undefined,
+      Failure: this.#failure,
+    };
+  }
+
+  get #program(): string | undefined {
+    return this.#options.programs.find((path) => existsSync(path));
+  }
+
+  #sync(): void {
+    const steps = this.#steps;
+    void steps.addOnce(async () => {
+      if (steps.isStopped) return;
+      steps.cancelTimer();
+      const setting = this.#setting;
+      try {
+        // A full disk must not keep keepalived from running.
+        await this.#apply(setting).finally(() => this.#save(setting));
+        this.#failure = undefined;
+      } catch (error) {
+        this.#onFailure(error);
+      }
+      if (!steps.isStopped && (setting || this.#failure))
+        steps.setTimer(this.#failure ? retryMs : checkMs, () => this.#sync());
+    });
+  }
+
+  async #apply(wanted: EntrySetting | undefined): Promise<void> {
+    // keepalived never recovers from a source address that is missing at its start, as it may be early in a boot.
+    const addresses = [];
+    for (const one of wanted?.addresses ?? [])
+      if (!(await bindError(one.source ?? '', 0))) addresses.push(one);
+    if (addresses.length === 0) return this.#keepalived.end();
+    const setting = { ...wanted, addresses };
+    const fitness = { lacksRoutes: this.#options.lacksRoutes(), daemonPid: process.pid };
+    const config = keepalivedConfig(setting, fitness);
+    const running = await this.#keepalived.runningConfig();
+    if (running === config) return;
+    if (running === undefined) await this.#keepalived.end();
+    await this.#expectPeers(setting);
+    if (running !== undefined) return this.#keepalived.reload(config);
+    const program = this.#program;
+    if (program === undefined) throw new Error('keepalived is not installed');
+    await this.#keepalived.start(program, config);
+  }
+
+  /**
+   * Records a connection to each peer, so that the host's firewall accepts the holder's packets as replies. Without that, this node would claim the
+   * address once, and its own packets would then make the same records. So failures are ignored, such as for a record that exists.
+   */
+  async #expectPeers({ addresses = [] }: EntrySetting): Promise<void> {
+    for (const { source = '', peers = [] } of addresses) {
+      for (const peer of peers) {
+        const flow = ['-p', String(vrrpProtocol), '-s', source, '-d', peer];
+        await this.#options.kernel.run('conntrack', ['-I', ...flow, '-t', '600']).catch(() => {});
+      }
+    }
+  }
+
+  async #save(setting: EntrySetting | undefined): Promise<void> {
+    if (setting === this.#saved) return;
+    await (setting ? writeJsonFile(this.#file, setting) : rm(this.#file, { force: true }));
+    this.#saved = setting;
+  }
+
+  #onFailure(error: unknown): void {
+    const reason = messageOf(error);
+    if (reason !== this.#failure) this.#options.log.warn({ reason }, "the entry address can't be set up");
+    this.#failure = reason;
+  }
+}

@@ -1,0 +1,94 @@
+/** Manages keepalived's processes and files. They are separate from those of the host's own keepalived, and keep running when shoald exits. */
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import {
+  moveToOwnScope,
+  pidInFile,
+  sendSignal,
+  startDetached,
+} from '../../proto/runtime/detached-process.ts';
+import { replaceFile } from '../../proto/runtime/durable-file.ts';
+import { runProgram } from '../../proto/runtime/run-program.ts';
+import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { addressesIn } from './keepalived-config.ts';
+
+const stopTimeoutMs = 3_000;
+const pollMs = 20;
+
+export class KeepalivedProcess {
+  readonly #folder: string;
+  readonly #config: string;
+  readonly #clock: Clock;
+
+  constructor(runDir: string, clock: Clock) {
+    this.#folder = join(runDir, 'entry-address');
+    this.#config = join(this.#folder, 'keepalived.conf');
+    this.#clock = clock;
+  }
+
+  /** Whether keepalived or one of its addresses may exist. */
+  get isInUse(): boolean {
+    return existsSync(this.#folder);
+  }
+
+  /** Returns undefined when keepalived is not running. */
+  async runningConfig(): Promise<string | undefined> {
+    return (await this.#pid('main')) === undefined ? undefined : this.#readConfig();
+  }
+
+  async start(program: string, config: string): Promise<void> {
+    await this.#write(config);
+    const pidFiles = ['--pid', this.#pidFile('main'), '--vrrp_pid', this.#pidFile('vrrp')];
+    // keepalived doesn't inherit the daemon's environment, which may contain secrets.
+    const command = ['env', '-i', program, '--dont-fork', '--vrrp', '-f', this.#config, ...pidFiles];
+    const { pid, connection: child } = await startDetached(
+      command,
+      this.#clock,
+      () => this.#pid('vrrp'),
+      (reason) => new Error(`keepalived ${reason}`),
+    );
+    await moveToOwnScope('shoal-entry-address', "keepalived for Shoal's entry address", [pid!, child]);
+  }
+
+  /** A holder keeps its address during the reload. */
+  async reload(config: string): Promise<void> {
+    await this.#write(config);
+    const pid = await this.#pid('main');
+    if (pid !== undefined) sendSignal(pid, 'SIGHUP');
+  }
+
+  /** Stops keepalived, which hands its addresses over. Then removes the files, and the addresses that a killed keepalived has left. */
+  async end(): Promise<void> {
+    if (!this.isInUse) return;
+    const untilMs = this.#clock.monotonicMs() + stopTimeoutMs;
+    for (const name of ['main', 'vrrp'] as const) {
+      const pid = await this.#pid(name);
+      if (pid === undefined) continue;
+      sendSignal(pid, 'SIGTERM');
+      while ((await this.#pid(name)) && this.#clock.monotonicMs() < untilMs) await delay(this.#clock, pollMs);
+      if (await this.#pid(name)) sendSignal(pid, 'SIGKILL');
+    }
+    // The command fails if the address is gone already.
+    for (const address of addressesIn(await this.#readConfig()))
+      await runProgram(['ip', 'address', 'delete', ...address.split(' ')], { clock: this.#clock });
+    await rm(this.#folder, { recursive: true, force: true });
+  }
+
+  async #write(config: string): Promise<void> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await replaceFile(this.#config, config, { flush: false });
+  }
+
+  #readConfig(): Promise<string> {
+    return readFile(this.#config, 'utf8').catch(() => '');
+  }
+
+  #pidFile(name: 'main' | 'vrrp'): string {
+    return join(this.#folder, `${name}.pid`);
+  }
+
+  #pid(name: 'main' | 'vrrp'): Promise<number | undefined> {
+    return pidInFile(this.#pidFile(name), this.#config);
+  }
+}

@@ -1,0 +1,91 @@
+/** Finds entry addresses with no holder or several, and the nodes that can't take an address over. Pure. */
+import type { ListedNode } from '../../proto/api/docker.ts';
+import { lanOf, otherUseOf } from '../../proto/networks/entry-address.ts';
+import type { HostCheck, HostChecks } from '../../proto/objects/host-checks.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import { type Finding, remedies } from './finding.ts';
+import { allowVrrpCommand } from './firewall-remedies.ts';
+
+interface Candidate extends Pick<HostCheck, 'Entry' | 'Firewall'> {
+  readonly node: ListedNode;
+  readonly name: string;
+}
+
+export function candidatesFor(
+  address: string,
+  nodes: readonly ListedNode[],
+  checks: HostChecks,
+): Candidate[] {
+  return nodes
+    .filter(({ ID }) => checks.EntryCandidates?.[address]?.includes(ID))
+    .map((node) => ({ ...checks.Hosts.find(({ NodeID }) => NodeID === node.ID), node, name: nodeName(node) }))
+    .sort((a, b) => a.name.localeCompare(b.name));
+}
+
+export function entryFindings(nodes: readonly ListedNode[], checks: HostChecks): Finding[] {
+  const addresses = Object.keys(checks.EntryCandidates ?? {});
+  const all = addresses.flatMap((address) => candidatesFor(address, nodes, checks));
+  return [
+    ...addresses.flatMap((address) => holderFindings(address, nodes, candidatesFor(address, nodes, checks))),
+    ...[...new Map(all.map((one) => [one.node, one])).values()].flatMap(keepalivedFindings),
+  ];
+}
+
+function holderFindings(address: string, nodes: readonly ListedNode[], candidates: Candidate[]): Finding[] {
+  const finding = (what: string, ...advice: Finding['advice']) => [
+    { where: 'cluster', what: `the entry address ${address} ${what}`, ...remedies(...advice) },
+  ];
+  const names = (some: readonly Candidate[]) => shortList(some.map(({ name }) => name));
+  const another = {
+    Text: 'choose an unused address on the serving nodes’ LAN with shoal swarm update --entry-address',
+  };
+  const use = otherUseOf(address, nodes);
+  if (use) return finding(`is used twice: ${use}`, another);
+  if (candidates.length === 0)
+    return finding('has no holder, because no serving node is on its LAN', another);
+  const holders = candidates.filter(({ Entry }) => Entry?.Held.includes(address));
+  if (holders.length === 1) return [];
+  if (holders.length > 1) {
+    const rules = holders.map(({ node, name, Firewall }) => {
+      const peers = candidates
+        .filter((one) => one.node !== node)
+        .map((one) => lanOf(one.node, address)!.source);
+      return { Text: 'to allow VRRP', Command: allowVrrpCommand(Firewall, peers), Host: name };
+    });
+    return finding(
+      `is held by ${names(holders)} at once, because VRRP (IP protocol 112) does not pass between them`,
+      ...rules,
+      { Text: 'allow it permanently in the firewalls of these hosts and between them' },
+    );
+  }
+  const unchecked = candidates.filter(({ Entry }) => !Entry);
+  if (unchecked.length > 0)
+    return finding(`has no holder, unless it is on ${names(unchecked)}, which could not be checked`, {
+      Text: `start shoald on ${names(unchecked)}`,
+    });
+  const running = candidates.find(({ Entry }) => Entry?.HasKeepalived && !Entry.Failure);
+  if (!running)
+    return finding(`has no holder, because keepalived does not run on ${names(candidates)}`, {
+      Text: 'follow the advice for these nodes',
+    });
+  return finding(
+    'has no holder: the nodes are still electing one, or their interfaces on its LAN are down',
+    { Text: 'run shoal doctor again in 5 s' },
+    readOnly('if the problem persists', 'journalctl -t Keepalived_vrrp', running.name),
+  );
+}
+
+function keepalivedFindings({ name: where, Entry }: Candidate): Finding[] {
+  if (!Entry) return [];
+  if (!Entry.HasKeepalived) {
+    const install = { Text: 'to install it', Command: 'apt-get install -y keepalived', Host: where };
+    return [
+      { where, what: 'it can’t hold the entry address: keepalived is not installed', ...remedies(install) },
+    ];
+  }
+  if (!Entry.Failure) return [];
+  const log = readOnly('to see why', 'journalctl -t shoald -t Keepalived -t Keepalived_vrrp', where);
+  return [{ where, what: `it can’t set up the entry address: ${Entry.Failure}`, ...remedies(log) }];
+}

@@ -1,0 +1,125 @@
+/** Tests the decisions about entry addresses, from the setting to keepalived's configuration and doctor's findings. */
+import assert from 'node:assert/strict';
+import { addressesIn, keepalivedConfig } from '../../../agent/entry-address/keepalived-config.ts';
+import { entryFindings } from '../../../cli/diagnosis/entry-findings.ts';
+import { entrySettings } from '../../../manager/model/routes/entry-candidates.ts';
+import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
+import type { HostEntry } from '../../../proto/objects/host-checks.ts';
+import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { entryAddressLabel, parseEntryAddresses } from '../../../proto/routes/settings.ts';
+import { TestBed } from '../../manager/dispatcher/cluster.ts';
+import { makeCluster, makeNode } from '../../manager/orchestrator/world/objects.ts';
+
+const address = '192.0.2.10';
+
+function node(name: string, Addr: string, capabilities = 'entry-address'): ClusterNode {
+  const Labels = { 'shoal.engine.id': name, 'shoal.dataplane': 'vxlan', [capabilitiesLabel]: capabilities };
+  return {
+    ...makeNode(name, { Description: { Hostname: name, Engine: { Labels } } }),
+    Status: { State: 'ready', Addr },
+    HostNetworks: [
+      { Kind: 'address', Address: `${Addr}/24`, Device: 'eth0' },
+      { Kind: 'gateway', Address: '192.0.2.254', Device: 'eth0' },
+    ],
+  };
+}
+
+const [a, b] = [node('a', '192.0.2.1'), node('b', '192.0.2.2')];
+const older = node('older', '192.0.2.3', 'routes');
+const remote = node('remote', '198.51.100.1');
+
+function settingsOf(nodes: readonly ClusterNode[], label = address) {
+  const bed = new TestBed();
+  const object = makeCluster({ Spec: { Labels: { [entryAddressLabel]: label } } });
+  bed.commit({ op: 'create', kind: 'cluster', object });
+  for (const object of nodes) bed.commit({ op: 'create', kind: 'node', object });
+  return entrySettings(bed.store);
+}
+
+describe('entry addresses', () => {
+  it('parses at most one address of each family', () => {
+    const cases: [string, string[] | undefined][] = [
+      ['', []],
+      ['192.0.2.10, 2001:DB8:0::10', [address, '2001:db8::10']],
+      ...['192.0.2.10/24', '192.0.2.10,192.0.2.11', '192.0.2.10,', 'shop.example.com', 'fe80::1%eth0'].map(
+        (text): [string, undefined] => [text, undefined],
+      ),
+    ];
+    for (const [text, expected] of cases) assert.deepEqual(parseEntryAddresses(text), expected, text);
+  });
+
+  for (const [wanted, servers, reason] of [
+    ['192.0.2.2', [a], /an address of node b/],
+    ['192.0.2.254', [a], /a router of node a/],
+    ['192.0.2.0', [a], /the network address/],
+    ['192.0.2.255', [a], /the broadcast address/],
+    ['127.0.0.2', [a], /a: it has no address on that LAN/],
+    ['2001:db8::1', [a], /a: it has no address on that LAN/],
+    [
+      address,
+      [older, remote],
+      /a: the node label shoal.routes excludes it.*older: it runs a release before/s,
+    ],
+  ] as const) {
+    it(`refuses ${wanted} with ${reason}`, () => {
+      assert.throws(() => requireUsableEntryAddress(wanted, [a, b, older, remote], servers), reason);
+    });
+  }
+
+  it('makes candidates of the serving nodes on the LAN, also when they are down or drained', () => {
+    const lost: ClusterNode = {
+      ...b,
+      Spec: { ...b.Spec, Availability: 'drain' },
+      Status: { ...b.Status, State: 'down' },
+    };
+    const excluded = { ...node('c', '192.0.2.4'), Spec: { ...a.Spec, Labels: { 'shoal.routes': 'false' } } };
+    const settings = settingsOf([a, lost, older, remote, excluded]);
+    assert.deepEqual([...settings.keys()], [a.ID, b.ID]);
+    assert.deepEqual(settings.get(b.ID), {
+      addresses: [{ address, device: 'eth0', source: '192.0.2.2', peers: ['192.0.2.1'] }],
+      is_drained: true,
+    });
+    assert.equal(settingsOf([a, b], '').size, 0);
+  });
+
+  it('limits the candidates to 16, and leaves out nodes that are down first', () => {
+    const many = Array.from({ length: 20 }, (_, at) => node(`n${at}`, `192.0.2.${100 + at}`));
+    const settings = settingsOf([{ ...a, Status: { ...a.Status, State: 'down' } }, ...many]);
+    assert.deepEqual([settings.size, settings.has(a.ID)], [16, false]);
+  });
+
+  it('prefers a drained node that answers routes to an active node that does not', () => {
+    const setting = settingsOf([a, b]).get(a.ID)!;
+    const config = (is_drained: boolean, lacksRoutes: boolean) =>
+      keepalivedConfig({ ...setting, is_drained }, { lacksRoutes, daemonPid: 7 });
+    const configs = [config(false, false), config(true, false), config(false, true), config(true, true)];
+    assert.deepEqual(
+      configs.map((text) => /priority (\d+)/.exec(text)![1]),
+      ['200', '180', '100', '80'],
+    );
+    assert.deepEqual(addressesIn(configs[0]!), ['192.0.2.10/32 dev eth0']);
+  });
+
+  const holder: HostEntry = { Held: [address], HasKeepalived: true };
+  const backup: HostEntry = { Held: [], HasKeepalived: true };
+  const bare: HostEntry = { Held: [], HasKeepalived: false };
+  const cases: [string, (HostEntry | undefined)[], RegExp][] = [
+    ['one holder', [holder, backup], /^$/],
+    ['one holder and a node that is down', [holder, undefined], /^$/],
+    ['two holders', [holder, holder], /held by a, b at once.*on a: iptables -I INPUT -p 112 -s 192.0.2.2 /s],
+    ['an election', [backup, backup], /no holder: the nodes are still electing/],
+    ['an unchecked node', [backup, undefined], /no holder, unless it is on b/],
+    ['no keepalived', [bare, bare], /does not run on a, b.*on b: apt-get install -y keepalived/s],
+    ['no candidate', [], /no serving node is on its LAN/],
+  ];
+  for (const [title, entries, expected] of cases) {
+    it(`doctor describes ${title}`, () => {
+      const Hosts = entries.map((Entry, at) => ({ NodeID: [a, b][at]!.ID, Entry }));
+      const EntryCandidates = { [address]: Hosts.map(({ NodeID }) => NodeID) };
+      const checks = { NowMs: 0, RootExpiresMs: 0, HasCleanupPolicy: false, BlockedPorts: [] };
+      const findings = entryFindings([a, b], { ...checks, Hosts, EntryCandidates });
+      assert.match(findings.map(({ what, remedy }) => `${what} ${remedy}`).join('\n'), expected);
+    });
+  }
+});
