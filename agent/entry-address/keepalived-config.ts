@@ -24,8 +24,8 @@ export function keepalivedConfig(setting: EntrySetting, { lacksRoutes, daemonPid
       family === 4
         ? `${address}/32 dev ${device} label ${entryInterfaceLabel}`
         : `${address}/128 dev ${device} noprefixroute preferred_lft 0`;
-    // Without a peer, keepalived would use multicast.
-    const receivers = peers.length > 0 ? peers : [source];
+    // Without a peer, keepalived would use multicast. Packets to the entry address stay on the host, where keepalived doesn't receive them.
+    const receivers = peers.length > 0 ? peers : [address];
     return `vrrp_instance shoal_ipv${family} {
   interface ${device}
   virtual_router_id ${1n + (value % 255n)}
