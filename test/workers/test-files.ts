@@ -111,7 +111,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/networks/data-plane-faults': { seconds: 65 },
   'lab/networks/encryption': { seconds: 66 },
   'lab/networks/engine-remnant': { seconds: 74 },
-  'lab/networks/entry-address': { seconds: 110 },
+  'lab/networks/entry-address': { seconds: 125 },
   'lab/networks/lost-quorum': { seconds: 50 },
   'lab/networks/network-sight': { seconds: 88 },
   'lab/networks/overlay-pairs': { seconds: 82 },

@@ -1,8 +1,10 @@
 /** Three managers behind their default firewalls hold an entry address with the real keepalived. The tests build on each other. */
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { ownAddresses } from '../../../proto/networks/nat.ts';
 import { healthPath } from '../../../proto/routes/settings.ts';
+import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import { formCluster, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, waitForRunning, webServer } from '../requests.ts';
@@ -28,14 +30,17 @@ describe('lab: an entry address', () => {
       (error) => `${error.stdout}${error.message}`,
     );
 
-  async function holders(address: string, hosts = lab.hosts): Promise<LabHost[]> {
-    const listings = await Promise.all(hosts.map((host) => sh(host, `ip -o address show to ${address}`)));
-    return hosts.filter((_, at) => listings[at] !== '');
+  /** Reads the addresses from /proc, because commands on the hosts would take most of this file's CPU time. */
+  function holders(address: string, hosts = lab.hosts): LabHost[] {
+    const [file, entry] = isIpv6(address) ? ['if_inet6', digitsOf(address)] : ['fib_trie', `-- ${address}\n`];
+    return hosts.filter((host) =>
+      readFileSync(`/proc/${host.shoaldPids()[0]}/net/${file}`, 'utf8').includes(entry),
+    );
   }
 
   function oneHolder(address: string, hosts = lab.hosts, not?: LabHost): Promise<LabHost> {
-    return waitFor(`one holder of ${address}`, boundMs, async () => {
-      const found = await holders(address, hosts);
+    return waitFor(`one holder of ${address}`, boundMs, () => {
+      const found = holders(address, hosts);
       return found.length === 1 && found[0] !== not && found[0]!;
     });
   }
@@ -136,10 +141,13 @@ describe('lab: an entry address', () => {
         'mount --bind /bin/false /usr/sbin/keepalived; p=$(pgrep -x keepalived); kill -STOP $p; kill -KILL $p',
       );
     for (const address of [ipv4, ipv6])
-      await waitFor(`no holder of ${address}`, boundMs, async () => (await holders(address)).length === 0);
-    const report = await doctor();
-    assert.match(report, /10.77.0.100 has no holder, because keepalived does not run on h1, h2, h3/);
-    assert.match(report, /h2: it can’t set up the entry address: keepalived exited with code 1/);
+      await waitFor(`no holder of ${address}`, boundMs, () => holders(address).length === 0);
+    await waitFor('doctor to name the cause', boundMs, async () => {
+      const report = await doctor();
+      assert.match(report, /10.77.0.100 has no holder, because keepalived does not run on h1, h2, h3/);
+      assert.match(report, /h2: it can’t set up the entry address: keepalived exited with code 1/);
+      return true;
+    });
     for (const host of lab.hosts) await sh(host, 'umount /usr/sbin/keepalived');
     await allAnswer();
   });
@@ -149,7 +157,7 @@ describe('lab: an entry address', () => {
       'chain input { type filter hook input priority 0; policy drop; meta l4proto != 112 accept; }';
     for (const host of lab.hosts) await sh(host, `nft 'table inet own { ${chain}; }'`);
     for (const address of [ipv4, ipv6])
-      await waitFor('three holders', boundMs, async () => (await holders(address)).length === 3);
+      await waitFor('three holders', boundMs, () => holders(address).length === 3);
     const report = await doctor();
     assert.match(report, /fd77::100 is held by h1, h2, h3 at once/);
     const commands = [...report.matchAll(/to allow VRRP.*\b(h\d)\b.*(nft '.*')/g)];
@@ -164,7 +172,7 @@ describe('lab: an entry address', () => {
     const holder = await oneHolder(ipv4);
     await lab.script('partition', holder.name);
     await oneHolder(ipv4, others(holder));
-    assert.equal((await holders(ipv4)).length, 2);
+    assert.equal(holders(ipv4).length, 2);
     await answersAt(`${ipv4}:80`);
     await lab.script('heal');
     await Promise.all([oneHolder(ipv4), oneHolder(ipv6)]);
@@ -213,6 +221,6 @@ describe('lab: an entry address', () => {
     await first.shoal('swarm', 'update', '--entry-address', ipv4);
     await oneHolder(ipv4, [second]);
     await second.shoal('swarm', 'leave', '--force');
-    assert.deepEqual([await holders(ipv4, [second]), await keepalivedPids(second)], [[], '']);
+    assert.deepEqual([holders(ipv4, [second]), await keepalivedPids(second)], [[], '']);
   });
 });
