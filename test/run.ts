@@ -1,6 +1,7 @@
 /**
  * `npm test` runs lint, the type checker and the test files, and then prints the failures and one line of counts. It leaves out most lab files and the
- * longest unit tests (`workers/selection.ts`); `--all` runs everything. Arguments select stages, and a selected stage runs all of its files: lint types
+ * longest unit tests (`workers/selection.ts`); `--all` runs everything except the campaigns, which `--campaigns` runs.
+ * Arguments select stages, and a selected stage runs all of its files: lint types
  * page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains a PART. `--workers=N` runs N files at once; the
  * default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless it was skipped because the corpus is absent
  * (`corpus.ts`).
@@ -81,7 +82,12 @@ function useCompileCache(folder: string): void {
 
 function parseCommandLine(): Selection & { workers: number | undefined } {
   const { values, positionals } = parseArgs({
-    options: { all: { type: 'boolean' }, workers: { type: 'string' }, only: { type: 'string' } },
+    options: {
+      all: { type: 'boolean' },
+      campaigns: { type: 'boolean' },
+      workers: { type: 'string' },
+      only: { type: 'string' },
+    },
     allowPositionals: true,
   });
   const stages = [...Object.keys(commandStages), ...fileStages];
@@ -91,7 +97,8 @@ function parseCommandLine(): Selection & { workers: number | undefined } {
   const workers = values.workers === undefined ? undefined : Number(values.workers);
   if (workers !== undefined && !(Number.isInteger(workers) && workers > 0))
     throw new Error(`--workers takes a whole number above 0, not ${values.workers}`);
-  return { stages: positionals, workers, only: values.only?.split(',') ?? [], all: values.all ?? false };
+  const { only, campaigns = false, all = campaigns } = values;
+  return { stages: positionals, workers, only: only?.split(',') ?? [], all, campaigns };
 }
 
 async function main(): Promise<void> {

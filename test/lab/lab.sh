@@ -36,7 +36,8 @@
 # Profiles: LAB_NET and LAB_PREFIX (24; the length of the LAN's prefix), LAB_SECOND_NET (e.g. 192.168.77: an eth1 in this /24 on a
 #   second switch; partition and cut concern only eth0), LAB_IMAGE_STORE=containerd (or for some hosts only:
 #   LAB_CONTAINERD_HOSTS="h2 h4"), LAB_USERNS_REMAP=1 (root of containers is user 231072 and group 296608),
-#   LAB_FIREWALL=off (for hosts that get another firewall).
+#   LAB_FIREWALL=off (for hosts that get another firewall), LAB_KERNEL with LAB_SSHD and LAB_NODE (each host
+#   runs in User-mode Linux, and "kill" also loses its unflushed writes; see power/guest.sh. There is no "crash" or "stop").
 # Environment: LAB_NAME (shoal-lab), LAB_DATA (/var/lib/$LAB_NAME), LAB_NET (10.77.0),
 #   LAB_DOCKERD_FLAGS (more flags for dockerd), LAB_ENGINE (a program to run in place of the built-in
 #   dockerd line; it gets LAB_HOST LAB_IP LAB_SOCK LAB_HOSTDATA LAB_CGROUP and must answer GET /_ping on LAB_SOCK),
@@ -48,6 +49,7 @@ TMP=                                           # scratch folder of this call, if
 trap '[[ -z $TMP ]] || rm -rf "$TMP"' EXIT
 
 SELF=$(readlink -f "$0")
+[[ ${1:-} != __guest ]] || source "$LAB_ENV"   # the kernel's command line is too short for the variables
 LAB_NAME=${LAB_NAME:-shoal-lab}
 LAB_NET=${LAB_NET:-10.77.0}                    # .1 is the switch, .(10+i) is host hi
 LAB_PREFIX=${LAB_PREFIX:-24}
@@ -62,6 +64,10 @@ DOCKER=/usr/bin/docker; [[ -x $DOCKER ]] || DOCKER=docker # Debian 12's CLI star
 die()  { trap - ERR; echo "lab: $*" >&2; exit 1; }
 idx()  { [[ $1 =~ ^h([1-9][0-9]{0,2})$ ]] && (( BASH_REMATCH[1] <= 240 )) || die "not a host name: $1 (h1..h240)"; echo "${BASH_REMATCH[1]}"; }
 ip_of(){ if [[ $1 == sw ]]; then echo "$LAB_NET.1"; else echo "$LAB_NET.$((10 + $(idx "$1")))"; fi; }
+mac_of(){ printf '02:77:00:00:00:%02x' "$(idx "$1")"; }
+is_guest() { [[ -n ${LAB_KERNEL:-} && $1 != sw ]]; }
+in_net() { # in_net H CMD...: run CMD with the network of H
+  local p; p=$(need "$1"); if is_guest "$1"; then guest_exec "$@" </dev/null; else nsenter -t "$p" -n "${@:2}"; fi; }
 sock() { echo "$RUN/$1/docker.sock"; }
 hosts(){ local d; for d in "$RUN"/h*/; do [[ -d $d ]] && basename "$d"; done 2>/dev/null | sort -V; }
 live_hosts() { local h; for h in $(hosts); do if alive "$h"; then echo "$h"; fi; done; }
@@ -115,13 +121,13 @@ as_host() { # runs as pid 1 of fresh net/mnt/uts/ipc/pid namespaces
   printf 'nameserver %s\nsearch lab.test\n' "$LAB_NET.1" >"$LAB_DATA/$h/resolv.conf"
   mount --bind "$LAB_DATA/$h/hosts" /etc/hosts; mount --bind "$LAB_DATA/$h/resolv.conf" "$(readlink -f /etc/resolv.conf)"
   ip link set lo up
-  [[ $h == sw ]] || load_firewall "$h"
+  [[ $h == sw ]] || is_guest "$h" || load_firewall "$h"
   if [[ -n ${LAB_USERNS_REMAP:-} ]]; then        # "--userns-remap default" would add a user to this machine
     echo nobody:231072:65536 >"$LAB_DATA/$h/subuid"; printf '%s:296608:65536\n' nobody nogroup >"$LAB_DATA/$h/subgid"
     for t in subuid subgid; do mount --bind "$LAB_DATA/$h/$t" "/etc/$t"; done; fi
   echo ready >"$RUN/$h/ready.new"; mv "$RUN/$h/ready.new" "$RUN/$h/ready"
   read -r _ <"$RUN/$h/go"                      # blocks until the cable is plugged in
-  [[ $h == sw || -n ${LAB_NO_ENGINE:-} ]] || as_engine "$h"
+  if is_guest "$h"; then run_guest "$h"; else [[ $h == sw || -n ${LAB_NO_ENGINE:-} ]] || as_engine "$h"; fi
   trap : TERM INT HUP; sleep infinity &        # pid 1 stays and reaps orphans
   while :; do wait || true; done
 }
@@ -181,7 +187,7 @@ boot() { # boot H: namespaces, cable, engine; does not wait for the engine. No-o
     i=$(idx "$h"); remove_cables "$h"
     swip link add "p-$h" type veth peer name eth0 netns "$p"
     swip link set "p-$h" master br0 up
-    nsenter -t "$p" -n sh -ec "ip link set eth0 address $(printf '02:77:00:00:00:%02x' "$i") up
+    is_guest "$h" || nsenter -t "$p" -n sh -ec "ip link set eth0 address $(mac_of "$h") up
       ip addr add $(ip_of "$h")/$LAB_PREFIX dev eth0; ip route add default via $LAB_NET.1"
     if [[ -n ${LAB_SECOND_NET:-} ]]; then
       swip link add "q-$h" type veth peer name eth1 netns "$p"; swip link set "q-$h" master second up
@@ -237,13 +243,14 @@ c_down() {
 c_exec() {
   local h=${1:?usage: lab exec H CMD...} p; shift; (( $# )) || set -- bash
   p=$(need "$h"); enter_cgroup "$h/_exec"
+  if is_guest "$h"; then trap - ERR; guest_exec "$h" "$@"; return; fi
   export DOCKER_HOST; DOCKER_HOST=unix://$(sock "$h"); export LAB_HOST=$h LAB_IP; LAB_IP=$(ip_of "$h"); unset DOCKER_CONTEXT
   trap - ERR; exec nsenter -t "$p" -m -u -i -n -p --wd=/ -- "$@"; }
 c_all() { local h r=0; for h in $(live_hosts); do "$SELF" exec "$h" "$@" 2>&1 | sed "s/^/$h: /" || r=1; done; return $r; }
 c_kill()  { lock; local h; for h; do idx "$h" >/dev/null; need "$h" >/dev/null; unplug "$h"; done
             for h; do off "$h"; remove_cables "$h"; drop_cgroup "$h"; done; }
 c_crash() { lock; local h p; for h; do need "$h" >/dev/null; p=$(engine_pid "$h") || die "no dockerd in $h"; kill -KILL "$p"; done; }
-c_stop()  { lock; local h p; for h; do need "$h" >/dev/null; thaw1 "$h"
+c_stop()  { lock; local h p; for h; do need "$h" >/dev/null; thaw1 "$h"; ! is_guest "$h" || die "$h has its own kernel: use kill"
               if p=$(engine_pid "$h"); then kill -TERM "$p"; until_ 60 "dockerd of $h to stop" test ! -d "/proc/$p"; fi
               off "$h"; remove_cables "$h"; drop_cgroup "$h"; done; }
 c_start() { lock; local h p; need sw >/dev/null
@@ -260,22 +267,22 @@ c_name() { lock; local name=${1:?usage: lab name NAME [ADDRESS...]} f=$LAB_DATA/
 c_allow() { local port=${1:?usage: lab allow PORT[/udp] [H...]} h; shift; (( $# )) || set -- $(live_hosts)
   [[ $port == */* ]] || port=$port/tcp
   for h; do echo "$port" >>"$LAB_DATA/$h/allowed-ports"; done; c_firewall "$@"; }
-c_firewall() { lock; local h p; (( $# )) || set -- $(live_hosts)
-  for h; do p=$(need "$h"); nsenter -t "$p" -n "$SELF" __firewall "$h"; done; }
+c_firewall() { lock; local h; (( $# )) || set -- $(live_hosts)
+  for h; do in_net "$h" "$SELF" __firewall "$h"; done; }
 c_partition() { (( $# )) || die "usage: lab partition H..."
   lock; local h n=1; for h; do need "$h" >/dev/null; done
   while swip link show "br$n" >/dev/null 2>&1; do n=$((n+1)); done
   swip link add "br$n" type bridge forward_delay 0 mcast_snooping 0; swip link set "br$n" up
   for h; do swip link set "p-$h" master "br$n"; done; echo "island br$n: $*"; }
 c_cut() { local one=; if [[ ${1:-} == --oneway ]]; then one=1; shift; fi; (( $# == 2 )) || die "usage: lab cut [--oneway] A B"
-  local a b; a=$(need "$1"); b=$(need "$2")
-  nsenter -t "$b" -n iptables -w -t raw -I PREROUTING -i eth0 -s "$(ip_of "$1")" -j DROP
-  [[ -n $one ]] || nsenter -t "$a" -n iptables -w -t raw -I PREROUTING -i eth0 -s "$(ip_of "$2")" -j DROP; }
+  need "$1" >/dev/null
+  in_net "$2" iptables -w -t raw -I PREROUTING -i eth0 -s "$(ip_of "$1")" -j DROP
+  [[ -n $one ]] || in_net "$1" iptables -w -t raw -I PREROUTING -i eth0 -s "$(ip_of "$2")" -j DROP; }
 # iptables makes the table that it is to flush: a host without a cut is let alone.
-heal_raw() { local cuts; cuts=$(nsenter -t "$1" -n iptables -w -t raw -S PREROUTING)
-  [[ $cuts != *-A* ]] || nsenter -t "$1" -n iptables -w -t raw -F PREROUTING; }
-c_heal() { lock; local h p b; (( $# )) || { set -- $(live_hosts); }
-  for h; do p=$(need "$h"); swip link set "p-$h" master br0; heal_raw "$p"; done
+heal_raw() { local cuts; cuts=$(in_net "$1" iptables -w -t raw -S PREROUTING)
+  [[ $cuts != *-A* ]] || in_net "$1" iptables -w -t raw -F PREROUTING; }
+c_heal() { lock; local h b; (( $# )) || { set -- $(live_hosts); }
+  for h; do need "$h" >/dev/null; swip link set "p-$h" master br0; heal_raw "$h"; done
   for b in $(swip -br link show type bridge | awk '$1~/^br[1-9]/{print $1}'); do
     [[ -n $(swip -br link show master "$b") ]] || swip link del "$b"; done; }
 rss() { awk '/^VmRSS/{print $2}' "/proc/$1/status" 2>/dev/null || true; } # a process may end meanwhile
@@ -315,7 +322,8 @@ c_image() {
   else tar -tf "$path" >/dev/null || die "not a tar: $path"; wrap "$name" "$path" "$w/i.tar"; fi
   for h in $(live_hosts); do
     ( got=$("$DOCKER" -H "unix://$(sock "$h")" load -q -i "$w/i.tar") || die "load failed on $h"; got=${got#Loaded image: }; got=${got#Loaded image ID: }
-      [[ $got == "$name" ]] || "$DOCKER" -H "unix://$(sock "$h")" tag "$(head -1 <<<"$got")" "$name" ) & pids+=($!); done
+      [[ $got == "$name" ]] || "$DOCKER" -H "unix://$(sock "$h")" tag "$(head -1 <<<"$got")" "$name"
+      ! is_guest "$h" || guest_exec "$h" sync </dev/null ) & pids+=($!); done
   for p in "${pids[@]}"; do wait "$p" || die "an engine did not take the image"; done
   for h in $(live_hosts); do echo "$h $("$DOCKER" -H "unix://$(sock "$h")" image inspect -f '{{.Id}}' "$name") $name"; done; }
 c_busybox() {
@@ -330,8 +338,9 @@ c_log() { tail -n "${2:-40}" "$LAB_DATA/${1:?usage: lab log H [N]}/engine.log"; 
 c_env() { need "${1:?usage: lab env H}" >/dev/null; echo "export DOCKER_HOST=unix://$(sock "$1")"; }
 
 cmd=${1:-help}; (( $# )) && shift
+[[ -z ${LAB_KERNEL:-} && $cmd != __guest ]] || source "${SELF%/*}/power/guest.sh"
 case $cmd in
-  __host) as_host "$@";;  __engine) as_engine "$@"; disown -a;;  __firewall) load_firewall "$@";;
+  __host) as_host "$@";;  __guest) as_guest;;  __engine) as_engine "$@"; disown -a;;  __firewall) load_firewall "$@";;
   up|down|ls|exec|all|image|busybox|name|allow|firewall|partition|cut|heal|kill|crash|stop|freeze|thaw|start|log|env) "c_$cmd" "$@";;
   help|-h|--help) sed -n '2,/^set /{/^#/s/^# \{0,1\}//p}' "$SELF";;
   *) die "unknown command: $cmd (lab help)";;

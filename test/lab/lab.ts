@@ -124,6 +124,11 @@ export class LabHost {
     return `/run/${this.#lab.name}/${this.name}/shoal.sock`;
   }
 
+  /** From outside, such a host's processes are invisible, and its sockets belong to an ssh client. */
+  get #hasOwnKernel(): boolean {
+    return Boolean(this.#lab.environment.LAB_KERNEL);
+  }
+
   get dataDir(): string {
     return `/var/lib/${this.#lab.name}/${this.name}/shoal`;
   }
@@ -185,7 +190,7 @@ export class LabHost {
   /** Starts shoald on the host and waits until its API responds. */
   async startShoald(options: ShoaldOptions = {}): Promise<void> {
     mkdirSync(this.dataDir, { recursive: true });
-    rmSync(this.shoalSocket, { force: true });
+    if (!this.#hasOwnKernel) rmSync(this.shoalSocket, { force: true });
     const log = openSync(this.logPath, 'a');
     const set = options.environment ? ['env', ...options.environment] : [];
     this.#daemon = spawn(script, ['exec', this.name, ...set, ...this.#shoaldProgram(options)], {
@@ -212,6 +217,8 @@ export class LabHost {
 
   /** The process ids of this host's shoald, as seen from outside of the host's namespaces. */
   shoaldPids(): number[] {
+    if (this.#hasOwnKernel)
+      throw new Error(`${this.name} has its own kernel: signal its processes with exec()`);
     return daemonPids(this.dataDir);
   }
 

@@ -6,14 +6,14 @@ import { testFiles } from './test-files.ts';
 const names = [
   'lab/new',
   'lab/nodes/failover',
-  'lab/routes/routes-load',
+  'lab/services/rollout-load',
   'manager/manager',
   'cli/clusters/clocks',
 ];
 const jobsFor = (selection: Partial<Selection>) =>
   selectJobs(
-    names.map((name) => `dist/test/${name}.test.js`),
-    { stages: [], only: [], all: false, ...selection },
+    [...names, 'lab/power/power-cuts'].map((name) => `dist/test/${name}.test.js`),
+    { stages: [], only: [], all: false, campaigns: false, ...selection },
   );
 const chosen = (selection: Partial<Selection>) =>
   jobsFor(selection).map(({ name }) => name.replace(/^test\/|\.test\.ts/g, ''));
@@ -38,11 +38,16 @@ describe('the selection of test files for a run', () => {
     ]);
   });
 
+  it('includes a campaign only with --campaigns, or when --only names it', () => {
+    assert.deepEqual(chosen({ campaigns: true }), ['lab/power/power-cuts']);
+    assert.deepEqual(chosen({ only: ['power'] }), ['lab/power/power-cuts']);
+  });
+
   it('runs a file alone only if it needs a quiet machine', () => {
     const alone = jobsFor({ all: true }).filter(({ needsQuiet }) => needsQuiet);
     assert.deepEqual(
       alone.map(({ name }) => name),
-      ['test/lab/routes/routes-load.test.ts'],
+      ['test/lab/services/rollout-load.test.ts'],
     );
   });
 });

@@ -10,11 +10,13 @@ export interface Selection {
   /** Substrings of the paths to run. An empty list selects all files. */
   readonly only: readonly string[];
   readonly all: boolean;
+  /** Whether to run the files that are too long for CI, instead of the others. */
+  readonly campaigns: boolean;
 }
 
 /** Whether this is the run of `npm test` without arguments. */
-export function isShort({ stages, only, all }: Selection): boolean {
-  return !all && stages.length === 0 && only.length === 0;
+export function isShort({ stages, only, all, campaigns }: Selection): boolean {
+  return !all && !campaigns && stages.length === 0 && only.length === 0;
 }
 
 /** Returns a test file's short name, such as `lab/nodes/failover` for `dist/test/lab/nodes/failover.test.js`. */
@@ -56,9 +58,11 @@ export const fileStages: readonly string[] = Object.keys(stages);
  * groups the longest file starts first, so that no core is idle at the end.
  */
 export function selectJobs(paths: readonly string[], selection: Selection): Job[] {
-  const { only } = selection;
+  const { only, campaigns } = selection;
   const asked = paths.filter((path) =>
-    only.length === 0 ? !listed(path)?.isCampaign : only.some((part) => path.includes(part)),
+    only.length === 0
+      ? Boolean(listed(path)?.isCampaign) === campaigns
+      : only.some((part) => path.includes(part)),
   );
   return Object.entries(stages)
     .filter(([name]) => selection.stages.length === 0 || selection.stages.includes(name))

@@ -7,7 +7,7 @@ export interface TestFile {
   readonly feature?: string;
   /** `npm test` without `--all` leaves out this unit test. */
   readonly isLong?: true;
-  /** The file is too long for CI, and runs only when `--only` names it. */
+  /** The file is too long for CI, and runs only with `--campaigns`, or when `--only` names it. */
   readonly isCampaign?: true;
   /** The file generates heavy load and checks every request, so no other file may run at the same time. */
   readonly needsQuiet?: true;
@@ -94,12 +94,12 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/hosts/profiles': { seconds: 26 },
   'lab/hosts/real-programs': { seconds: 35, hasTwoEngines: true },
   'lab/hosts/resolvers': { seconds: 55 },
-  'lab/hosts/truncated-files': { seconds: 53 },
+  'lab/hosts/truncated-files': { seconds: 53, isCampaign: true },
   'lab/hosts/unusable-networks': { seconds: 82 },
   'lab/maintenance/cleanup': { seconds: 27, hasTwoEngines: true },
   'lab/maintenance/containerd-disk': { seconds: 20 },
   'lab/maintenance/doctor': { seconds: 71 },
-  'lab/monitoring/alerts': { seconds: 160 },
+  'lab/monitoring/alerts': { seconds: 160, isCampaign: true },
   'lab/monitoring/problems': { seconds: 140 },
   'lab/nat/joins': { seconds: 90 },
   'lab/nat/traffic': { seconds: 150 },
@@ -130,14 +130,16 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/nodes/recovery': { seconds: 40 },
   'lab/nodes/returning': { seconds: 46 },
   'lab/operator/operator': { seconds: 253 },
-  'lab/packages/arm64': { seconds: 35, repeatedBecause: 'it downloads Node from npm' },
+  'lab/packages/arm64': { seconds: 35, isCampaign: true, repeatedBecause: 'it downloads Node from npm' },
   'lab/packages/installations': {
     seconds: 436,
+    isCampaign: true,
     repeatedBecause: 'it downloads packages from npm and Debian',
   },
+  'lab/power/power-cuts': { seconds: 200, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
   'lab/routes/routes': { seconds: 200 },
-  'lab/routes/routes-load': { seconds: 84, needsQuiet: true },
+  'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },
   'lab/services/autoscale': { seconds: 127 },
   'lab/services/logs': { seconds: 10 },
   'lab/services/moved-tags': { seconds: 78 },
@@ -151,7 +153,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
   'lab/setup/killed': { seconds: 80, isCampaign: true },
   'lab/setup/nat': { seconds: 100, isCampaign: true },
-  'lab/setup/setup': { seconds: 120 },
+  'lab/setup/setup': { seconds: 430 },
   'lab/setup/upgrade': { seconds: 150, isCampaign: true },
   'lab/upgrade/feature-version': { seconds: 118 },
   'lab/upgrade/rolling-upgrade': { seconds: 250, needsQuiet: true },
