@@ -3,23 +3,44 @@ import type { ListedNode } from '../../proto/api/docker.ts';
 import { whyCannotHold } from '../../proto/networks/entry-address.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import { checkRouteSettings, entryAddressLabel, parseEntryAddresses } from '../../proto/routes/settings.ts';
+import { parseEntryAddresses } from '../../proto/routes/settings.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { familyOf } from '../../proto/syntax/ip-address.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { candidatesFor } from '../diagnosis/entry-findings.ts';
 import { print, printNote } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
 
-export function readEntryAddresses(values: readonly string[]): string[] {
-  const text = values.join();
-  checkRouteSettings({ [entryAddressLabel]: text }, (fault) => new UsageError(`--entry-address ${fault}`));
-  return parseEntryAddresses(text)!;
+/** Applies the flag's values in order. An address replaces the address of its family, and an empty value removes both. */
+export function changedEntryAddresses(before: readonly string[], values: readonly string[]): string[] {
+  const given = new Set<number>();
+  return values.reduce<string[]>(
+    (addresses, value) => {
+      const [address, ...more] = parseEntryAddresses(value) ?? [undefined, value];
+      if (more.length > 0)
+        throw new UsageError(
+          `--entry-address must be one IPv4 or IPv6 address without a prefix length, not "${value}"`,
+        );
+      if (address === undefined) return [];
+      const family = familyOf(address);
+      if (given.has(family)) throw new UsageError(`--entry-address takes only one IPv${family} address`);
+      given.add(family);
+      return [...addresses.filter((other) => familyOf(other) !== family), address];
+    },
+    [...before],
+  );
 }
 
-/** Says which nodes can hold each address, and what the other nodes lack. */
-export async function printEntryCandidates(client: ApiClient, addresses: readonly string[]): Promise<void> {
-  if (addresses.length === 0) return print('The nodes give up the entry address.');
+/** Says which addresses are given up, which nodes can hold the others, and what the remaining nodes lack. */
+export async function printEntryChange(
+  client: ApiClient,
+  before: readonly string[],
+  addresses: readonly string[],
+): Promise<void> {
+  for (const address of before.filter((one) => !addresses.includes(one)))
+    print(`The nodes give up ${address}.`);
+  if (addresses.length === 0) return;
   const [nodes, checks] = await Promise.all([
     client.get<ListedNode[]>('/nodes'),
     client.get<HostChecks>('/swarm/checks'),
@@ -33,10 +54,8 @@ export async function printEntryCandidates(client: ApiClient, addresses: readonl
     const obstacleOf = (node: ListedNode) => {
       const candidate = candidates.find((one) => one.node === node);
       if (!candidate) return whyCannotHold(node, address);
-      if (!candidate.Entry) return 'it could not be checked; see shoal doctor';
-      return candidate.Entry.HasKeepalived
-        ? undefined
-        : 'it lacks keepalived; run apt-get install keepalived';
+      if (!candidate.Entry) return 'could not be checked; see shoal doctor';
+      return candidate.Entry.HasKeepalived ? undefined : 'no keepalived; run apt-get install keepalived';
     };
     for (const [obstacle, group] of groupBy(nodes, obstacleOf))
       if (obstacle) printNote(`  Not by ${shortList(group.map(nodeName).sort())}: ${obstacle}`);

@@ -17,7 +17,7 @@ import {
   returnWithinLabel,
 } from '../../proto/options/cluster-settings.ts';
 import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
-import { entryAddressLabel } from '../../proto/routes/settings.ts';
+import { entryAddressesOf, entryAddressLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
@@ -41,7 +41,7 @@ import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printCleanupPlans } from './cleanup-plan.ts';
 import { announceEncryption, encrypts, requireDaemonFor } from './encryption.ts';
-import { printEntryCandidates, readEntryAddresses } from './entry-address.ts';
+import { changedEntryAddresses, printEntryChange } from './entry-address.ts';
 import { printWarnings } from './service/service-edit.ts';
 
 export function addSwarmCommands(program: Command, context: Context): void {
@@ -353,7 +353,7 @@ function addUpdate(swarm: Command, context: Context): void {
     )
     .option(
       '--entry-address <address>',
-      'unused address that one serving node on its LAN holds, for routes and published ports; repeat for IPv4 and IPv6 (empty: none)',
+      'unused address that one serving node on its LAN holds, for routes and published ports; one each for IPv4 and IPv6 (empty: remove both)',
       (value: string, before: string[] = []) => [...before, value],
     )
     .option(
@@ -390,8 +390,11 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   const autolock =
     flags.autolock === undefined ? undefined : parseBoolean(String(flags.autolock), '--autolock');
   const { allowPrivileges, returnWithin, maxReplicas, restartGrace, cleanupAfter, cleanupMinFree } = flags;
-  const entryAddresses = flags.entryAddress && readEntryAddresses(flags.entryAddress);
-  if (entryAddresses) await requireDaemonFor('--entry-address', context.client());
+  if (flags.entryAddress) await requireDaemonFor('--entry-address', context.client());
+  const formerAddresses = flags.entryAddress
+    ? entryAddressesOf(await context.client().get<Cluster>('/swarm'))
+    : [];
+  const entryAddresses = flags.entryAddress && changedEntryAddresses(formerAddresses, flags.entryAddress);
   const labels = {
     ...(entryAddresses && { [entryAddressLabel]: entryAddresses.join() }),
     ...(allowPrivileges !== undefined && { [allowLabel]: allowPrivileges }),
@@ -419,7 +422,7 @@ async function update(context: Context, flags: UpdateFlags): Promise<void> {
   if (routeSettings) print(agreementNote(flags, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
   if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
   if (autolock) await printUnlockKey(context);
-  if (entryAddresses) await printEntryCandidates(context.client(), entryAddresses);
+  if (entryAddresses) await printEntryChange(context.client(), formerAddresses, entryAddresses);
 }
 
 async function printUnlockKey(context: Context): Promise<void> {

@@ -1,6 +1,6 @@
 /** Finds entry addresses with no holder or several, and the nodes that can't take an address over. Pure. */
 import type { ListedNode } from '../../proto/api/docker.ts';
-import { lanOf, otherUseOf } from '../../proto/networks/entry-address.ts';
+import { lanOf, obstaclesOf, otherUseOf } from '../../proto/networks/entry-address.ts';
 import type { HostCheck, HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
@@ -38,15 +38,21 @@ function holderFindings(address: string, nodes: readonly ListedNode[], candidate
     { where: 'cluster', what: `the entry address ${address} ${what}`, ...remedies(...advice) },
   ];
   const names = (some: readonly Candidate[]) => shortList(some.map(({ name }) => name));
-  const another = {
-    Text: 'choose an unused address on the serving nodes’ LAN with shoal swarm update --entry-address',
-  };
   const use = otherUseOf(address, nodes);
-  if (use) return finding(`is used twice: ${use}`, another);
-  if (candidates.length === 0)
-    return finding('has no holder, because no serving node is on its LAN', another);
+  if (use)
+    return finding(`is used twice: ${use}`, {
+      Text: 'choose an unused address on the nodes’ LAN with shoal swarm update --entry-address ADDRESS',
+    });
+  const others = nodes.filter((node) => !candidates.some((one) => one.node === node));
+  const enable = obstaclesOf(others, address).map((obstacle) => ({ Text: `check ${obstacle}` }));
+  if (candidates.length === 0) return finding('has no holder, because no node can hold it', ...enable);
   const holders = candidates.filter(({ Entry }) => Entry?.Held.includes(address));
-  if (holders.length === 1) return [];
+  if (holders.length === 1) {
+    const isAlone = candidates.length === 1 && others.length > 0;
+    return isAlone
+      ? finding(`would fail with ${names(holders)}, because no other node can hold it`, ...enable)
+      : [];
+  }
   if (holders.length > 1) {
     const rules = holders.map(({ node, name, Firewall }) => {
       const peers = candidates

@@ -3,7 +3,9 @@ import { nodeName } from '../objects/node.ts';
 import type { ClusterNode } from '../objects/objects.ts';
 import { hasCapability } from '../options/agent-capabilities.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { groupBy } from '../runtime/grouping.ts';
 import { contains, hostOf, lastOf, parseAddress, parseSubnet } from '../syntax/ip-address.ts';
+import { shortList } from '../syntax/wording.ts';
 import { dataPlaneOf } from './data-plane.ts';
 
 /** The label of an IPv4 entry address on its interface, which tells it from the host's own addresses. */
@@ -30,11 +32,11 @@ export function lanOf({ HostNetworks = [], Status }: Node, address: string) {
 /** Returns why the node can't hold `address`, with the remedy. Only the node itself knows whether it has keepalived. */
 export function whyCannotHold(node: Node, address: string): string | undefined {
   const { kind } = dataPlaneOf(node);
-  if (kind === 'docker') return 'it is a stock Docker Engine; install Shoal on it';
-  if (kind !== 'vxlan') return 'it has no overlay networks; see shoal doctor';
+  if (kind === 'docker') return 'a stock Docker Engine; install Shoal';
+  if (kind !== 'vxlan') return 'no overlay networks; see shoal doctor';
   if (!hasCapability(node.Description.Engine.Labels, 'entry-address'))
-    return 'it runs a release before 0.4.0; upgrade it';
-  return lanOf(node, address) ? undefined : 'it has no address on that LAN';
+    return 'a release before 0.4.0; upgrade Shoal';
+  return lanOf(node, address) ? undefined : 'no address on that LAN';
 }
 
 /** Returns what else has `address`, as far as the nodes know. */
@@ -64,11 +66,16 @@ export function requireUsableEntryAddress(
   const use = otherUseOf(address, nodes);
   if (use) throw refusal(`${use}. Choose an unused address on the nodes' LAN`);
   if (servers.some((node) => whyCannotHold(node, address) === undefined)) return;
-  const reasons = nodes.map((node) => {
-    const reason = whyCannotHold(node, address) ?? 'the node label shoal.routes excludes it';
-    return `\n  ${nodeName(node)}: ${reason}`;
-  });
   throw refusal(
-    `no serving node can hold it. Choose an unused address on the nodes' LAN, or use your provider's load balancer (docs/entry-address.md)${reasons.sort().slice(0, 10).join('')}`,
+    `no serving node can hold it. Choose an unused address on the nodes' LAN, or use your provider's load balancer (docs/entry-address.md). A node reports a new address of its own within a minute.\n  ${obstaclesOf(nodes, address).join('\n  ')}`,
   );
+}
+
+/** Says why these nodes are not candidates for `address`, with one line for each reason. */
+export function obstaclesOf(nodes: readonly Node[], address: string): string[] {
+  const groups = groupBy(
+    nodes,
+    (node) => whyCannotHold(node, address) ?? 'not chosen by the node label shoal.routes',
+  );
+  return [...groups].map(([reason, group]) => `${shortList(group.map(nodeName).sort())}: ${reason}`).sort();
 }

@@ -1,6 +1,7 @@
 /** Tests the decisions about entry addresses, from the setting to keepalived's configuration and doctor's findings. */
 import assert from 'node:assert/strict';
 import { addressesIn, keepalivedConfig } from '../../../agent/entry-address/keepalived-config.ts';
+import { changedEntryAddresses } from '../../../cli/commands/entry-address.ts';
 import { entryFindings } from '../../../cli/diagnosis/entry-findings.ts';
 import { entrySettings } from '../../../manager/model/routes/entry-candidates.ts';
 import { requireUsableEntryAddress } from '../../../proto/networks/entry-address.ts';
@@ -54,13 +55,9 @@ describe('entry addresses', () => {
     ['192.0.2.254', [a], /a router of node a/],
     ['192.0.2.0', [a], /the network address/],
     ['192.0.2.255', [a], /the broadcast address/],
-    ['127.0.0.2', [a], /a: it has no address on that LAN/],
-    ['2001:db8::1', [a], /a: it has no address on that LAN/],
-    [
-      address,
-      [older, remote],
-      /a: the node label shoal.routes excludes it.*older: it runs a release before/s,
-    ],
+    ['127.0.0.2', [a], /a, b, remote: no address on that LAN/],
+    ['2001:db8::1', [a], /a, b, remote: no address on that LAN/],
+    [address, [older, remote], /a, b: not chosen by the node label shoal.routes.*older: a release before/s],
   ] as const) {
     it(`refuses ${wanted} with ${reason}`, () => {
       assert.throws(() => requireUsableEntryAddress(wanted, [a, b, older, remote], servers), reason);
@@ -111,7 +108,12 @@ describe('entry addresses', () => {
     ['an election', [backup, backup], /no holder: the nodes are still electing/],
     ['an unchecked node', [backup, undefined], /no holder, unless it is on b/],
     ['no keepalived', [bare, bare], /does not run on a, b.*on b: apt-get install -y keepalived/s],
-    ['no candidate', [], /no serving node is on its LAN/],
+    ['no candidate', [], /no node can hold it check a, b: not chosen by the node label shoal.routes/],
+    [
+      'a single candidate',
+      [holder],
+      /would fail with a, because no other node can hold it check b: not chosen/,
+    ],
   ];
   for (const [title, entries, expected] of cases) {
     it(`doctor describes ${title}`, () => {
@@ -120,6 +122,23 @@ describe('entry addresses', () => {
       const checks = { NowMs: 0, RootExpiresMs: 0, HasCleanupPolicy: false, BlockedPorts: [] };
       const findings = entryFindings([a, b], { ...checks, Hosts, EntryCandidates });
       assert.match(findings.map(({ what, remedy }) => `${what} ${remedy}`).join('\n'), expected);
+    });
+  }
+
+  const changes: [string[], string[] | RegExp][] = [
+    [['192.0.2.11'], ['fd00::1', '192.0.2.11']],
+    [['FD00:0::2'], [address, 'fd00::2']],
+    [[''], []],
+    [['', 'fd00::1'], ['fd00::1']],
+    [['192.0.2.11', '192.0.2.12'], /takes only one IPv4 address/],
+    [['192.0.2.11/24'], /without a prefix length, not "192.0.2.11\/24"/],
+    [['192.0.2.11,fd00::2'], /must be one IPv4 or IPv6 address/],
+  ];
+  for (const [values, expected] of changes) {
+    it(`applies the flags ${JSON.stringify(values)} to an address of each family`, () => {
+      const change = () => changedEntryAddresses([address, 'fd00::1'], values);
+      if (expected instanceof RegExp) assert.throws(change, expected);
+      else assert.deepEqual(change(), expected);
     });
   }
 });
