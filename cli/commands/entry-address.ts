@@ -1,6 +1,6 @@
 /** The flag --entry-address of `shoal swarm update`. */
 import type { ListedNode } from '../../proto/api/docker.ts';
-import { whyCannotHold } from '../../proto/networks/entry-address.ts';
+import { whyNoCandidate } from '../../proto/networks/entry-address.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { parseEntryAddresses } from '../../proto/routes/settings.ts';
@@ -12,24 +12,20 @@ import { candidatesFor } from '../diagnosis/entry-findings.ts';
 import { print, printNote } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
 
-/** Applies the flag's values in order. An address replaces the address of its family, and an empty value removes both. */
+/** An address replaces the address of its family. An empty value removes the addresses that are not given. */
 export function changedEntryAddresses(before: readonly string[], values: readonly string[]): string[] {
-  const given = new Set<number>();
-  return values.reduce<string[]>(
-    (addresses, value) => {
-      const [address, ...more] = parseEntryAddresses(value) ?? [undefined, value];
-      if (more.length > 0)
-        throw new UsageError(
-          `--entry-address must be one IPv4 or IPv6 address without a prefix length, not "${value}"`,
-        );
-      if (address === undefined) return [];
-      const family = familyOf(address);
-      if (given.has(family)) throw new UsageError(`--entry-address takes only one IPv${family} address`);
-      given.add(family);
-      return [...addresses.filter((other) => familyOf(other) !== family), address];
-    },
-    [...before],
-  );
+  const given = values.filter(Boolean).map((value) => {
+    const addresses = parseEntryAddresses(value);
+    if (addresses?.length === 1) return addresses[0]!;
+    throw new UsageError(
+      `--entry-address must be one IPv4 or IPv6 address without a prefix length, not "${value}"`,
+    );
+  });
+  const families = new Set(given.map(familyOf));
+  if (families.size < given.length)
+    throw new UsageError('--entry-address takes only one IPv4 address and one IPv6 address');
+  const kept = values.includes('') ? [] : before.filter((address) => !families.has(familyOf(address)));
+  return [...kept, ...given];
 }
 
 /** Says which addresses are given up, which nodes can hold the others, and what the remaining nodes lack. */
@@ -48,16 +44,14 @@ export async function printEntryChange(
   for (const address of addresses) {
     const candidates = candidatesFor(address, nodes, checks);
     const able = candidates.filter(({ Entry }) => Entry?.HasKeepalived).map(({ name }) => name);
-    print(
-      able.length > 0 ? `${address} can be held by ${shortList(able)}.` : `No node can hold ${address} yet.`,
-    );
+    print(able.length > 0 ? `${address} can be held by ${shortList(able)}.` : `No node can hold ${address}.`);
     const obstacleOf = (node: ListedNode) => {
       const candidate = candidates.find((one) => one.node === node);
-      if (!candidate) return whyCannotHold(node, address);
+      if (!candidate) return whyNoCandidate(node, address);
       if (!candidate.Entry) return 'could not be checked; see shoal doctor';
       return candidate.Entry.HasKeepalived ? undefined : 'no keepalived; run apt-get install keepalived';
     };
     for (const [obstacle, group] of groupBy(nodes, obstacleOf))
-      if (obstacle) printNote(`  Not by ${shortList(group.map(nodeName).sort())}: ${obstacle}`);
+      if (obstacle) printNote(`  Left out: ${shortList(group.map(nodeName).sort())} (${obstacle})`);
   }
 }

@@ -353,7 +353,7 @@ function addUpdate(swarm: Command, context: Context): void {
     )
     .option(
       '--entry-address <address>',
-      'unused address that one serving node on its LAN holds, for routes and published ports; one each for IPv4 and IPv6 (empty: remove both)',
+      'unused address that one serving node on its LAN holds, for routes and published ports; one each for IPv4 and IPv6 (empty: remove those not given)',
       (value: string, before: string[] = []) => [...before, value],
     )
     .option(

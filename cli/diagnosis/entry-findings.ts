@@ -44,7 +44,7 @@ function holderFindings(address: string, nodes: readonly ListedNode[], candidate
       Text: 'choose an unused address on the nodes’ LAN with shoal swarm update --entry-address ADDRESS',
     });
   const others = nodes.filter((node) => !candidates.some((one) => one.node === node));
-  const enable = obstaclesOf(others, address).map((obstacle) => ({ Text: `check ${obstacle}` }));
+  const enable = obstaclesOf(others, address).map((obstacle) => ({ Text: obstacle }));
   if (candidates.length === 0) return finding('has no holder, because no node can hold it', ...enable);
   const holders = candidates.filter(({ Entry }) => Entry?.Held.includes(address));
   if (holders.length === 1) {

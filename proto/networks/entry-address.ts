@@ -2,6 +2,7 @@
 import { nodeName } from '../objects/node.ts';
 import type { ClusterNode } from '../objects/objects.ts';
 import { hasCapability } from '../options/agent-capabilities.ts';
+import { servesRoutesLabel } from '../routes/settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { groupBy } from '../runtime/grouping.ts';
 import { contains, hostOf, lastOf, parseAddress, parseSubnet } from '../syntax/ip-address.ts';
@@ -36,7 +37,7 @@ export function whyCannotHold(node: Node, address: string): string | undefined {
   if (kind !== 'vxlan') return 'no overlay networks; see shoal doctor';
   if (!hasCapability(node.Description.Engine.Labels, 'entry-address'))
     return 'a release before 0.4.0; upgrade Shoal';
-  return lanOf(node, address) ? undefined : 'no address on that LAN';
+  return lanOf(node, address) ? undefined : 'no own address in a subnet that contains it';
 }
 
 /** Returns what else has `address`, as far as the nodes know. */
@@ -66,16 +67,25 @@ export function requireUsableEntryAddress(
   const use = otherUseOf(address, nodes);
   if (use) throw refusal(`${use}. Choose an unused address on the nodes' LAN`);
   if (servers.some((node) => whyCannotHold(node, address) === undefined)) return;
-  throw refusal(
-    `no serving node can hold it. Choose an unused address on the nodes' LAN, or use your provider's load balancer (docs/entry-address.md). A node reports a new address of its own within a minute.\n  ${obstaclesOf(nodes, address).join('\n  ')}`,
-  );
+  const advice = nodes.some((node) => lanOf(node, address))
+    ? ''
+    : ". Choose an unused address on the nodes' LAN, or use your provider's load balancer (docs/entry-address.md). A node reports a new address of its own within a minute";
+  throw refusal([`no serving node can hold it${advice}`, ...obstaclesOf(nodes, address)].join('\n  '));
+}
+
+/** Returns the reason for a node that is known not to be a candidate for `address`. */
+export function whyNoCandidate(node: Node, address: string): string {
+  // Setting the label on one node would exclude the nodes without it.
+  const flag =
+    node.Spec.Labels[servesRoutesLabel] === 'false'
+      ? `--label-rm ${servesRoutesLabel}`
+      : `--label-add ${servesRoutesLabel}=true`;
+  return whyCannotHold(node, address) ?? `not chosen to serve routes; run shoal node update ${flag} NODE`;
 }
 
 /** Says why these nodes are not candidates for `address`, with one line for each reason. */
 export function obstaclesOf(nodes: readonly Node[], address: string): string[] {
-  const groups = groupBy(
-    nodes,
-    (node) => whyCannotHold(node, address) ?? 'not chosen by the node label shoal.routes',
-  );
-  return [...groups].map(([reason, group]) => `${shortList(group.map(nodeName).sort())}: ${reason}`).sort();
+  return [...groupBy(nodes, (node) => whyNoCandidate(node, address))]
+    .map(([reason, group]) => `${shortList(group.map(nodeName).sort())}: ${reason}`)
+    .sort();
 }

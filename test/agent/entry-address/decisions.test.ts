@@ -55,9 +55,9 @@ describe('entry addresses', () => {
     ['192.0.2.254', [a], /a router of node a/],
     ['192.0.2.0', [a], /the network address/],
     ['192.0.2.255', [a], /the broadcast address/],
-    ['127.0.0.2', [a], /a, b, remote: no address on that LAN/],
-    ['2001:db8::1', [a], /a, b, remote: no address on that LAN/],
-    [address, [older, remote], /a, b: not chosen by the node label shoal.routes.*older: a release before/s],
+    ['127.0.0.2', [a], /a, b, remote: no own address in a subnet/],
+    ['2001:db8::1', [a], /a, b, remote: no own address in a subnet/],
+    [address, [older, remote], /a, b: not chosen .* shoal.routes=true NODE.*older: a release before/s],
   ] as const) {
     it(`refuses ${wanted} with ${reason}`, () => {
       assert.throws(() => requireUsableEntryAddress(wanted, [a, b, older, remote], servers), reason);
@@ -108,12 +108,8 @@ describe('entry addresses', () => {
     ['an election', [backup, backup], /no holder: the nodes are still electing/],
     ['an unchecked node', [backup, undefined], /no holder, unless it is on b/],
     ['no keepalived', [bare, bare], /does not run on a, b.*on b: apt-get install -y keepalived/s],
-    ['no candidate', [], /no node can hold it check a, b: not chosen by the node label shoal.routes/],
-    [
-      'a single candidate',
-      [holder],
-      /would fail with a, because no other node can hold it check b: not chosen/,
-    ],
+    ['no candidate', [], /no node can hold it a, b: not chosen .* shoal.routes=true NODE/],
+    ['a single candidate', [holder], /would fail with a, because no other node can hold it b: not chosen/],
   ];
   for (const [title, entries, expected] of cases) {
     it(`doctor describes ${title}`, () => {
@@ -130,6 +126,7 @@ describe('entry addresses', () => {
     [['FD00:0::2'], [address, 'fd00::2']],
     [[''], []],
     [['', 'fd00::1'], ['fd00::1']],
+    [[address, ''], [address]],
     [['192.0.2.11', '192.0.2.12'], /takes only one IPv4 address/],
     [['192.0.2.11/24'], /without a prefix length, not "192.0.2.11\/24"/],
     [['192.0.2.11,fd00::2'], /must be one IPv4 or IPv6 address/],

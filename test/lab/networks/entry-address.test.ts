@@ -72,7 +72,7 @@ describe('lab: an entry address', () => {
     const update = (address: string) => first.shoal('swarm', 'update', '--entry-address', address);
     await assert.rejects(update('10.77.0.12'), /it is an address of node h2/);
     await assert.rejects(update('10.77.0.1'), /it is a router of node/);
-    await assert.rejects(update('192.0.2.10'), /h1, h2, h3: no address on that LAN/);
+    await assert.rejects(update('192.0.2.10'), /h1, h2, h3: no own address in a subnet/);
     await assert.rejects(update(`${ipv4}/24`), /without a prefix length/);
     assert.equal(await keepalivedPids(first), '');
   });
