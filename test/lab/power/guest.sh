@@ -17,7 +17,7 @@ run_guest() { # run_guest H, in H's namespaces
   if [[ ! -e $own/disk ]]; then
     truncate -s 16G "$own/disk"; mkfs.ext4 -q -E assume_storage_prezeroed=1 "$own/disk"
     ssh-keygen -q -t ed25519 -N '' -f "$own/key"; fi
-  mkdir -p "$own"/{docker,shoal,memory}; mount -t tmpfs tmpfs "$own/memory"
+  rm -f "$RUN/$h/ssh"; mkdir -p "$own"/{docker,shoal,memory}; mount -t tmpfs tmpfs "$own/memory"
   { declare -px ${!LAB_*} PATH; echo "export LAB_HOST=$h LAB_IP=$(ip_of "$h") DOCKER_HOST=unix://$(sock "$h") LAB_KERNEL=";
     echo "export NODE_COMPILE_CACHE=${NODE_COMPILE_CACHE:-} PATH=$(dirname "$LAB_NODE"):\$PATH"; } >"$own/lab.env"
   for tap in lan control; do ip tuntap add "$tap" mode tap; ip link set "$tap" up; done
@@ -25,7 +25,9 @@ run_guest() { # run_guest H, in H's namespaces
   sysctl -qew net.bridge.bridge-nf-call-{ip,ip6,arp}tables=0 net.ipv6.conf.{cable,eth0,lan}.disable_ipv6=1
   ip link set eth0 master cable up; ip link set lan master cable; ip link set cable up
   ip addr add $CONTROL_NET.1/30 dev control
-  TMPDIR=$own/memory "$LAB_KERNEL" mem=2G seccomp=on quiet rootfstype=hostfs rootflags=/ ro "ubda=$own/disk" "uml_dir=$own/memory" \
+  # Each system call switches between two processes, which is much faster on one processor.
+  local processors; mapfile -t processors < <(taskset -cp $$ | sed 's/.*: //' | tr , '\n' | awk -F- '{ for (n = $1; n <= $NF; n++) print n }')
+  TMPDIR=$own/memory taskset -c "${processors[$(idx "$h") % ${#processors[@]}]}" "$LAB_KERNEL" mem=2G seccomp=on quiet rootfstype=hostfs rootflags=/ ro "ubda=$own/disk" "uml_dir=$own/memory" \
     "vec0:transport=tap,ifname=lan,depth=128,gro=1,mac=$(mac_of "$h")" vec1:transport=tap,ifname=control,depth=128,gro=1 \
     con=null con0=null,fd:1 "LAB_ENV=$own/lab.env" "init=$SELF" -- __guest </dev/null &
   ( until guest_ssh "$h" -M -N -i "$own/key" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=QUIET \
