@@ -1,10 +1,9 @@
 /**
  * `npm test` runs lint, the type checker and the test files, and then prints the failures and one line of counts. It leaves out most lab files and the
- * longest unit tests (`workers/selection.ts`); `--all` runs everything except the campaigns, which `--campaigns` runs.
- * Arguments select stages, and a selected stage runs all of its files: lint types
- * page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains a PART. `--workers=N` runs N files at once; the
- * default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless it was skipped because the corpus is absent
- * (`corpus.ts`).
+ * longest unit tests (`workers/selection.ts`); `--all` runs everything except the campaigns, which `--campaigns` runs. Arguments select stages, and a
+ * selected stage runs all of its files: lint types page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains
+ * a PART. `--workers=N` runs N files at once; the default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless
+ * it was skipped because the corpus is absent (`corpus.ts`).
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -12,6 +11,7 @@ import { constants, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { kernelScript, ownKernelsMissing } from './lab/power/own-kernels.ts';
 import { leftovers, traces } from './traces.ts';
 import { Pool } from './workers/pool.ts';
 import {
@@ -23,7 +23,14 @@ import {
   timeLines,
   withRepeated,
 } from './workers/report.ts';
-import { fileStages, isShort, mayBeRepeated, type Selection, selectJobs } from './workers/selection.ts';
+import {
+  fileStages,
+  isShort,
+  mayBeRepeated,
+  needsKernel,
+  type Selection,
+  selectJobs,
+} from './workers/selection.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
@@ -52,6 +59,10 @@ function testFiles(): string[] {
 
 async function runFiles(pool: Pool, selection: Selection): Promise<Report> {
   const jobs = selectJobs(testFiles(), selection);
+  if (jobs.some(needsKernel) && !ownKernelsMissing()) {
+    console.log('\n== the lab’s kernel, which takes about 15 minutes unless it is cached');
+    spawnSync(kernelScript, { stdio: 'inherit' });
+  }
   const reports = await pool.run(jobs);
   for (const job of jobs.filter(mayBeRepeated)) {
     const first = reports.get(job)!;

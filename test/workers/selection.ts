@@ -81,6 +81,10 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
     );
 }
 
+export function needsKernel({ path }: Job): boolean {
+  return listed(path)?.needsKernel ?? false;
+}
+
 export function mayBeRepeated({ path }: Job): boolean {
   return listed(path)?.repeatedBecause !== undefined;
 }

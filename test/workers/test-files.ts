@@ -11,6 +11,8 @@ export interface TestFile {
   readonly isCampaign?: true;
   /** The file generates heavy load and checks every request, so no other file may run at the same time. */
   readonly needsQuiet?: true;
+  /** The file's hosts have their own kernel. The runner builds it first, because that takes longer than a file may run. */
+  readonly needsKernel?: true;
   /** The file also runs with the installed engine. By default, lab files run only with the newest unpacked engine. */
   readonly hasTwoEngines?: true;
   /** Why the file can fail without a bug. Only files with this field are run again after a failure. */
@@ -136,7 +138,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     isCampaign: true,
     repeatedBecause: 'it downloads packages from npm and Debian',
   },
-  'lab/power/power-cuts': { seconds: 200, isCampaign: true },
+  'lab/power/power-cuts': { seconds: 200, isCampaign: true, needsKernel: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
   'lab/routes/routes': { seconds: 200 },
   'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },

@@ -27,7 +27,8 @@ run_guest() { # run_guest H, in H's namespaces
   ip addr add $CONTROL_NET.1/30 dev control
   # Each system call switches between two processes, which is much faster on one processor.
   local processors; mapfile -t processors < <(taskset -cp $$ | sed 's/.*: //' | tr , '\n' | awk -F- '{ for (n = $1; n <= $NF; n++) print n }')
-  TMPDIR=$own/memory taskset -c "${processors[$(idx "$h") % ${#processors[@]}]}" "$LAB_KERNEL" mem=2G seccomp=on quiet rootfstype=hostfs rootflags=/ ro "ubda=$own/disk" "uml_dir=$own/memory" \
+  TMPDIR=$own/memory taskset -c "${processors[$(idx "$h") % ${#processors[@]}]}" "$LAB_KERNEL" mem=2G seccomp=on quiet \
+    rootfstype=hostfs rootflags=/ ro "ubda=$own/disk" "uml_dir=$own/memory" \
     "vec0:transport=tap,ifname=lan,depth=128,gro=1,mac=$(mac_of "$h")" vec1:transport=tap,ifname=control,depth=128,gro=1 \
     con=null con0=null,fd:1 "LAB_ENV=$own/lab.env" "init=$SELF" -- __guest </dev/null &
   ( until guest_ssh "$h" -M -N -i "$own/key" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=QUIET \
@@ -60,7 +61,7 @@ as_guest() { # runs as pid 1 of the guest
   mount --bind /run/passwd /etc/passwd
   ip netns add control; ip link set vec1 netns control
   ip -n control addr add $CONTROL_NET.2/30 dev vec1; ip -n control link set vec1 up
-  LD_LIBRARY_PATH=$LAB_SSHD/usr/lib/x86_64-linux-gnu nsenter --net=/run/netns/control "$LAB_SSHD/usr/sbin/sshd" -D -e -f /dev/null -h "$own/key" -o "AuthorizedKeysFile=$own/key.pub" -o StrictModes=no \
-    -o PidFile=none -o MaxSessions=200 -o LogLevel=ERROR &
+  LD_LIBRARY_PATH=$LAB_SSHD/usr/lib/x86_64-linux-gnu nsenter --net=/run/netns/control "$LAB_SSHD/usr/sbin/sshd" -D -e -f /dev/null \
+    -h "$own/key" -o "AuthorizedKeysFile=$own/key.pub" -o StrictModes=no -o PidFile=none -o MaxSessions=200 -o LogLevel=ERROR &
   while :; do wait || true; done
 }

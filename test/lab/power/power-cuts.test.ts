@@ -1,6 +1,6 @@
 /**
- * Power cuts that lose unflushed writes, on three managers with ext4. Their kernels write nothing back by themselves, so each cut finds every
- * missing flush since the last one. SHOAL_POWER_CUTS=N adds N cuts of random hosts during a move, a backup or a restore.
+ * Power cuts that lose unflushed writes, on three managers with ext4. Their kernels have no periodic writeback, so a cut also finds
+ * flushes that were missed long before it. SHOAL_POWER_CUTS=N adds N cuts of random hosts during a move, a backup or a restore.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as rest } from 'node:timers/promises';
@@ -100,11 +100,14 @@ describe('lab: real power cuts', function () {
     assert.equal(await inTask(digest), expected);
   });
 
-  it('a cut of both nodes right after a move loses none of the files, which the task had not flushed', async () => {
+  it('a cut of both nodes right after a move loses none of the files', async () => {
     await shoal('service', 'update', '--detach', '--constraint-rm', 'node.hostname==h1', 'db');
     expected = await inTask(`${fill}; ${digest}`);
+    // The engine flushes its whole disk when it creates a container, which would hide a flush that the move lacks.
+    await shoal('service', 'scale', 'db=0');
     await shoal('volume', 'move', 'data', 'h2');
     await cut([lab.host(1), lab.host(2)]);
+    await shoal('service', 'scale', '--detach', 'db=1');
     assert.equal(await inTask(digest), expected);
     assert.equal((await volume()).Node, 'h2');
   });
