@@ -1,6 +1,6 @@
 /** The flag --entry-address of `shoal swarm update`. */
 import type { ListedNode } from '../../proto/api/docker.ts';
-import { whyNoCandidate } from '../../proto/networks/entry-address.ts';
+import { maxCandidates, whyNoCandidate } from '../../proto/networks/entry-address.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { parseEntryAddresses } from '../../proto/routes/settings.ts';
@@ -47,6 +47,7 @@ export async function printEntryChange(
     print(able.length > 0 ? `${address} can be held by ${shortList(able)}.` : `No node can hold ${address}.`);
     const obstacleOf = (node: ListedNode) => {
       const candidate = candidates.find((one) => one.node === node);
+      if (!candidate && candidates.length >= maxCandidates) return `at most ${maxCandidates} nodes take part`;
       if (!candidate) return whyNoCandidate(node, address);
       if (!candidate.Entry) return 'could not be checked; see shoal doctor';
       return candidate.Entry.HasKeepalived ? undefined : 'no keepalived; run apt-get install keepalived';

@@ -12,6 +12,8 @@ import { dataPlaneOf } from './data-plane.ts';
 /** The label of an IPv4 entry address on its interface, which tells it from the host's own addresses. */
 export const entryInterfaceLabel = 'shoal-entry';
 export const vrrpProtocol = 112;
+/** The holder sends a packet to each other candidate every second. */
+export const maxCandidates = 16;
 
 type Node = Pick<ClusterNode, 'ID' | 'Spec' | 'Description' | 'Status' | 'HostNetworks'>;
 

@@ -1,14 +1,11 @@
 /** Decides which nodes take part in the election of each entry address. The nodes choose the holder themselves. */
 import type { EntrySetting } from '../../../proto/generated/shoal/v1/EntrySetting.ts';
-import { lanOf, whyCannotHold } from '../../../proto/networks/entry-address.ts';
+import { lanOf, maxCandidates, whyCannotHold } from '../../../proto/networks/entry-address.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { entryAddressesOf } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 import { chosenRouteServers } from './route-servers.ts';
-
-/** The holder sends a packet to each other candidate every second. */
-const maxCandidates = 16;
 
 /** Nodes that are down stay candidates while there is room, because they may return when no manager is left. */
 export function entryCandidates(view: View, address: string): ClusterNode[] {
