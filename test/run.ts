@@ -60,7 +60,7 @@ function testFiles(): string[] {
 async function runFiles(pool: Pool, selection: Selection): Promise<Report> {
   const jobs = selectJobs(testFiles(), selection);
   if (jobs.some(needsKernel) && !ownKernelsMissing()) {
-    console.log('\n== the lab’s kernel, which takes about 15 minutes unless it is cached');
+    console.log('\n== the lab’s kernel, which takes about 30 minutes of CPU time unless it is cached');
     spawnSync(kernelScript, { stdio: 'inherit' });
   }
   const reports = await pool.run(jobs);
