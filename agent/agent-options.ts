@@ -16,6 +16,7 @@ import type { Kernel } from './network/kernel/kernel.ts';
 import type { HaproxyOptions } from './routes/host-checks.ts';
 import type { TaskFiles } from './tasks/secret-files.ts';
 import type { TaskStore } from './tasks/task-store.ts';
+import type { MirrorsOptions } from './volumes/mirrors/mirrors.ts';
 
 /** Provides the node's certificate and key. node-identity.ts implements this interface. */
 export interface IdentityProvider {
@@ -56,6 +57,8 @@ export interface AgentOptions extends Runtime {
   readonly daemonPorts?: readonly number[];
   /** Absent when the daemon can't reboot its host. */
   readonly rebootableHost?: RebootableHost | undefined;
+  /** Absent when the node can't have copies of replicated volumes. */
+  readonly mirrors?: Pick<MirrorsOptions, 'devices' | 'decide'> | undefined;
   /** Settings for overlay networks. Absent when the node has no overlay networks. */
   readonly dataPlane?: {
     readonly kernel: Kernel;

@@ -32,6 +32,7 @@ import { type TaskFiles, TmpfsTaskFiles } from './tasks/secret-files.ts';
 import { FileTaskStore, type TaskStore } from './tasks/task-store.ts';
 import { HostDirectories } from './volumes/host-directories.ts';
 import { LocalVolumes } from './volumes/local-volumes.ts';
+import { Mirrors } from './volumes/mirrors/mirrors.ts';
 
 const leaveTimeoutMs = 60_000;
 
@@ -52,6 +53,7 @@ export class Agent {
   readonly #attachments: AttachmentRequests | undefined;
   readonly #routes: RouteServer | undefined;
   readonly #entry: EntryAddress | undefined;
+  readonly #mirrors: Mirrors | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
   readonly #engineListeners: ((event: EngineEvent) => void)[] = [];
   #removeIdentityListener: () => void = () => {};
@@ -74,7 +76,8 @@ export class Agent {
     const { dockerSocket, runDir: directory } = options;
     this.#dockerSocket = dockerSocket && new DockerSocket({ ...dockerSocket, directory, clock, log });
     const directories = engine.host && new HostDirectories({ ...options, host: engine.host });
-    const volumes = new LocalVolumes(engine, directories);
+    this.#mirrors = options.mirrors && new Mirrors({ ...options, ...options.mirrors, nodeId });
+    const volumes = new LocalVolumes(engine, directories, this.#mirrors);
     const identity = () => this.#currentIdentity().identity;
     const { copies } = engine;
     const managers = () => this.#remotes.list();
@@ -144,6 +147,7 @@ export class Agent {
     // The data plane starts first, so that DNS and rules work even when the engine is busy.
     await this.#dataPlane?.start();
     await this.#entry?.restore();
+    this.#mirrors?.start();
     this.#attachments?.start();
     await this.#describer.describeEngine();
     if (!this.#isRunning) return;
@@ -164,6 +168,7 @@ export class Agent {
    */
   async stop(end?: OrderlyEnd): Promise<void> {
     await this.#entry?.stop(end === 'host');
+    if (end === 'host') await this.#mirrors?.end();
     // Don't announce a restart while the engine is down. The tasks may not be running, so the managers should not wait for this node.
     if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
       await announceEnd(end, this.#session, this.#options.clock, this.#options.log);
@@ -174,6 +179,7 @@ export class Agent {
     this.#session.stop();
     for (const stream of this.#streams) stream.stop();
     this.#worker.stop();
+    this.#mirrors?.stop();
     this.#clusterImages?.stop();
     this.#dockerSocket?.stop();
     this.#attachments?.stop();
@@ -198,7 +204,8 @@ export class Agent {
     );
     if (left !== true)
       leftovers.push('containers of this node could not be removed: the engine does not answer');
-    leftovers.push(...((await this.#dataPlane?.leave()) ?? []));
+    await this.#mirrors?.end();
+    leftovers.push(...(this.#mirrors?.leftovers() ?? []), ...((await this.#dataPlane?.leave()) ?? []));
     await this.stop();
     await this.#taskStore.clear();
     await this.#files

@@ -17,7 +17,7 @@ import {
   engineUnsupportedLabel,
 } from '../proto/objects/node-labels.ts';
 import type { GenericResource } from '../proto/objects/objects.ts';
-import { agentCapabilities, capabilitiesLabel } from '../proto/options/agent-capabilities.ts';
+import { agentCapabilities, capabilitiesLabel, drbdCapability } from '../proto/options/agent-capabilities.ts';
 import { wireGenericResource, wireTlsInfo } from '../proto/rpc/wire-values.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import { type Timer, within } from '../proto/runtime/runtime.ts';
@@ -118,11 +118,14 @@ export class NodeDescriber {
   }
 
   #labels(): Record<string, string> {
-    const { dataPathAddress, dataPlane, dataPlaneMissing, networkCauses, proxy } = this.#options;
+    const { dataPathAddress, dataPlane, dataPlaneMissing, networkCauses, proxy, mirrors } = this.#options;
     const own = {
       // Set this label even before the engine has answered, because managers also use it to recognize Shoal agents.
       [engineIdLabel]: this.#engine?.engineId ?? '',
-      [capabilitiesLabel]: agentCapabilities.join(','),
+      [capabilitiesLabel]: [
+        ...agentCapabilities,
+        ...(mirrors?.devices.hasTools() ? [drbdCapability] : []),
+      ].join(','),
       [daemonVersionLabel]: packageVersion(),
       [daemonPortsLabel]: this.#options.daemonPorts?.join(',') || undefined,
       [bootIdLabel]: this.#options.rebootableHost?.bootId,

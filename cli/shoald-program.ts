@@ -2,6 +2,7 @@
  * The main program of shoald. In: flags and signals. Out: the API on its sockets, metrics, a log on standard error. It reads its
  * flags, creates the adapters to the machine and passes them to the daemon. It holds no state of its own.
  */
+
 import { accessSync, constants, mkdirSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
@@ -12,6 +13,7 @@ import { relaySockets } from '../agent/docker-socket/relay.ts';
 import { DockerEngine } from '../agent/engine/docker/docker-engine.ts';
 import type { Engine } from '../agent/engine/engine.ts';
 import { SimulatedEngine } from '../agent/engine/simulated/simulated-engine.ts';
+import { Drbd } from '../agent/volumes/mirrors/drbd.ts';
 import { inheritedSockets, withInherited } from '../manager/api/inherited-sockets.ts';
 import { type ApiListener, type ListenOptions, listen, removeStaleSocket } from '../manager/api/listeners.ts';
 import { type Api, type ApiOptions, createApi } from '../manager/api/server.ts';
@@ -155,6 +157,10 @@ async function run(flags: Flags): Promise<void> {
     engine: await engineOf(flags.engine, dataDir, log),
     hostNetwork,
     rebootableHost: enginePath === undefined ? undefined : await findRebootableHost(),
+    mirrors:
+      enginePath === undefined || process.getuid?.() !== 0
+        ? undefined
+        : { devices: new Drbd(dataDir, realClock) },
     ...(enginePath !== undefined && { dockerSocket: { program: relayProgram, enginePath } }),
     clock: realClock,
     random: realRandom,

@@ -43,6 +43,7 @@ import type {
 } from './raft/raft-node.ts';
 import type { RaftNodeOptions } from './raft/settings.ts';
 import { Store } from './store/store.ts';
+import { replicationProblems } from './volumes/replication/replication-problems.ts';
 import { volumeAdviser } from './volumes/volume-advice.ts';
 
 /** The options that a manager passes on to the leader's components. */
@@ -112,7 +113,7 @@ export class Manager {
       propose: (changes) => this.propose(changes),
       readBarrier: () => raft.readBarrier(),
     });
-    this.problems = new ProblemList(store, options.clock, volumeAdviser);
+    this.problems = new ProblemList(store, options.clock, volumeAdviser, replicationProblems);
     this.#keySealer = new KeySealer(options, store, raft);
     const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
     const sealedBackup = (key: string) => this.sealedBackup(key);
@@ -123,6 +124,7 @@ export class Manager {
       propose,
       sealedBackup,
       selfNodeId: this.nodeId,
+      recovery: { isPending: options.start.kind === 'force-new-cluster' },
     });
     this.notifier =
       options.post &&

@@ -13,6 +13,7 @@ import type { Clock } from '../proto/runtime/runtime.ts';
 import { certificateGauges } from './model/routes/certificate-figures.ts';
 import { kinds } from './model/tables.ts';
 import { backupStatuses } from './model/volumes/backup-status.ts';
+import { listedMirrors } from './model/volumes/pair-descriptions.ts';
 import type { RaftStatus } from './raft/raft-node.ts';
 import { routeMetrics } from './route-metrics.ts';
 import { addServiceGauges } from './service-metrics.ts';
@@ -98,6 +99,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   addProblemGauge(registry, source);
   addClockGauge(registry, source);
   addBackupGauges(registry, source, clock);
+  addMirrorGauge(registry, source);
   addNetworkGauges(registry, source);
   addKernelCounters(registry, source);
   for (const metric of routeMetrics(() => source.routes?.()))
@@ -275,6 +277,23 @@ function addBackupGauges(registry: Registry, source: MetricsSource, clock: Clock
       },
     });
   }
+}
+
+function addMirrorGauge(registry: Registry, source: MetricsSource): void {
+  new Gauge({
+    name: 'shoal_volume_copy_synced_ratio',
+    help: 'For each copy of a replicated volume: 1 if it is current, the progress while it catches up, and otherwise 0.',
+    labelNames: ['volume', 'node', 'role', 'state'],
+    registers: [registry],
+    collect() {
+      this.reset();
+      const store = source.store();
+      for (const volume of store?.find('volume', 'copies', '2') ?? []) {
+        for (const { Node: node, Role: role, State: state, Percent = 0 } of listedMirrors(store!, volume))
+          this.set({ volume: volume.Spec.Name, node, role, state }, state === 'current' ? 1 : Percent / 100);
+      }
+    },
+  });
 }
 
 function addObjectGauges(registry: Registry, source: MetricsSource): void {

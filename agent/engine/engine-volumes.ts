@@ -16,6 +16,8 @@ export interface EngineVolume {
   readonly marker?: VolumeMarker;
   /** The host directory that is registered under this volume name. `directory` is absent while the host directory is missing. */
   readonly hostPath?: string;
+  /** The folder of the mirror that has the data. `directory` is absent while the mirror is not mounted. */
+  readonly mirrorFolder?: string;
 }
 
 /** A container's mount of either the volume `name` or the host path `source`. */

@@ -18,7 +18,7 @@ import { isMissingNetwork } from '../engine/network-refusals.ts';
 import type { ClusterImages } from '../images/images.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
-import type { StartGuard } from '../volumes/start-guard.ts';
+import type { GuardedStart, StartGuard } from '../volumes/start-guard.ts';
 import { hostsFile } from './hosts-file.ts';
 import type { ProgressReporter } from './progress-reporter.ts';
 import { networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
@@ -109,10 +109,10 @@ export async function createContainer(
   { request, onCreated }: PreparedContainer,
   { engine, networks, volumeGuard }: PreparationOptions,
   onContainer: (container: ContainerState) => void,
-  signal: AbortSignal,
+  { signal, onWait }: Pick<GuardedStart, 'signal' | 'onWait'>,
 ): Promise<boolean> {
   // Volumes are checked after the pull, because the engine would recreate a volume that was removed during the pull.
-  await volumeGuard.beforeCreate(currentTask());
+  await volumeGuard.beforeCreate(currentTask(), { signal, onWait });
   for (let attempt = 1; !signal.aborted; attempt += 1) {
     try {
       const { id } = await engine.create(request);

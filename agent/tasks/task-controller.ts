@@ -316,7 +316,8 @@ export class TaskController {
 
   async #create(prepared: PreparedContainer, signal: AbortSignal): Promise<void> {
     const onContainer = (container: ContainerState) => this.#setView(container);
-    const isNew = await createContainer(() => this.#task, prepared, this.#options, onContainer, signal);
+    const waiting = { signal, onWait: (message: string) => this.#reportProgress(message) };
+    const isNew = await createContainer(() => this.#task, prepared, this.#options, onContainer, waiting);
     if (isNew) this.#advance('ready', 'prepared', '');
   }
 

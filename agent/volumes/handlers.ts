@@ -36,6 +36,12 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
       await volumes.directories.add(request);
       return {};
     },
+    async 'follow-pair'(request) {
+      if (!volumes.mirrors)
+        throw new ShoalError('not-supported', 'this node can’t have copies of replicated volumes');
+      await volumes.mirrors.follow(request);
+      return {};
+    },
     paths: (request) => hostReport(context, request),
     async 'image-volumes'({ image, pull }, { signal }) {
       if (pull) await engine.pull(image, pull.registryAuth, signal);

@@ -28,6 +28,8 @@ export class Inventory {
   readonly #listings = pLimit(1);
   #send: Send | undefined;
   #sent: string | undefined;
+  /** The last listing since the stream opened. */
+  #listed: EngineVolume[] | undefined;
   #timer: Timer | undefined;
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
@@ -41,6 +43,7 @@ export class Inventory {
   /** Sets the function that sends reports, and reports immediately. While it is undefined, nothing is reported. */
   connect(send: Send | undefined): void {
     this.#send = send;
+    this.#listed = undefined;
     this.reportAgain();
   }
 
@@ -57,17 +60,27 @@ export class Inventory {
     this.#reportIn(Math.max(gatherMs, this.#listedAtMs + burstIntervalMs - this.#clock.monotonicMs()));
   }
 
+  /** Reports the last listing with the present status of the mirrors, if that is new. */
+  onMirrorStatus(): void {
+    if (!this.#listed) return;
+    const copies = this.#bounded(this.#volumes.withMirrors(this.#listed)).map((volume): VolumeCopy => {
+      const Mirror = this.#volumes.mirrors?.statusOf(volume.name);
+      return { ...copyOf(volume), ...(Mirror && { Mirror }) };
+    });
+    const text = JSON.stringify(copies);
+    if (text === this.#sent) return;
+    this.#sent = text;
+    this.#send?.(copies);
+  }
+
   /** Resolves when all earlier changes are sent, or when the engine fails to list the volumes. A failed listing is retried later. */
   report(): Promise<void> {
     return this.#listings(async () => {
       const send = this.#send;
       if (!send) return;
       try {
-        const copies = this.#bounded(await this.#volumes.list()).map(copyOf);
-        const text = JSON.stringify(copies);
-        if (send !== this.#send || text === this.#sent) return;
-        this.#sent = text;
-        send(copies);
+        this.#listed = await this.#volumes.list();
+        if (send === this.#send) this.onMirrorStatus();
       } catch (error) {
         this.#log.debug({ reason: messageOf(error) }, 'the volumes of this node could not be listed');
         this.#reportIn(retryMs);

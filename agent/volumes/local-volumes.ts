@@ -1,19 +1,20 @@
 /**
- * Manages this node's named volumes. In: the engine's volumes, and the host directories that are registered as volumes. Out: the volumes with their
+ * Manages this node's named volumes. In: the engine's volumes, its mirrors, and the host directories that are registered as volumes. Out: the volumes with their
  * markers, and a call to the listener when a marker changes. All parts of the agent change volumes through this class.
  */
 
 import pLimit from 'p-limit';
 import type { Labels } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
-import { taskIdLabel } from '../engine/container-spec.ts';
 import { measureDirectory } from '../engine/docker/volume-directory.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
+import { removeEngineVolume } from '../engine/volume-removal.ts';
 import type { HostDirectories } from './host-directories.ts';
+import type { Mirrors } from './mirrors/mirrors.ts';
 
 /** Volume name → the marker to report instead of the stored marker. */
 type ShownMarkers = Map<string, VolumeMarker>;
@@ -24,6 +25,8 @@ export class LocalVolumes {
    * directory.
    */
   readonly directories: HostDirectories | undefined;
+  /** Absent when the node can't have mirrors. They hide the engine's volumes in the same way. */
+  readonly mirrors: Mirrors | undefined;
   readonly #engine: Pick<Engine, 'volumes' | 'remove'>;
   readonly #markerWrites = pLimit(1);
   readonly #shown: ShownMarkers = new Map();
@@ -31,7 +34,8 @@ export class LocalVolumes {
   readonly #reads = new Set<ShownMarkers>();
   #onChange: () => void = () => {};
 
-  constructor(engine: Pick<Engine, 'volumes' | 'remove'>, directories?: HostDirectories) {
+  constructor(engine: Pick<Engine, 'volumes' | 'remove'>, directories?: HostDirectories, mirrors?: Mirrors) {
+    this.mirrors = mirrors;
     this.#engine = engine;
     this.directories = directories;
   }
@@ -44,10 +48,18 @@ export class LocalVolumes {
   /** Lists the named volumes and leaves out anonymous volumes. */
   list(): Promise<EngineVolume[]> {
     return this.#read(async () => {
-      const all = await this.#engine.volumes.list();
+      const all = this.withMirrors(await this.#engine.volumes.list());
       const { directories } = this;
       return directories ? [...all.filter(({ name }) => !directories.has(name)), ...directories.list()] : all;
     });
+  }
+
+  /** Returns the result of `list` with the mirrors as they are now. It doesn't wait for the engine, because frozen writes may wait for the report. */
+  withMirrors(listed: readonly EngineVolume[]): EngineVolume[] {
+    const { mirrors } = this;
+    if (!mirrors) return [...listed];
+    const others = listed.filter(({ name, mirrorFolder }) => !mirrorFolder && !mirrors.has(name));
+    return [...others, ...mirrors.list().map((volume) => withMarker(volume, this.#shown))];
   }
 
   async inspect(name: string): Promise<EngineVolume | undefined> {
@@ -63,12 +75,16 @@ export class LocalVolumes {
     return this.#engine.volumes.create(name, labels, options);
   }
 
-  /** Like `create`, but for a host directory the staged data is placed beside that directory. */
+  /** Like `create`, but the staged data may be in a mirror, or beside a host directory. */
   async createStaging(
     name: string,
     labels: Labels,
-    directory: StagingNeeds['directory'],
+    { directory, mirror }: Pick<StagingNeeds, 'directory' | 'mirror'>,
   ): Promise<EngineVolume> {
+    if (mirror && this.mirrors) {
+      await this.mirrors.create(name, labels, mirror);
+      return (await this.mirrors.inspect(name))!;
+    }
     if (!directory) return this.create(name, labels);
     if (!this.directories) throw new ShoalError('not-supported', 'a simulated engine has no directories');
     await this.directories.createStaging(name, labels, directory);
@@ -81,22 +97,8 @@ export class LocalVolumes {
    */
   async remove(name: string): Promise<boolean> {
     if (this.directories?.has(name)) return this.directories.remove(name).then(() => true);
-    const containers = (await this.containersUsing(name)).filter(({ isBeingRemoved }) => !isBeingRemoved);
-    const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
-    if (other) {
-      const remedy = other.phase === 'running' ? 'stop and remove' : 'remove';
-      throw new ShoalError('in-use', `container ${other.name} uses volume ${name}: ${remedy} it first`);
-    }
-    for (const { id } of containers) await this.#engine.remove(id);
-    try {
-      return await existed(this.#engine.volumes.remove(name));
-    } catch (cause) {
-      if (!isShoalError(cause, 'already-exists')) throw cause;
-      // The removal of a task's container may still be in progress, so the caller tries again.
-      throw new ShoalError('unavailable', `a container still uses volume ${name}: ${cause.message}`, {
-        cause,
-      });
-    }
+    if (this.mirrors?.has(name)) return this.mirrors.remove(name).then(() => true);
+    return removeEngineVolume(this.#engine, name);
   }
 
   async containersUsing(name: string): Promise<VolumeContainer[]> {
@@ -144,12 +146,14 @@ export class LocalVolumes {
 
   /** Resolves with the volume's size, or undefined when the volume is missing or this process can't see its data. */
   async measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined> {
-    if (!this.directories?.has(name)) return this.#engine.volumes.measure(name, signal);
-    const directory = (await this.directories.inspect(name))?.directory;
+    const keeper = this.#keeperOf(name);
+    if (keeper === this.#engine.volumes) return keeper.measure(name, signal);
+    const directory = (await keeper.inspect(name))?.directory;
     return directory === undefined ? undefined : measureDirectory(directory, signal);
   }
 
   #keeperOf(name: string) {
+    if (this.mirrors?.has(name)) return this.mirrors;
     return this.directories?.has(name) ? this.directories : this.#engine.volumes;
   }
 
@@ -157,22 +161,14 @@ export class LocalVolumes {
     const shown = new Map(this.#shown);
     this.#reads.add(shown);
     try {
-      return (await read()).map((volume) => {
-        const marker = shown.get(volume.name);
-        return marker ? { ...volume, marker } : volume;
-      });
+      return (await read()).map((volume) => withMarker(volume, shown));
     } finally {
       this.#reads.delete(shown);
     }
   }
 }
 
-async function existed(removal: Promise<void>): Promise<boolean> {
-  try {
-    await removal;
-    return true;
-  } catch (error) {
-    if (isShoalError(error, 'not-found')) return false;
-    throw error;
-  }
+function withMarker(volume: EngineVolume, shown: ShownMarkers): EngineVolume {
+  const marker = shown.get(volume.name);
+  return marker ? { ...volume, marker } : volume;
 }

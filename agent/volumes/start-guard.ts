@@ -67,13 +67,14 @@ export class StartGuard {
     this.#options = options;
   }
 
-  /** Creates the task's missing volumes. Throws 'failed-precondition' when the task must be rejected. */
-  async beforeCreate(task: WireTask): Promise<void> {
+  /** Creates the task's missing volumes, and waits for its mirrors. Throws 'failed-precondition' when the task must be rejected. */
+  async beforeCreate(task: WireTask, waiting: Pick<GuardedStart, 'signal' | 'onWait'>): Promise<void> {
     const { records, found, refusal } = await this.#check(task);
     if (refusal) throw new ShoalError('failed-precondition', refusal);
     for (const record of records.filter((_, at) => !found[at])) {
       await this.#firstUses(() => this.#create(task, record));
     }
+    await this.#awaitMirrors(task, waiting);
   }
 
   /** Resolves with the reason when the task must be rejected. Throws when the start fails or `signal` aborts. */
@@ -84,6 +85,7 @@ export class StartGuard {
       return undefined;
     }
     try {
+      await this.#awaitMirrors(start.task(), start);
       await this.#awaitWriters(start);
       return await start.withEngine(this.#startInTurn(start, names));
     } finally {
@@ -135,7 +137,7 @@ export class StartGuard {
     return { records, found, refusal };
   }
 
-  async #create(task: WireTask, { name, id }: TaskVolume): Promise<void> {
+  async #create(task: WireTask, { name, id, mirror }: TaskVolume): Promise<void> {
     const { volumes, node } = this.#options;
     const mount = namedVolumes(task, node()).find((one) => one.name === name);
     // If the record belongs to a bind mount, there is no volume to create.
@@ -143,6 +145,8 @@ export class StartGuard {
     const { labels, options } = mount;
     const unused = { ID: id, Generation: 0 };
     await volumes.showingMarker(name, unused, async () => {
+      if (mirror && volumes.mirrors)
+        return volumes.mirrors.create(name, labels, { ...mirror, dataBytes: 0 }, unused);
       await volumes.create(name, labels, options);
       await volumes.writeMarker(name, unused, (stored) => !stored);
     });
@@ -156,6 +160,23 @@ export class StartGuard {
     const written = namedVolumes(task, this.#options.node()).filter(({ isWritable }) => isWritable);
     if (written.length === 0 || allowsOverlap(task.service_annotations?.labels ?? {})) return [];
     return [...new Set(written.map(({ name }) => name))];
+  }
+
+  async #awaitMirrors(
+    task: WireTask,
+    { signal, onWait }: Pick<GuardedStart, 'signal' | 'onWait'>,
+  ): Promise<void> {
+    const {
+      volumes: { mirrors },
+      clock,
+      node,
+    } = this.#options;
+    for (const { name } of mirrors ? namedVolumes(task, node()) : []) {
+      for (let obstacle = await mirrors?.obstacle(name); obstacle; obstacle = await mirrors?.obstacle(name)) {
+        onWait(obstacle);
+        await untilAborted(delay(clock, 2 * firstPollMs), signal);
+      }
+    }
   }
 
   /** Resolves when no previous writer is running or able to start. The task's container is then marked as starting. */

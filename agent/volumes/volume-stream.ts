@@ -30,6 +30,9 @@ export class VolumeStream {
     const inventory = new Inventory(options);
     this.#inventory = inventory;
     options.volumes.onChange(() => inventory.onChange());
+    options.volumes.mirrors?.onChange((isOfStatus) =>
+      isOfStatus ? inventory.onMirrorStatus() : inventory.onChange(),
+    );
     options.onEngineEvent((event) => {
       // Report again, so that the leader retries the operations that failed while the engine was down.
       if (event.kind === 'engine-back') inventory.reportAgain();

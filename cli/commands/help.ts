@@ -45,7 +45,7 @@ const flagGroups: Readonly<Record<string, Groups>> = {
   'compose up': {
     'Common options': 'detach wait wait-timeout dry-run show-values format plan-version help',
     Images: 'build no-build quiet-build pull with-registry-auth no-resolve-image',
-    Services: 'scale remove-orphans force-recreate no-recreate no-deps renew-anon-volumes yes',
+    Services: 'scale volume-copies remove-orphans force-recreate no-recreate no-deps renew-anon-volumes yes',
     Logs: 'timestamps no-color no-log-prefix',
   },
 };
@@ -71,7 +71,7 @@ const commandGroups: Readonly<Record<string, Groups>> = {
     'Other commands': 'run help',
   },
   volume: {
-    'Manage volumes': 'ls inspect rm',
+    'Manage volumes': 'ls inspect update rm',
     'Back up and restore': 'backup snapshots restore',
     'Move data': 'move assign import export cancel',
     'Other commands': 'help',

@@ -18,6 +18,7 @@ export interface DaemonOptions extends Runtime {
   readonly genericResources?: readonly GenericResource[];
   /** The ports on which the daemon itself listens; see daemonPortsLabel. */
   readonly daemonPorts?: readonly number[];
+  readonly mirrors?: AgentOptions['mirrors'];
   readonly rebootableHost?: AgentOptions['rebootableHost'];
   readonly engine: Engine;
   /** The host's support for overlay networks. Absent when the node can't use them. */

@@ -27,6 +27,7 @@ import type {
   Task,
   Volume,
 } from '../../proto/objects/objects.ts';
+import type { VolumeOperation } from '../../proto/objects/volume.ts';
 import type { Runtime } from '../../proto/runtime/runtime.ts';
 import type { VolumeRequestKind, VolumeRequestOf, VolumeResponseOf } from '../../proto/volumes/requests.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
@@ -166,6 +167,13 @@ export interface ManagedCluster {
       volumes: readonly Volume[],
       isForced: boolean,
     ): { node: ClusterNode; refusal: string | undefined }[];
+    /** Plans the operation `id` that gives a volume and the volumes mounted with it that number of copies. */
+    conversion(
+      volume: Volume,
+      copies: 1 | 2,
+      id: string,
+      now: number,
+    ): { volumes: Volume[]; operation: VolumeOperation; refusal: string | undefined };
     /** Calls `connected` with a node's connection for an import or export. Returns a function that cancels the wait. */
     expect(operationId: string, connected: (socket: Duplex) => void): () => void;
   };

@@ -14,6 +14,7 @@ import type { Random } from '../../proto/runtime/runtime.ts';
 import { newNode } from '../ca/bootstrap.ts';
 import { issueLocally, type LocalIssue } from '../ca/root.ts';
 import type { Change } from '../model/change.ts';
+import { inquiries } from '../model/volumes/pairs.ts';
 import { Store } from '../store/store.ts';
 
 /**
@@ -86,6 +87,7 @@ export async function planRestore(backup: Backup, options: RestoreOptions): Prom
       { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Private } },
       { op: 'create', kind: 'node', object: node },
       ...store.list('node').map((former) => changeOfNode(former, head.createdAt)),
+      ...inquiries(store, now),
     ],
     unlockKey: cluster.Private.UnlockKey,
   };

@@ -17,6 +17,7 @@ import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
 import { reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
+import { newMirrorOn } from '../model/volumes/pairs.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
 import { forStockEngine } from './messages/container-spec.ts';
 import { isStockEngine } from './messages/node-messages.ts';
@@ -169,7 +170,15 @@ function volumesToCheck(view: View, task: Task): TaskVolume[] {
     .map((volume) => {
       const { Spec, ID: id, Generation: generation, Seen: expected } = volume;
       const refusal = refusalOn(view, volume, task.NodeID);
-      return { name: Spec.Name, id, generation, ...(expected && { expected }), ...(refusal && { refusal }) };
+      const mirror = expected ? undefined : newMirrorOn(view, node, volume);
+      return {
+        name: Spec.Name,
+        id,
+        generation,
+        ...(expected && { expected }),
+        ...(mirror && { mirror }),
+        ...(refusal && { refusal }),
+      };
     });
 }
 

@@ -22,6 +22,7 @@ import { featureVersionOf } from '../model/feature-version.ts';
 import { imageExpiry } from '../model/images/image-changes.ts';
 import type { UsageOf } from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
+import { inquiries } from '../model/volumes/pairs.ts';
 import { autoscaler } from '../orchestrator/autoscale.ts';
 import { reconcilers } from '../orchestrator/orchestrator.ts';
 import type { RaftNode } from '../raft/raft-node.ts';
@@ -38,6 +39,8 @@ import { RepositoryChecks } from '../volumes/backups/repository-checks.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
+import { PairOrders } from '../volumes/replication/pair-orders.ts';
+import { pairReconciler } from '../volumes/replication/pair-reconciler.ts';
 import { runners } from '../volumes/runners.ts';
 import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
@@ -65,6 +68,8 @@ export interface LeaderOptions extends Runtime {
   readonly isBehind?: (() => boolean) | undefined;
   /** Whether a demoted manager may leave, which requires that the other managers have all its data. Polled until it returns true. */
   readonly mayLeave?: (nodeId: string) => boolean;
+  /** `isPending` is set after a forced recovery, until a leader has recorded that entries may have been lost. */
+  readonly recovery?: { isPending: boolean };
   /** Creates the reconcilers. Defaults to `decisions`. */
   readonly decide?: (usage: UsageOf) => Decisions;
 }
@@ -78,6 +83,7 @@ export function decisions(usage: UsageOf): Decisions {
     reconcilers: [
       networkReconciler(),
       ...reconcilers,
+      pairReconciler(),
       volumeOwnership,
       autoscaler(usage),
       schedulerReconciler(),
@@ -138,12 +144,20 @@ export class Leader {
     this.#add(new VolumeOperations(operations, runners));
     this.#add(new VolumeCleanup(operations));
     this.#add(new RepositoryChecks(operations));
+    const { recovery = { isPending: false } } = options;
+    const orders = this.#add(new PairOrders({ ...operations, mayLackEntries: () => recovery.isPending }));
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
     this.#loop = new ReconcileLoop({
       ...options,
       // Entries are applied in order, so once an empty entry is applied, all earlier entries are applied too.
-      settle: () => propose([]),
+      async settle() {
+        await propose([]);
+        if (!recovery.isPending) return;
+        await propose(inquiries(store, clock.now()));
+        recovery.isPending = false;
+        orders.start();
+      },
       ...(options.decide ?? decisions)(this.usage.usageOf),
     });
   }

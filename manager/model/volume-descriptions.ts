@@ -19,6 +19,7 @@ import type { View } from './view.ts';
 import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
 import { copyOn, damageOf, isRemovedCopy, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
 import { candidatesFor } from './volumes/location.ts';
+import { listedMirrors, pairObstacle } from './volumes/pair-descriptions.ts';
 import { boundUsersOf, namesPlacedWith, presentUsersOf } from './volumes/users.ts';
 
 /** Lists the recorded volumes, and the volume names for which the user must choose between copies. */
@@ -56,6 +57,7 @@ export function listedVolume(view: View, volume: Volume): ListedVolume {
     ...(Operation ? { Operation } : {}),
     ...(Outcome ? { Outcome } : {}),
     ...(Backup ? { Backup } : {}),
+    ...(volume.Copies && { Mirrors: listedMirrors(view, volume) }),
   };
 }
 
@@ -99,6 +101,8 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
       damage,
       `node ${owner} has a volume of this name, but that volume was recreated or is an older copy`,
     );
+  const obstacle = pairObstacle(view, volume);
+  if (obstacle) return failing('blocked', obstacle);
   const State = volume.IsReserved ? 'reserved' : 'ready';
   if (node.Spec.Availability !== 'drain' || !listedUsers(view, name).some(({ IsBound }) => IsBound))
     return { State };
@@ -194,6 +198,7 @@ function statusOf(view: View, node: ClusterNode, name: string): ListedCopy['Stat
   const copy = copyOn(node, name);
   const marker = copy?.Marker;
   if (node.ID === volume?.NodeID && !damageOf(view, volume)) return 'current';
+  if (node.ID === volume?.Pair?.Secondary) return 'secondary';
   if (!mayHoldData(copy)) return 'unused';
   if (isRemovedCopy(view, node, name)) return 'removed';
   return volume && marker?.ID === volume.ID && marker.Generation < volume.Generation ? 'outdated' : 'unknown';

@@ -15,6 +15,7 @@ import type { Manager } from '../manager.ts';
 import { preview } from '../preview.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
 import { moveTargets } from '../volumes/operations/move-targets.ts';
+import { conversionOf } from '../volumes/replication/conversion.ts';
 import { removeManager } from './membership.ts';
 import { callManager, type ManagerCall, type PortContext } from './port-context.ts';
 
@@ -45,6 +46,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     volumeHosts: volumeHostsOfLeader(context),
     volumeTransfers: {
       targets: (volumes, isForced) => moveTargets(manager.store, volumes, isForced),
+      conversion: (...args) => conversionOf(manager.store, ...args),
       expect: (operationId, connected) => context.transfers.expect(operationId, connected),
     },
     images: imagesForApi(context),

@@ -9,7 +9,7 @@ import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { problemsOf, type VolumeAdviser } from './problems.ts';
+import { problemsOf, type ReplicationProblems, type VolumeAdviser } from './problems.ts';
 import { isSettled } from './service-problems.ts';
 
 /** The cached list is reused for this long if there was no commit. */
@@ -22,13 +22,15 @@ export class ProblemList {
   readonly #view: View;
   readonly #clock: Clock;
   readonly #adviser: VolumeAdviser | undefined;
+  readonly #ofReplication: ReplicationProblems | undefined;
   /** The services that need examining; undefined means all services. */
   #unsettled: Set<ServiceId> | undefined;
   #last: { readonly problems: readonly Problem[]; readonly index: number; readonly atMs: number } | undefined;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  constructor(view: View, clock: Clock, adviser?: VolumeAdviser) {
+  constructor(view: View, clock: Clock, adviser?: VolumeAdviser, ofReplication?: ReplicationProblems) {
+    this.#ofReplication = ofReplication;
     this.#view = view;
     this.#clock = clock;
     this.#adviser = adviser;
@@ -42,7 +44,14 @@ export class ProblemList {
     const now = this.#clock.now();
     const services = [...this.#candidates()].flatMap((id) => this.#view.get('service', id) ?? []);
     services.sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name));
-    const problems = problemsOf(this.#view, now, services, this.#last?.problems, this.#adviser);
+    const problems = problemsOf(
+      this.#view,
+      now,
+      services,
+      this.#last?.problems,
+      this.#adviser,
+      this.#ofReplication,
+    );
     this.#last = { problems, index, atMs };
     return problems;
   }

@@ -27,6 +27,8 @@ const userWarningMs = 14 * 24 * 3_600_000;
 
 /** Computes the remedies for volumes. It is passed in because it depends on the scheduler, and is created once per list. */
 export type VolumeAdviser = (view: View) => (name: string, state: VolumeState) => Remedy[];
+/** Finds the problems of replicated volumes, which depend on the scheduler too. */
+export type ReplicationProblems = (view: View, now: number) => Problem[];
 
 /** Returns the problems, with likely root causes first. `unsettled` lists the services whose tasks must be examined, and `before` is the previous list. */
 export function problemsOf(
@@ -35,6 +37,7 @@ export function problemsOf(
   unsettled = view.list('service'),
   before: readonly Problem[] = [],
   adviser?: VolumeAdviser,
+  ofReplication?: ReplicationProblems,
 ): Problem[] {
   const lacking = new Set(
     before
@@ -48,6 +51,7 @@ export function problemsOf(
     ...view.list('network').flatMap((network) => subnetProblems(nodes, network, now)),
     ...listUsers(view).flatMap(({ Name, Certificate }) => userProblems(Name, Certificate.ExpiresAt, now)),
     ...volumeProblems(view, now, adviser),
+    ...(ofReplication?.(view, now) ?? []),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...routeProblems(view, now),
     ...backupStatuses(view, now).flatMap((status) => [

@@ -5,12 +5,14 @@
  * With 100,000 tasks, most of the time goes into about eight look-ups by id per task, because the data no longer fits into the
  * processor's caches. Reducing those look-ups is the next step to a faster scheduler.
  */
+
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';
 import { blockedReason, isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
+import { stopsUsers } from '../model/volumes/wait-reasons.ts';
 import type { NodeTable } from './node-table.ts';
 import { PlacementAttempt } from './placement.ts';
 import { preempt } from './preemption.ts';
@@ -178,8 +180,7 @@ export class SchedulingPass {
     const first = current[0];
     const reason = first && attempt.reason(group, first, planeChoice?.plane?.plane);
     if (!first || reason === undefined) return [];
-    const AwaitedVolume = volumesOfTask(this.#view, first).find(({ Operation }) => Operation?.StopsUsers)
-      ?.Spec.Name;
+    const AwaitedVolume = volumesOfTask(this.#view, first).find(stopsUsers)?.Spec.Name;
     const Timestamp = new Date(now).toISOString();
     return current.flatMap((task): Change[] => {
       const isBlocked = attempt.isBlockedInSlot(group, task);

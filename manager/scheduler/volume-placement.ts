@@ -16,6 +16,7 @@ import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { isRemovedCopy, reportsVolumes } from '../model/volumes/copies.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
+import { labelledCopies, refusalOfMirrors } from '../model/volumes/pairs.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith } from '../model/volumes/users.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
@@ -56,9 +57,12 @@ export class VolumePlacement {
       .flatMap((name) => boundUsersOf(view, name))
       .filter(({ service }) => service.ID !== task.ServiceID)
       .flatMap(({ service }) => service.Spec.TaskTemplate.Placement?.Constraints ?? []);
-    if (expressions.length === 0) return undefined;
+    const needsMirror = names.length > 0 && labelledCopies(view, names[0]!)?.copies === 2;
+    if (expressions.length === 0 && !needsMirror) return undefined;
     const constraints = parseConstraints([...new Set(expressions)]);
-    return entries.filter(({ node }) => matchesConstraints(constraints, node));
+    return entries.filter(
+      ({ node }) => matchesConstraints(constraints, node) && !(needsMirror && refusalOfMirrors(node)),
+    );
   }
 
   /** Must be called after a task of the group was placed. */

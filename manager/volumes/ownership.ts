@@ -30,7 +30,7 @@ import { isReplacedPin, unrecordedPaths } from '../model/volumes/directories.ts'
 import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
-import { refusalOn } from '../model/volumes/wait-reasons.ts';
+import { refusalOn, stopsUsers } from '../model/volumes/wait-reasons.ts';
 
 const noKeys: readonly string[] = [];
 const failureShownMs = 10_000;
@@ -177,7 +177,8 @@ function correct(view: View, volume: Volume): Change | undefined {
   const holder = trueOwner(view, volume);
   if (holder) {
     const Generation = Math.max(volume.Generation, generationOn(holder, volume));
-    return update({ ...volume, NodeID: holder.ID, Hostname: nodeName(holder), Generation });
+    const { Pair: _, ...unpaired } = volume;
+    return update({ ...unpaired, NodeID: holder.ID, Hostname: nodeName(holder), Generation });
   }
   const owner = view.get('node', volume.NodeID);
   const { Seen } = volume;
@@ -205,6 +206,8 @@ function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
   const newest = Math.max(volume.Generation, ...nodes.map((node) => generationOn(node, volume)));
   if (newest === volume.Generation && owner && !owner.Status.HasLeft) return undefined;
   const marked = nodes.filter((node) => generationOn(node, volume) === newest);
+  // A mirror of a pair has the marker even if it is outdated, so only the pair says where the data is.
+  if (marked.some((node) => copyOn(node, volume.Spec.Name)?.Mirror?.Pair)) return undefined;
   // A volume that never got a marker can be identified only by its host's name.
   const named = volume.Seen === 'marker' ? [] : nodes.filter((node) => nodeName(node) === volume.Hostname);
   const [holder, ...others] =
@@ -224,7 +227,7 @@ function evictions(view: View, volume: Volume): Change[] {
   const elsewhere = tasksBoundTo(view, Name).filter(
     (task) => task.NodeID !== volume.NodeID && mayRun(task) && claimsOfTask(view, task).includes(Name),
   );
-  const held = volume.Operation?.StopsUsers ? liveTasksOf(view, volume).filter(mayRun) : [];
+  const held = stopsUsers(volume) ? liveTasksOf(view, volume).filter(mayRun) : [];
   // If several volumes refuse a task, only the first volume evicts it, because a log entry must not update a task twice.
   const isFirstToRefuse = (task: Task) =>
     volumesOfTask(view, task).find((one) => refusalOn(view, one, task.NodeID))?.ID === volume.ID;

@@ -6,9 +6,12 @@ import { runExport, runImport } from './operations/archive.ts';
 import { runMove } from './operations/move.ts';
 import type { Runners } from './operations/operations.ts';
 import { runRemoval } from './operations/removal.ts';
+import { runSwap } from './replication/swap.ts';
 
 export const runners: Runners = {
   move: runMove,
+  swap: runSwap,
+  conversion: runMove,
   import: runImport,
   export: runExport,
   backup: runBackup,

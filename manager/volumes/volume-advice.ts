@@ -4,7 +4,7 @@ import type { VolumeState } from '../../proto/api/volumes.ts';
 import { shortId } from '../../proto/backup/snapshot-tags.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import type { ClusterNode, Volume } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Volume, VolumeCopy } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf, isS3Target } from '../../proto/options/backup-options.ts';
@@ -129,9 +129,22 @@ function withCopy(
     const Text = `if it was renamed or its disk is not mounted, bring ${volume.Path} back on ${nodeName(owner)}, and no data is lost`;
     return [{ Text }, ...ways];
   }
+  if (state === 'blocked') {
+    const second = view.get('node', volume.Pair?.Secondary);
+    const Text = `if the other copy is lost, continue with the copy on ${nodeName(owner)}, which may lack the last writes`;
+    const own = isWhole(copyOn(owner, name))
+      ? [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }]
+      : [];
+    return [...(second?.Status.State === 'down' ? [startRemedy(second)] : []), ...own, ...ways];
+  }
   if (state !== 'replaced') return [...ways];
   const Text = 'if that copy has the right data, use it instead of the lost volume';
   return [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }, ...ways];
+}
+
+/** A mirror that was catching up or has a failed disk can't be used. */
+function isWhole(copy: VolumeCopy | undefined): boolean {
+  return copy?.Mirror?.Disk !== 'partial' && copy?.Mirror?.Disk !== 'failed';
 }
 
 function removal({ name, volume }: Scene, state: VolumeState): Remedy {
@@ -182,18 +195,34 @@ function withoutCopy(scene: Scene): Remedy[] {
     ({ ID }) =>
       ID !== volume.NodeID &&
       nodes.some((node) => node.ID === ID) &&
+      isWhole(copyOn(view.get('node', ID), name)) &&
       !copyOn(view.get('node', ID), name)?.IsExternal,
   );
+  const second = holders.find(({ ID }) => ID === volume.Pair?.Secondary);
+  const lack =
+    volume.Pair?.State === 'current'
+      ? 'may lack the last writes'
+      : 'lacks the writes since it was last current';
   const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
-  const copies = holders.map((node) =>
-    copyRemedy(
-      volume,
-      copyOn(node, name)?.Marker,
-      `the copy on ${nodeName(node)}`,
-      `shoal volume assign ${name} ${reference(node.ID)}`,
-    ),
-  );
+  const copies = holders
+    .filter((node) => node !== second)
+    .map((node) =>
+      copyRemedy(
+        volume,
+        copyOn(node, name)?.Marker,
+        `the copy on ${nodeName(node)}`,
+        `shoal volume assign ${name} ${reference(node.ID)}`,
+      ),
+    );
   return [
+    ...(second
+      ? [
+          {
+            Text: `continue with the second copy on ${nodeName(second)}, which ${lack}`,
+            Command: `shoal volume assign ${name} ${reference(second.ID)}`,
+          },
+        ]
+      : []),
     ...bestFirst(name, backup(scene, receivers), [...oldCopy(scene, receivers), ...copies]),
     ...(empty
       ? [

@@ -200,10 +200,12 @@ function hasGoneDown({ object, previous }: { object: NodeState; previous?: NodeS
 /** Whether the owner's copy holds the recorded data but has no marker, as when the volume was adopted from a running task. */
 function needsMarker(
   view: View,
-  { ID, Generation, NodeID, Spec, IsReserved, Operation, Seen }: Volume,
+  { ID, Generation, NodeID, Spec, IsReserved, Operation, Seen, AssignedGeneration }: Volume,
 ): boolean {
   if (IsReserved || Operation || Seen === 'marker') return false;
   const copy = copyOn(view.get('node', NodeID), Spec.Name);
   if (!mayHoldData(copy) || copy.IsExternal) return false;
+  // A new marker takes a mirror out of its pair, which only a user may decide.
+  if (copy.Mirror?.Pair && AssignedGeneration !== Generation) return false;
   return copy.Marker?.ID !== ID || copy.Marker.Generation < Generation;
 }

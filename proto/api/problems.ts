@@ -11,6 +11,7 @@ export const problemKinds = [
   'job-failed',
   'backup',
   'volume',
+  'replication',
   'disk-full',
   'node-down',
   'engine',

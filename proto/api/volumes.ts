@@ -12,6 +12,7 @@ import type { ActionPlan } from './services.ts';
  * - `reserved`: no task has started on the volume yet.
  * - `busy`: an operation is in progress.
  * - `missing`, `replaced`: the node no longer has the volume, or has a different volume of that name.
+ * - `blocked`: the volume is replicated, and its primary copy can't be used.
  * - `ambiguous`: there is no record because several nodes have data of that name, and a task waits for the user's choice.
  */
 export const volumeStates = [
@@ -23,6 +24,7 @@ export const volumeStates = [
   'missing',
   'replaced',
   'ambiguous',
+  'blocked',
 ] as const;
 export type VolumeState = (typeof volumeStates)[number];
 
@@ -53,6 +55,39 @@ export interface ListedVolume extends VolumeSize {
   readonly Operation?: VolumeOperation;
   readonly Outcome?: VolumeOutcome;
   readonly Backup?: BackupState;
+  /** The copies of a replicated volume, with the primary first. Absent for other volumes. */
+  readonly Mirrors?: readonly ListedMirror[];
+}
+
+/** One of the two copies of a replicated volume. */
+export interface ListedMirror {
+  readonly NodeID: string;
+  readonly Node: string;
+  readonly Role: 'primary' | 'secondary';
+  /** `unconfirmed` means that the copy may be current, but has not been compared with the other since a reboot or a restore of the cluster. */
+  readonly State:
+    | 'current'
+    | 'catching-up'
+    | 'connecting'
+    | 'outdated'
+    | 'unconfirmed'
+    | 'failed'
+    | 'node-down';
+  /** The progress of catching up. */
+  readonly Percent?: number;
+  readonly Error?: string;
+}
+
+/** Describes a copy, such as `h2 (catching up, 40 %)`. A current copy is only its node's name. */
+export function mirrorText({ Node, State, Percent, Error: error }: ListedMirror): string {
+  const state = State === 'current' ? [] : [State.replace('-', ' ')];
+  const details = [...state, ...(Percent === undefined ? [] : [`${Percent} %`]), ...(error ? [error] : [])];
+  return details.length === 0 ? Node : `${Node} (${details.join(', ')})`;
+}
+
+/** Lists the copies of a replicated volume, such as `h1, h2 (node down)`. Empty for other volumes. */
+export function copiesText({ Mirrors = [] }: Pick<ListedVolume, 'Mirrors'>): string {
+  return [...Mirrors.map(mirrorText), ...(Mirrors.length === 1 ? ['no second copy'] : [])].join(', ');
 }
 
 /** A service that mounts a volume. */
@@ -82,12 +117,13 @@ export interface ListedCopy extends VolumeSize {
   readonly Node: string;
   readonly IsNodeDown: boolean;
   /**
+   * - `secondary`: the copy is the second copy of a replicated volume. `Mirrors` has its state.
    * - `outdated`: the copy was the volume's data before a move, a restore or `assign`.
    * - `unused`: the copy was created for a task that never started.
    * - `removed`: the copy stayed behind when a volume of this name was removed.
    * - `unknown`: the copy's relation to the volume is unknown.
    */
-  readonly Status: 'current' | 'outdated' | 'unused' | 'removed' | 'unknown';
+  readonly Status: 'current' | 'secondary' | 'outdated' | 'unused' | 'removed' | 'unknown';
 }
 
 /** Data that a move, an import or a restore has replaced. It is kept for a week in a volume with another name. */

@@ -1,6 +1,7 @@
 /** A volume record, which says which node has the volume's data. The record outlives services, stacks and even that node. */
 import type { NodeId, RemovedVolumeId, VolumeId } from './ids.ts';
 import type { Meta } from './meta.ts';
+import type { MirrorStatus, Pair } from './pair.ts';
 import type { Labels } from './service-spec.ts';
 
 export interface Volume extends Meta<VolumeId> {
@@ -24,6 +25,9 @@ export interface Volume extends Meta<VolumeId> {
   IsReserved?: true;
   /** The evidence that the owner has this generation. Once this field is set, tasks start only while that evidence exists. */
   Seen?: VolumeEvidence;
+  /** Set while the volume is replicated. `Pair` is absent until the owner's mirror has the current generation. */
+  Copies?: 2;
+  Pair?: Pair;
   /** The operation in progress. A volume has at most one, and only the operation's runner removes it. */
   Operation?: VolumeOperation;
   /** How the last operation ended. */
@@ -97,7 +101,7 @@ export type VolumeEvidence = 'volume' | 'marker';
 export interface VolumeOperation {
   /** The operation's id, shared by all volumes that are handled together. */
   ID: string;
-  Kind: 'move' | 'import' | 'export' | 'restore' | 'backup' | 'remove';
+  Kind: 'move' | 'swap' | 'conversion' | 'import' | 'export' | 'restore' | 'backup' | 'remove';
   /** When the operation started, in RFC 3339. */
   StartedAt: string;
   /** A phrase for users that follows "volume NAME is", such as "being moved to node h2". */
@@ -139,6 +143,8 @@ export interface VolumeCopy {
   Marker?: VolumeMarker;
   /** The marker that the data had when it became an old copy. Set only for old copies. */
   FormerMarker?: VolumeMarker;
+  /** Set when the data is on a DRBD device. */
+  Mirror?: MirrorStatus;
 }
 
 /** A marker that is stored beside a volume's data, and removed with the data. */

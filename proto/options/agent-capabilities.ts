@@ -30,6 +30,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `cluster-encryption`: encrypts networks whose MTU has no room for WireGuard's headers
  * - `reboot`: reboots its host if systemd runs it, and as a leader ends the drain of a rebooted node
  * - `entry-address`: holds the cluster's entry addresses with keepalived
+ * - `mirrors`: keeps copies of replicated volumes, if it also has the capability `drbd`
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -52,8 +53,11 @@ export const agentCapabilities = [
   'cluster-encryption',
   'reboot',
   'entry-address',
+  'mirrors',
 ] as const;
-export type AgentCapability = (typeof agentCapabilities)[number];
+/** An agent lists this capability only while its host has the programs that mirrors need. */
+export const drbdCapability = 'drbd';
+export type AgentCapability = (typeof agentCapabilities)[number] | typeof drbdCapability;
 
 /** Whether the agent of a node with these engine labels has the capability. */
 export function hasCapability(labels: Labels, capability: AgentCapability): boolean {

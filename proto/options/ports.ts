@@ -5,6 +5,8 @@ export const gossipPort = 7946;
 
 /** The WireGuard ports, indexed by key slot. */
 export const wireguardPorts = [51840, 51841] as const;
+/** The WireGuard port of replicated volumes. */
+export const mirrorTunnelPort = 51842;
 
 /**
  * The port of the node's DNS server. A rule sends queries for port 53 there, so that port 53 of the host stays free. It is

@@ -248,6 +248,21 @@ const table = {
     'false',
     'let the old and the new container of a replica write to a volume at the same time, as start-first needs',
   ),
+  'volume.copies': optional(
+    '<1|2>',
+    values.numberFrom(1, 2),
+    '2 keeps the service’s volumes on two nodes, so that it survives the loss of either (default: no change)',
+  ),
+  'volume.headroom': optional(
+    '<size>',
+    values.parseSize,
+    'free space below which a volume with two copies grows (default: 1g)',
+  ),
+  'volume.replaceAfter': optional(
+    '<duration>',
+    values.parseWindow,
+    'how long a volume’s second node may be away before another node gets a new copy (default: 10m)',
+  ),
   backup: optional('<schedule>', values.parseSchedule, 'cron schedule for backups of the service’s volumes'),
   'backup.timezone': withDefault('<name>', values.parseTimezone, 'UTC', 'time zone of the backup schedule'),
   'backup.keep': withDefault(

@@ -12,7 +12,7 @@ import {
   projectServiceLabel,
 } from '../syntax/host-directory.ts';
 import { expand } from '../syntax/template.ts';
-import { serviceOption } from './service-options.ts';
+import { optionLabel, serviceOption } from './service-options.ts';
 
 /** A named volume that a service's tasks mount, or a host path that a Compose project mounts directly. */
 export interface VolumeMount {
@@ -27,6 +27,8 @@ export interface VolumeMount {
   readonly target: string;
   /** The host path. It gets a volume record once its node has found a directory there. */
   readonly path?: string | undefined;
+  /** The number of copies that the volume's own label asks for. */
+  readonly copies?: number | undefined;
   /** Set for a bind mount, for which the engine has no volume of this name. */
   readonly isBind?: true;
   /** Returns the volume's name in a slot. For a global service, the slot is the node's id. */
@@ -71,6 +73,9 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
     isLocal: isLocalVolume(driver, Options),
     isWritable: mount.ReadOnly !== true,
     target: mount.Target,
+    copies: [1, 2].find(
+      (count) => mount.VolumeOptions?.Labels?.[optionLabel('volume.copies')] === String(count),
+    ),
     path: isDirectoryName(source) && hostPathOf(mount) === Options.device ? Options.device : undefined,
     nameIn: (slot) => nameIn(slot),
   };

@@ -11,11 +11,13 @@ export const maxReportedVolumes = 5_000;
 const maxNameLength = 255;
 const maxPathLength = 4_096;
 const maxIdLength = 64;
+const maxMirrorLength = 16_384;
 
 export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
   return {
-    volumes: copies.map(({ Name, IsExternal, Stack, Marker, FormerMarker, Path }) => ({
+    volumes: copies.map(({ Name, IsExternal, Stack, Marker, FormerMarker, Path, Mirror }) => ({
       name: Name,
+      ...(Mirror && { mirror: JSON.stringify(Mirror) }),
       ...(IsExternal && { is_external: true }),
       ...(Path && { is_external: true, path: Path }),
       ...(Stack && { stack: Stack }),
@@ -37,6 +39,7 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
     const { former_marker_id: formerId = '', former_marker_generation: formerGeneration = 0 } = entry;
     byName.set(name, {
       Name: name,
+      ...mirrorOfWire(entry.mirror),
       ...(entry.path ? { Path: entry.path.slice(0, maxPathLength) } : is_external && { IsExternal: true }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id !== '' && { Marker: { ID: asId<VolumeId>(id), Generation } }),
@@ -47,6 +50,14 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
     });
   }
   return [...byName.values()].sort((a, b) => (a.Name < b.Name ? -1 : 1));
+}
+
+function mirrorOfWire(json = ''): Pick<VolumeCopy, 'Mirror'> {
+  try {
+    return json.startsWith('{') && json.length <= maxMirrorLength ? { Mirror: JSON.parse(json) } : {};
+  } catch {
+    return {};
+  }
 }
 
 /** Encodes the result or the error of `work` as a reply. Never rejects. */

@@ -14,10 +14,13 @@ export interface ReplaceOperation extends VolumeOperation {
   Step: ReplaceStep;
   /** If set, unknown data of the same name on the target becomes an old copy. Otherwise such data fails the operation. */
   Force?: true;
+  /** The number of copies that the volumes are to have. By default, labels and the records decide. */
+  Copies?: 1 | 2;
 }
 
+/** A `swap` moves replicated volumes to their secondary, and has no steps. A `conversion` copies them on their own node. */
 export interface MoveOperation extends ReplaceOperation {
-  Kind: 'move';
+  Kind: 'move' | 'swap' | 'conversion';
 }
 
 export interface ImportOperation extends ReplaceOperation {
@@ -54,6 +57,8 @@ export interface StartedOperation {
   readonly Node: string;
   /** The host directories that are moved too. */
   readonly Paths?: readonly string[];
+  /** Set when the volumes' two nodes only swap their roles. */
+  readonly IsSwap?: true;
 }
 
 /** The header with the operation's id in an export's response. If the response is cut off, the operation's outcome says why. */

@@ -5,6 +5,7 @@ import type { VolumeMarker } from '../objects/volume.ts';
 import type { BackupRequests } from './backup-requests.ts';
 import type { HostPathsRequest, HostReport } from './host-paths.ts';
 import type { LoadRequests } from './load-requests.ts';
+import type { MirrorRequests } from './mirror-requests.ts';
 import type { TransferRequests } from './transfer-requests.ts';
 
 export interface VolumeSize {
@@ -63,7 +64,12 @@ export interface HostRequests {
 }
 
 /** All requests by kind. Each member has the form `kind: { request; response; progress? }`. */
-export interface VolumeRequests extends HostRequests, TransferRequests, BackupRequests, LoadRequests {}
+export interface VolumeRequests
+  extends HostRequests,
+    TransferRequests,
+    BackupRequests,
+    LoadRequests,
+    MirrorRequests {}
 
 export type VolumeRequestKind = keyof VolumeRequests;
 export type VolumeRequestOf<Kind extends VolumeRequestKind> = VolumeRequests[Kind]['request'];

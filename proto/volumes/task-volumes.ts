@@ -10,6 +10,8 @@ export interface TaskVolume {
   readonly generation: number;
   /** The evidence that must exist before the task starts. If absent, the volume may be new. */
   readonly expected?: VolumeEvidence;
+  /** Set when a new volume is to be a mirror, which keeps this much space free. */
+  readonly mirror?: { readonly headroom: number };
   /** Why the task must not start on this node at all. */
   readonly refusal?: string;
 }

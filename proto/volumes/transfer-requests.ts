@@ -1,6 +1,7 @@
 /** The leader's requests for copying and replacing the data of volumes. Each request is safe to repeat. */
 import type { Labels } from '../objects/objects.ts';
 import type { VolumeMarker } from '../objects/volume.ts';
+import type { MirrorNeeds } from './mirror-requests.ts';
 
 /** Where a node connects to send or receive; see bulk/connection.ts. */
 export interface TransferChannel {
@@ -34,6 +35,8 @@ export interface StagingNeeds {
   readonly program?: 'rsync' | 'tar' | undefined;
   /** The source node's `remap`: the UID:GID of the containers' root on that host. */
   readonly remap?: string | undefined;
+  /** Set when the data goes into a mirror. */
+  readonly mirror?: MirrorNeeds | undefined;
   /** Set when the data goes into a host directory. With `isForced`, unknown data in that directory may be replaced. */
   readonly directory?: { readonly path: string; readonly isForced: boolean } | undefined;
 }
@@ -132,7 +135,7 @@ export interface TransferRequests {
     request: { readonly name: string; readonly marker: VolumeMarker };
     response: Nothing;
   };
-  /** Removes a staging volume or an old copy. A volume without the staging or old-copy label is never removed. */
+  /** Removes a staging volume, an old copy, or a mirror that its pair has replaced. Other volumes are never removed. */
   'remove-copy': {
     request: { readonly name: string };
     response: Nothing;

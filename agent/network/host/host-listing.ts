@@ -31,7 +31,7 @@ const script = [
   'ip -o link show type bridge',
 ].join(`\necho; echo ${separator}\n`);
 
-const ownInterface = /^(?:shoal|vx|shwg)\d+$/;
+const ownInterface = /^(?:shoal|vx|shwg|shdrbd)\d+$/;
 /** An entry address is not the host's own, because it moves. See keepalived-config.ts. */
 const entryAddress = new RegExp(
   ` ${entryInterfaceLabel}\\b|/128 scope global nodad deprecated noprefixroute`,

@@ -15,10 +15,10 @@ import {
   uploadMakingRoom,
 } from '../../../proto/backup/upkeep.ts';
 import { type Clock, untilAborted, within, withTimeout } from '../../../proto/runtime/runtime.ts';
+import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
-import { takingTurns } from '../turns.ts';
 import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
 import { stageDump } from './dump.ts';
 import { Journal } from './journal.ts';

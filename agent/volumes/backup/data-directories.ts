@@ -18,6 +18,8 @@ export interface RecordedData {
   readonly directory: string;
   /** Whether this is a host directory. Such a directory is not named `_data`, and we must not write to its parent. */
   readonly isOfHost?: boolean;
+  /** The folder of a mirror. Temporary copies belong there, where they are not replicated. */
+  readonly mirrorFolder?: string | undefined;
 }
 
 /** Throws unless this node has the volume that the cluster recorded. Otherwise empty backups could replace good backups. */
@@ -28,7 +30,12 @@ export async function recordedData(
   const volume = await volumes.inspect(name);
   if (volume && (!marker || hasMarker(volume, marker))) {
     await requireOneFileSystem(volume);
-    return { name, directory: directoryOf(volume), isOfHost: volume.hostPath !== undefined };
+    return {
+      name,
+      directory: directoryOf(volume),
+      isOfHost: volume.hostPath !== undefined,
+      mirrorFolder: volume.mirrorFolder,
+    };
   }
   const message = `volume ${name} is missing or was replaced: see "shoal volume inspect --pretty ${name}"`;
   throw new ShoalError('failed-precondition', message);

@@ -37,13 +37,13 @@ export class Journal {
    * with the volume. For a host directory, the new directory is created in the daemon's directory instead.
    */
   withDirectories<T>(
-    beside: readonly Pick<RecordedData, 'directory' | 'isOfHost'>[],
+    beside: readonly Pick<RecordedData, 'directory' | 'isOfHost' | 'mirrorFolder'>[],
     work: (directories: string[]) => Promise<T>,
   ): Promise<T> {
     const { random, dataDir } = this.#context;
-    const directories = beside.map(({ directory, isOfHost }) =>
+    const directories = beside.map(({ directory, isOfHost, mirrorFolder }) =>
       join(
-        isOfHost ? dataDir : dirname(directory),
+        isOfHost ? dataDir : (mirrorFolder ?? dirname(directory)),
         `shoal-backup-${Buffer.from(random.bytes(6)).toString('hex')}`,
       ),
     );

@@ -11,6 +11,7 @@ import { parseWithBytes } from '../../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
 import { delay, untilAborted } from '../../../proto/runtime/runtime.ts';
+import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import type { LoadRequests } from '../../../proto/volumes/load-requests.ts';
@@ -20,7 +21,6 @@ import { runHealthCheck } from '../../engine/health-check.ts';
 import type { WireTask } from '../../message-conversion.ts';
 import type { TaskAssignment, VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { directoryOf, isEmpty } from '../transfer/data-swap.ts';
-import { takingTurns } from '../turns.ts';
 import { shellCommand, waitForExitCode, withStderr } from './dump.ts';
 
 const probeIntervalMs = 1_000;

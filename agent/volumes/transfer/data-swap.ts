@@ -18,8 +18,10 @@ export function hasMarker(volume: EngineVolume | undefined, { ID, Generation }: 
   return volume?.marker?.ID === ID && volume.marker.Generation === Generation;
 }
 
-export function directoryOf({ name, directory, hostPath }: EngineVolume): string {
+export function directoryOf({ name, directory, hostPath, mirrorFolder }: EngineVolume): string {
   if (directory !== undefined) return directory;
+  if (mirrorFolder)
+    throw new ShoalError('unavailable', `the copy of the replicated volume ${name} is not mounted`);
   if (hostPath)
     throw new ShoalError(
       'failed-precondition',
@@ -44,9 +46,13 @@ export async function activate(context: Context, name: string, staging: string, 
   } else if (!hasMarker(present, marker)) {
     const staged = await volumes.inspect(staging);
     if (!staged) throw new ShoalError('not-found', `the staging volume of ${name} was removed`);
-    // If the staging volume has no directory, its data was already moved before a crash.
-    if (staged.directory !== undefined) {
-      const { [stagingLabel]: _, ...labels } = staged.labels;
+    const { [stagingLabel]: _, ...labels } = staged.labels;
+    if (staged.mirrorFolder) {
+      if (present) await makeRoom(context, present, labels);
+      await volumes.remove(name);
+      await volumes.mirrors?.rename(staging, { name, labels, marker });
+      // If the staging volume has no directory, its data was already moved before a crash.
+    } else if (staged.directory !== undefined) {
       if (present) await makeRoom(context, present, labels);
       await volumes.create(name, labels);
       await moveData(staged.directory, name);
@@ -71,7 +77,8 @@ async function makeRoom(context: Context, present: EngineVolume, labels: EngineV
       `volume ${present.name} uses a volume driver or network server: remove it`,
     );
   await keepAsOldCopy(context, present);
-  if (Object.entries(labels).every(([key, value]) => present.labels[key] === value)) return;
+  if (present.mirrorFolder || Object.entries(labels).every(([key, value]) => present.labels[key] === value))
+    return;
   // Recreate the volume, because labels can only be set at creation. If a stopped container prevents the removal, keep the old labels.
   await volumes.remove(present.name).catch(ignoring('in-use'));
 }
@@ -90,6 +97,7 @@ export async function retire(context: Context, name: string, marker: VolumeMarke
       `container ${other.name} uses volume ${name}`,
     );
   await keepAsOldCopy(context, present);
+  if (present.mirrorFolder) return;
   // Recreate the directory. Without it the marker can't be read, so the leader would not retry a failed removal.
   await mkdir(directoryOf(present), { recursive: true });
   await volumes.remove(name);
@@ -97,14 +105,16 @@ export async function retire(context: Context, name: string, marker: VolumeMarke
 
 async function keepAsOldCopy(
   { volumes, clock }: Context,
-  { name, directory, marker }: EngineVolume,
+  { name, directory, marker, mirrorFolder }: EngineVolume,
 ): Promise<void> {
-  if (directory === undefined || (await isEmpty(directory))) return;
+  if (!mirrorFolder && (directory === undefined || (await isEmpty(directory)))) return;
   for (let timeMs = clock.now(); ; timeMs += 1_000) {
     const old = oldCopyName(name, timeMs);
     if (await volumes.inspect(old)) continue;
-    await volumes.create(old, oldCopyLabels(name, marker));
-    return moveData(directory, old);
+    const labels = oldCopyLabels(name, marker);
+    if (mirrorFolder) return volumes.mirrors?.rename(name, { name: old, labels, marker: undefined });
+    await volumes.create(old, labels);
+    return moveData(directory!, old);
   }
 }
 

@@ -13,6 +13,7 @@ import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import { transferProtocol } from '../../../proto/rpc/link-version.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import type {
   DirectoryDigest,
@@ -24,7 +25,6 @@ import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { requireOneFileSystem } from '../host-directories.ts';
-import { takingTurns } from '../turns.ts';
 import { activate, directoryOf, hasMarker, retire } from './data-swap.ts';
 import { flushFileSystem, programOutput } from './programs.ts';
 import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
@@ -87,7 +87,8 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
       done(
         inTurn(name, async () => {
           const { labels = {} } = (await volumes.inspect(name)) ?? {};
-          if (stagingLabel in labels || oldCopyLabel in labels) await volumes.remove(name);
+          if (stagingLabel in labels || oldCopyLabel in labels || volumes.mirrors?.isReplaced(name))
+            await volumes.remove(name);
         }),
       ),
   };
@@ -145,11 +146,14 @@ class Transfers {
         `the engines differ in userns-remap: root in a container is ${await this.#remap()} here and ${remap} on the volume's node, so the files would have the wrong owners. Give both engines the same setting`,
       );
     }
+    if (request.mirror || this.#context.volumes.mirrors?.has(name)) await this.#requireOnlyTasks(name);
     const created = await this.#context.volumes.createStaging(
       staging,
       { ...labels, [stagingLabel]: name },
-      request.directory,
+      request,
     );
+    // A mirror has reserved its space.
+    if (created.mirrorFolder) return;
     const { bavail, bsize } = await statfs(directoryOf({ ...created, name }));
     const needed = freeBytes * (1 + spareShare) + spareBytes;
     if (bavail * bsize >= needed) return;
@@ -227,6 +231,18 @@ class Transfers {
   async #remap(): Promise<string> {
     const { uid = 0, gid = 0 } = (await this.#context.engine.describe()).remappedRoot ?? {};
     return `${uid}:${gid}`;
+  }
+
+  /** The engine's volume is replaced when the data enters or leaves a mirror, and even a stopped container prevents that. */
+  async #requireOnlyTasks(name: string): Promise<void> {
+    const other = (await this.#context.volumes.containersUsing(name)).find(
+      ({ labels }) => !(taskIdLabel in labels),
+    );
+    if (other)
+      throw new ShoalError(
+        'in-use',
+        `container ${other.name} mounts volume ${name}: remove it with "docker rm ${other.name}"`,
+      );
   }
 
   async #requireNoWriter(name: string): Promise<void> {

@@ -5,6 +5,7 @@
 
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { buildsOf } from '../../compose/project/builds.ts';
@@ -28,6 +29,7 @@ export interface PreparationFlags extends BuildFlags {
   readonly recreate: boolean;
   readonly deps: boolean;
   readonly scale?: string[];
+  readonly volumeCopies?: string;
   readonly pull: 'always' | 'missing' | 'policy';
 }
 
@@ -112,7 +114,7 @@ export async function prepareStack(
     ({ Name }) => oneOff !== undefined && Name === serviceName(stackName, oneOff),
   );
   const services = specsToDeploy(
-    specs.filter((spec) => spec !== oneOffSpec),
+    specs.filter((spec) => spec !== oneOffSpec).map((spec) => withCopies(spec, flags)),
     deployed,
     {
       recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
@@ -154,6 +156,13 @@ function withFlags(project: Project, named: readonly string[], flags: Preparatio
     };
   }
   return { ...project, services };
+}
+
+/** Applies `--volume-copies`. Services without mounts get the label too, because their images may declare volumes. */
+function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): ServiceSpec {
+  return volumeCopies
+    ? { ...spec, Labels: { ...spec.Labels, [optionLabel('volume.copies')]: volumeCopies } }
+    : spec;
 }
 
 function pulledServices({ services }: Project, stack: StackState, { pull }: PreparationFlags): string[] {

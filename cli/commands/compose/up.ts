@@ -66,6 +66,12 @@ export function addUp(compose: Command, context: Context): void {
     .option('-y, --yes', 'do not ask before -V removes volumes')
     .option('--no-recreate', 'do not change the containers of services that exist')
     .option('--scale <service=replicas>', 'set the number of replicas of a service', collect)
+    .addOption(
+      new Option(
+        '--volume-copies <number>',
+        '2 keeps the named volumes on two nodes, so that the services survive the loss of either',
+      ).choices(['1', '2']),
+    )
     .option('--timestamps', 'show timestamps in the logs');
   // This flag is accepted and ignored, because it describes Shoal's default behaviour.
   command.addOption(new Option('--quiet-pull').hideHelp());

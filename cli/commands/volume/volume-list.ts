@@ -1,7 +1,13 @@
 /** shoal volume ls and inspect. */
 
 import type { Command } from 'commander';
-import { type InspectedVolume, type ListedVolume, stateText, userName } from '../../../proto/api/volumes.ts';
+import {
+  copiesText,
+  type InspectedVolume,
+  type ListedVolume,
+  stateText,
+  userName,
+} from '../../../proto/api/volumes.ts';
 import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
 import { type Context, filterQuery, listCommand } from '../../client/command-context.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
@@ -55,6 +61,12 @@ function columns(nowMs: number, volumes: readonly ListedVolume[]): Column<Listed
     { heading: 'LAST BACKUP', field: 'LastBackup', value: (row) => backupText(row, nowMs) },
     { heading: 'STATE', field: 'State', value: stateText, raw: (row) => row.State },
     {
+      heading: 'COPIES',
+      field: 'Copies',
+      value: copiesText,
+      hidden: !volumes.some(({ Mirrors }) => Mirrors),
+    },
+    {
       heading: 'PATH',
       field: 'Path',
       value: (row) => row.Path ?? '',
@@ -92,6 +104,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Name,
     Stack,
     Node,
+    Replicated: copiesText(volume),
     Path: volume.Path,
     State: stateText(volume),
     Problem: Problem && [Problem.Message, ...remedies].join(`\n${' '.repeat(labelWidth)}→ `),

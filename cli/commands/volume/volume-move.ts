@@ -41,7 +41,7 @@ export function addMove(volume: Command, context: Context): void {
       await follow(context, started, flags);
       print(`${subject(started)} now on node ${started.Node}.`);
       await waitForServices(context, started.Volumes, flags);
-      if (flags.quiet) return;
+      if (flags.quiet || started.IsSwap) return;
       if (started.Volumes.some((one) => !isSlotPin(one) && !isDirectoryName(one)))
         printNote('The previous node keeps the data as an old copy for a week.');
       for (const path of started.Paths ?? [])

@@ -34,16 +34,20 @@ interface BoundUser extends ListedVolumeUser {
 }
 
 async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[]> {
-  const uses = (await volumesWith(client, `node=${nodeId}`)).flatMap((volume) =>
+  // A drain swaps the roles of a volume with two current copies.
+  const staying = (await volumesWith(client, `node=${nodeId}`)).filter(
+    ({ Mirrors }) => Mirrors?.[1]?.State !== 'current',
+  );
+  const uses = staying.flatMap((volume) =>
     volume.Users.filter(({ IsBound }) => IsBound).map((user) => ({ user, volume })),
   );
   if (uses.length === 0) return [];
   const filters = filterQuery(['label=shoal.drain=start-first']);
-  const staying = await client.get<Service[]>('/services', { filters }).catch(() => []);
+  const startFirst = await client.get<Service[]>('/services', { filters }).catch(() => []);
   return [...groupBy(uses, ({ user }) => userName(user)).values()].map((own) => ({
     ...own[0]!.user,
     volumes: own.map(({ volume }) => volume),
-    staysOnDrain: staying.some(({ ID }) => ID === own[0]!.user.ServiceID),
+    staysOnDrain: startFirst.some(({ ID }) => ID === own[0]!.user.ServiceID),
   }));
 }
 

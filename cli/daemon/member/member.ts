@@ -51,6 +51,7 @@ export class Member {
       ...{ identity, engine, clock, random, log, dataDir, runDir, hostname, dockerSocket },
       genericResources: node.genericResources ?? [],
       rebootableHost: node.rebootableHost,
+      mirrors: node.mirrors,
       daemonPorts: node.daemonPorts ?? [],
       ...agentNetwork(node.hostNetwork, dataPathAddress),
       dataPathAddress,

@@ -53,9 +53,12 @@ export function usersOfImage(view: View, image: Image): { Services: string[]; Hi
 export function needsImage(view: View, nodeId: string, image: string): boolean {
   const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
   if (view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID))) return true;
-  const moved = view
-    .find('volume', 'operation', 'move')
-    .filter(({ Operation }) => (Operation as MoveOperation).Target === nodeId)
+  const moved = [
+    ...view
+      .find('volume', 'operation', 'move')
+      .filter(({ Operation }) => (Operation as MoveOperation).Target === nodeId),
+    ...view.find('volume', 'copies', '2').filter(({ Pair }) => Pair?.Secondary === nodeId),
+  ]
     .flatMap(({ Spec }) => boundUsersOf(view, Spec.Name))
     .map(({ service }) => service);
   const loading = view.find('volume', 'operation', 'restore').map(({ Operation }) => {

@@ -11,6 +11,7 @@ export const volume: StoredKind<Volume> = {
     node: by(['NodeID'], ({ NodeID }) => [NodeID]),
     /** Indexes volumes by the kind of their operation. */
     operation: by(['Operation'], ({ Operation }) => some(Operation?.Kind)),
+    copies: by(['Copies'], ({ Copies }) => some(Copies?.toString())),
   },
   // No events are emitted, because the event type `volume` is reserved for the engine's own events.
   events: false,

@@ -63,7 +63,7 @@ function nodesFor(view: View, task: Task, name: string): NodeId[] {
 function obstacleOf(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name);
   if (!volume) return undefined;
-  if (volume.Operation?.StopsUsers) return reasons.operation(volume);
+  if (reasons.stopsUsers(volume)) return reasons.operation(volume);
   // New tasks wait until the reservation is released. Otherwise they would renew it, and a service that fails on this node could never move to another
   // node.
   if (volume.IsReserved && !volume.Operation && reservationState(view, volume) === 'unused')

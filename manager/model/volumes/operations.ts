@@ -13,6 +13,8 @@ import { damaged, ownerRemoved } from './wait-reasons.ts';
 
 const operationKinds: readonly VolumeOperation['Kind'][] = [
   'move',
+  'swap',
+  'conversion',
   'import',
   'export',
   'restore',

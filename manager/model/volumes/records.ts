@@ -52,7 +52,10 @@ export function newRemovedVolume(
  * Returns the record with the copy on `node` (existing or about to be created) as the volume's current data. All other copies are
  * then outdated, and the leader stops the tasks that use them.
  */
-export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, node: ClusterNode): Volume {
+export function nextGeneration(
+  { Seen: _, IsReserved: __, Pair: ___, ...volume }: Volume,
+  node: ClusterNode,
+): Volume {
   return { ...volume, NodeID: node.ID, Hostname: nodeName(node), Generation: volume.Generation + 1 };
 }
 

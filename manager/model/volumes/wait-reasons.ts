@@ -69,7 +69,12 @@ export function apart(view: View, one: Place, other: Place): string {
 }
 
 export function operation({ Spec, Operation }: Volume): string {
-  return `volume ${Spec.Name} is ${Operation?.Description}`;
+  return `volume ${Spec.Name} is ${Operation?.Description ?? 'moving to its other node'}`;
+}
+
+/** Whether the volume's tasks are stopped, and their replacements wait. */
+export function stopsUsers({ Operation, Pair }: Volume): boolean {
+  return Boolean(Operation?.StopsUsers ?? Pair?.IsHandover);
 }
 
 export function release(view: View, volume: Volume): string {
@@ -83,7 +88,7 @@ export function removedWriter(view: View, volume: Volume, task: Task): string {
 
 /** Returns why a task that uses the volume must not run on this node, or undefined if it may. */
 export function refusalOn(view: View, volume: Volume, nodeId: NodeId | undefined): string | undefined {
-  if (volume.Operation?.StopsUsers) return operation(volume);
+  if (stopsUsers(volume)) return operation(volume);
   return volume.NodeID === nodeId
     ? undefined
     : `${whereabouts(volume.Spec.Name, ownerName(view, volume))} now`;

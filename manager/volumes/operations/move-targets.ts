@@ -7,6 +7,7 @@ import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { View } from '../../model/view.ts';
 import { placedSpec, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
+import { isMember, isSwap, refusalOfMirrors } from '../../model/volumes/pairs.ts';
 import { boundUsersOf, liveTasksOf } from '../../model/volumes/users.ts';
 import type { NodeFilter } from '../../scheduler/filter-types.ts';
 import { type NodeEntry, NodeTable } from '../../scheduler/node-table.ts';
@@ -18,7 +19,7 @@ export interface MoveTarget {
   readonly refusal: string | undefined;
 }
 
-/** Returns all nodes except the owner. Nodes with the fewest tasks and volumes come first. */
+/** Returns all nodes except the owner. The secondary of replicated volumes comes first, and then the nodes with the fewest tasks and volumes. */
 export function moveTargets(
   view: View,
   volumes: readonly Volume[],
@@ -26,11 +27,18 @@ export function moveTargets(
   table = NodeTable.build(view),
 ): MoveTarget[] {
   const filters = filtersOf(view, table, volumes);
-  const load = ({ id, activeTasks }: NodeEntry) => activeTasks + view.find('volume', 'node', id).length;
+  const load = ({ id, activeTasks }: NodeEntry) =>
+    isSwap(volumes, id) ? -1 : activeTasks + view.find('volume', 'node', id).length;
+  const refusalOfCopy = (volume: Volume, node: ClusterNode) => {
+    if (isSwap(volumes, node.ID)) return undefined;
+    if (isMember(volume, node.ID))
+      return `node ${nodeName(node)} has the second copy of volume ${volume.Spec.Name}, but not yet a current copy of all volumes that move`;
+    return (volume.Copies && refusalOfMirrors(node)) ?? refusalOfOverwrite(volume, node, isForced);
+  };
   const refusalOfData = (node: ClusterNode) =>
     volumes
       .filter(hasData)
-      .map((volume) => refusalOfHost(node) ?? refusalOfOverwrite(volume, node, isForced))
+      .map((volume) => refusalOfHost(node) ?? refusalOfCopy(volume, node))
       .find(Boolean) ?? refusalOfVerification(view, volumes, node.ID);
   return [...table.nodes.values()]
     .filter(({ id }) => id !== volumes[0]?.NodeID)
@@ -44,10 +52,22 @@ export function moveTargets(
     }));
 }
 
+/** Returns all nodes, each with the reason (if any) why the volumes' services could not start there now. */
+export function placementRefusals(
+  view: View,
+  volumes: readonly Volume[],
+  table = NodeTable.build(view),
+): MoveTarget[] {
+  const filters = filtersOf(view, table, volumes);
+  return [...table.nodes.values()].map((entry) => ({
+    node: entry.node,
+    refusal: refusalOfEntry(entry, filters),
+  }));
+}
+
 /** Returns the nodes on which the volumes' services could start now, including the owner. */
 export function nodesForServices(view: View, volumes: readonly Volume[], table: NodeTable): ClusterNode[] {
-  const filters = filtersOf(view, table, volumes);
-  return [...table.nodes.values()].filter((entry) => !refusalOfEntry(entry, filters)).map(({ node }) => node);
+  return placementRefusals(view, volumes, table).flatMap(({ node, refusal }) => (refusal ? [] : [node]));
 }
 
 /** Shoal 0.3.0 agents can't verify a copy against its source, and they write wrong data if rsync is older than 3.3.0. */

@@ -47,6 +47,12 @@ export async function runMove(run: Run): Promise<void> {
 function check(run: Run): void {
   const { view, operation } = run;
   const volumes = run.volumes();
+  if (volumes.some(({ NodeID }) => NodeID !== operation.Source))
+    throw new ShoalError(
+      'failed-precondition',
+      `the volume has left node ${run.nodeName(operation.Source)}: try again`,
+    );
+  if (operation.Kind === 'conversion') return;
   const added = volumesMovedWith(view, volumes[0]!).find(({ Operation }) => Operation?.ID !== run.id);
   const refusal = added
     ? `a service now also mounts volume ${added.Spec.Name}, which is not part of this move: start the move again`
@@ -61,7 +67,8 @@ async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Pr
   const { labels, bytes, diskBytes, remap } = await run.request(Source, 'describe-source', sourceOf(volume));
   sizes.set(volume.Spec.Name, bytes);
   for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
-    if (service.Spec.Mode.Replicated?.Replicas !== 0) await pullImage(run, Target, service);
+    if (service.Spec.Mode.Replicated?.Replicas !== 0 && Source !== Target)
+      await pullImage(run, Target, service);
   }
   return { labels, freeBytes: diskBytes, program: 'rsync', remap };
 }

@@ -12,6 +12,10 @@ export async function runRemoval(run: OperationRun): Promise<void> {
       throw new ShoalError('in-use', 'a service that mounts it was deployed in the meantime');
     return volume;
   });
-  for (const { NodeID, Spec } of run.volumes()) await run.request(NodeID, 'remove', { name: Spec.Name });
+  for (const { NodeID, Spec, Pair } of run.volumes()) {
+    await run.request(NodeID, 'remove', { name: Spec.Name });
+    // A second copy that can't be removed now stays as the left-over copy of a removed volume.
+    if (Pair?.Secondary) await run.requestOnce(Pair.Secondary, 'remove', { name: Spec.Name }).catch(() => {});
+  }
   await run.end({ change: () => undefined });
 }

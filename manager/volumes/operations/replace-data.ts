@@ -6,12 +6,14 @@
 
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
+import { membersOf } from '../../../proto/objects/pair.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { stagingName } from '../../../proto/volumes/copy-names.ts';
 import type { ReplaceOperation, ReplaceStep } from '../../../proto/volumes/operations.ts';
 import type { StagingNeeds } from '../../../proto/volumes/transfer-requests.ts';
 import { refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { afterActivation, hasData, refusalOfOverwrite } from '../../model/volumes/operations.ts';
+import { newMirrorOn } from '../../model/volumes/pairs.ts';
 import { nextGeneration, withEndedGeneration } from '../../model/volumes/records.ts';
 import { liveTasksOf, tasksUsing } from '../../model/volumes/users.ts';
 import { refusalOfNewOwner } from './move-targets.ts';
@@ -102,12 +104,19 @@ async function prepare(run: Run, source: DataSource): Promise<void> {
   for (const volume of withData(run)) {
     const needs = await source.prepare?.(volume);
     freeBytes += needs?.freeBytes ?? 0;
+    const mirror = newMirrorOn(
+      run.view,
+      targetOf(run),
+      volume,
+      run.operation.Copies && run.operation.Copies === 2,
+    );
     await run.request(run.operation.Target, 'create-staging', {
       name: volume.Spec.Name,
       staging: stagingName(run.id, volume.ID),
       labels: volume.Spec.Labels,
       ...needs,
       directory: volume.Path ? { path: volume.Path, isForced: run.operation.Force === true } : undefined,
+      mirror: mirror && { ...mirror, dataBytes: needs?.freeBytes ?? 0 },
       freeBytes,
     });
   }
@@ -176,10 +185,21 @@ async function commit(run: Run, source: DataSource): Promise<void> {
       run.view,
       volume,
       run.context.clock.now(),
-      run.operation.Kind === 'move',
+      run.operation.Kind === 'move' || run.operation.Kind === 'conversion',
     );
-    return nextGeneration(source.committed?.(ended) ?? ended, targetOf(run));
+    return nextGeneration(withCopies(source.committed?.(ended) ?? ended, run.operation), targetOf(run));
   });
+}
+
+/** Records the number of copies after the operation. The mirrors of the replaced data become old copies. */
+function withCopies({ Copies: before, ...volume }: Volume, { Copies = before }: ReplaceOperation): Volume {
+  const { Pair, Generation, FormerOwners } = volume;
+  const earlier = FormerOwners?.Generation === Generation ? FormerOwners.NodeIDs : [];
+  return {
+    ...volume,
+    ...(Copies === 2 && { Copies }),
+    ...(Pair && { FormerOwners: { Generation, NodeIDs: [...earlier, ...membersOf(Pair)] } }),
+  };
 }
 
 /** Waits for the target without a time limit, because only the target has the data of this generation. */

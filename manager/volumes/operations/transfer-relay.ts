@@ -40,7 +40,10 @@ export class TransferRelay {
       const operation = await this.#operationFor(String(hello.operation), nodeId);
       if (socket.destroyed) return;
       this.#closeWith(operation.ID, socket);
-      if (operation.Kind === 'move') this.#pair(operation.ID, String(hello.id), nodeId, socket);
+      // In a conversion, one node sends and receives.
+      if (operation.Kind === 'conversion')
+        this.#pair(operation.ID, String(hello.id), `${socket.remotePort}`, socket);
+      else if (operation.Kind === 'move') this.#pair(operation.ID, String(hello.id), nodeId, socket);
       else this.#passToClient(operation.ID, socket);
     });
   }
@@ -104,6 +107,6 @@ export class TransferRelay {
 
 function nodesOf(operation: VolumeOperation & { Source?: string; Target?: string }): (string | undefined)[] {
   const { Kind, Source, Target } = operation;
-  if (Kind === 'move') return [Source, Target];
+  if (Kind === 'move' || Kind === 'conversion') return [Source, Target];
   return Kind === 'import' ? [Target] : Kind === 'export' ? [Source] : [];
 }

@@ -43,7 +43,7 @@ describe('a host directory that is used as a volume', () => {
     const staged = await daemon().volumes.createStaging(
       'staging',
       { [stagingLabel]: name },
-      { path, isForced },
+      { directory: { path, isForced } },
     );
     fs.writeFileSync(join(staged.directory!, 'new'), '');
   }

@@ -37,6 +37,7 @@ import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
 import { moveTargets } from '../../../manager/volumes/operations/move-targets.ts';
+import { conversionOf } from '../../../manager/volumes/replication/conversion.ts';
 import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
@@ -286,6 +287,7 @@ export class TestHost implements ApiHost {
       }),
       volumeTransfers: {
         targets: (volumes, isForced) => moveTargets(this.store, volumes, isForced),
+        conversion: (...args) => conversionOf(this.store, ...args),
         // No node connects to this host.
         expect: () => () => {},
       },

@@ -1,7 +1,7 @@
 /** Shows a volume's state, the progress of its operation, its copies and its snapshots. */
 import { useEffect, useState } from 'preact/hooks';
 import type { ListedSnapshot } from '../../../../proto/api/backups.ts';
-import { type InspectedVolume, userName } from '../../../../proto/api/volumes.ts';
+import { copiesText, type InspectedVolume, userName } from '../../../../proto/api/volumes.ts';
 import { shortId } from '../../../../proto/backup/snapshot-tags.ts';
 import type { VolumeOperation } from '../../../../proto/objects/volume.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
@@ -83,7 +83,7 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
   const listed = problems.value.filter((one) => one.Object.Type === 'volume' && one.Object.Name === Name);
   const sizeText = size !== undefined && formatBytes(size);
   const copies = [
-    ...volume.Copies.filter(({ Status }) => Status !== 'current').map(
+    ...volume.Copies.filter(({ Status }) => Status !== 'current' && Status !== 'secondary').map(
       ({ Node, Status }) => `on ${Node} (${Status})`,
     ),
     ...volume.OldCopies.map((copy) => `${copy.Name} on ${copy.Node}`),
@@ -127,6 +127,7 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
       <Facts
         of={{
           Node: volume.Node && <NodeLink {...volume} />,
+          Copies: copiesText(volume),
           Size: sizeText,
           Services: volume.Users.length > 0 ? <UserLinks {...volume} /> : 'none',
           'Mounted with': volume.PlacedWith.join(', '),

@@ -1,6 +1,6 @@
 /** The volumes of the cluster, of a node or of a service. */
 import { useEffect, useState } from 'preact/hooks';
-import { type ListedVolume, stateText, userName } from '../../../../proto/api/volumes.ts';
+import { copiesText, type ListedVolume, stateText, userName } from '../../../../proto/api/volumes.ts';
 import { Action } from '../actions/dialog.tsx';
 import { call, useApi } from '../data/api.ts';
 import { volumeHealth } from '../data/health.ts';
@@ -39,6 +39,7 @@ const columns: Column<Row>[] = [
     value: ({ Node }) => Node,
     show: ({ Node, NodeID }) => Node && <NodeLink Node={Node} NodeID={NodeID} />,
   },
+  { title: 'Copies', value: copiesText },
   { title: 'Size', value: ({ Size }) => Size, show: ({ Size }) => Size !== undefined && formatBytes(Size) },
   {
     title: 'Services',

@@ -24,6 +24,8 @@ import {
 } from '../../../model/volumes/copies.ts';
 import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
+import { pairObstacle } from '../../../model/volumes/pair-descriptions.ts';
+import { isSwap } from '../../../model/volumes/pairs.ts';
 import { newVolume, nextGeneration, withEndedGeneration } from '../../../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith, presentUsersOf, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
@@ -52,13 +54,17 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
   // A host directory is not checked here, because its node is queried for it afterwards.
   if (!isSlotPin(name) && !volume?.Path && reportsVolumes(node)) checkCopy(view, assignment);
-  if (!volume)
+  const { Mirror } = copyOn(node, name) ?? {};
+  if (!volume) {
+    const object = newVolume(newId, name, stackOfVolume(view, name), node);
     return [
-      { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
+      { op: 'create', kind: 'volume', object: { ...object, ...(Mirror && { AssignedGeneration: 1 }) } },
     ];
+  }
   // If no report has ever listed the volume, the managers can't tell whether the volume was lost. Only its node knows.
   const mayBeLost = damageOf(view, volume) || (!volume.Seen && !isSlotPin(name) && reportsVolumes(node));
-  if (volume.NodeID === node.ID && !mayBeLost) return [];
+  const isWaiting = Mirror?.Pair !== undefined && Mirror.Role !== 'serving';
+  if (volume.NodeID === node.ID && !mayBeLost && !isWaiting) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
   const next = nextGeneration(withEndedGeneration(view, idle, now), node);
   return [{ op: 'update', kind: 'volume', object: { ...next, AssignedGeneration: next.Generation } }];
@@ -106,9 +112,18 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     refuse(
       `node ${host} has a copy of volume ${name} that may hold data. Leave out --empty to use that copy. To start without it, first run ${copyRemoval(view, node, copy)}`,
     );
-  if (isEmpty || mayHoldData(copy)) return;
   const volume = volumeNamed(view, name);
   const owner = view.get('node', volume?.NodeID);
+  const { Disk } = copy?.Mirror ?? {};
+  if (Disk === 'partial' || Disk === 'failed')
+    refuse(
+      `the copy of volume ${name} on node ${host} can't be used, because ${Disk === 'partial' ? 'it had not finished catching up' : 'its disk has failed'}`,
+    );
+  if (volume && isSwap([volume], node.ID) && owner?.Status.State === 'ready' && !pairObstacle(view, volume))
+    refuse(
+      `node ${host} has the second copy of volume ${name}. To use it without losing writes, run \`shoal volume move ${name} ${host}\``,
+    );
+  if (isEmpty || mayHoldData(copy)) return;
   const canMove =
     volume && owner?.Status.State === 'ready' && owner.ID !== node.ID && !damageOf(view, volume);
   const others = nodesWithData(view, name)

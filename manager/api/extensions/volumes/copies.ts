@@ -68,6 +68,8 @@ function removableCopy(view: View, node: ClusterNode, name: string, isForced: bo
   };
   if (volume?.NodeID === node.ID)
     refuse(`is the volume's current data. To remove the volume, run \`shoal volume rm ${name}\``);
+  if (volume?.Pair?.Secondary === node.ID)
+    refuse(`is the volume's second copy. To keep only one, run \`shoal volume update ${name} --copies 1\``);
   if (volume) requireNoOperation(volume);
   if (operationOfStaging(name) !== undefined) refuse('is removed when the operation that uses it ends');
   const other = otherCopy(view, node, copy);

@@ -1,4 +1,5 @@
 /** Lists and describes the volume copies on nodes, except for the current data of recorded volumes. Pure. */
+
 import type { OtherCopy } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Volume, VolumeCopy } from '../../../../proto/objects/objects.ts';
@@ -12,6 +13,7 @@ import {
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { damageOf, isRemovedCopy, mayHoldData } from '../../../model/volumes/copies.ts';
+import { isMember } from '../../../model/volumes/pairs.ts';
 import { boundUsersOf, presentUsersOf } from '../../../model/volumes/users.ts';
 
 /** Volumes that neither the cluster nor a stack created belong to the user, and are omitted. */
@@ -19,7 +21,8 @@ export function otherCopies(view: View): OtherCopy[] {
   return view.list('node').flatMap((node) =>
     (node.Volumes ?? []).flatMap((copy) => {
       const isData = mayHoldData(copy) && !copy.IsExternal && operationOfStaging(copy.Name) === undefined;
-      const isOwner = volumeNamed(view, copy.Name)?.NodeID === node.ID;
+      const volume = volumeNamed(view, copy.Name);
+      const isOwner = volume && (volume.NodeID === node.ID || isMember(volume, node.ID));
       if (!isData || isOwner) return [];
       const other = otherCopy(view, node, copy);
       const isKnown = copy.Stack || copy.Marker || !['unused', 'in-use'].includes(other.Status);

@@ -1,4 +1,5 @@
 /** Describes what removing, moving or restoring a volume would do. `view` contains only what the caller may see. */
+
 import { userName } from '../../../../proto/api/volumes.ts';
 import { type Snapshot, shortId } from '../../../../proto/backup/snapshot-tags.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -9,6 +10,7 @@ import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts'
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { hasData, keptAs } from '../../../model/volumes/operations.ts';
+import { isMember, isSwap } from '../../../model/volumes/pairs.ts';
 import { about, type Intent } from '../../http/plans.ts';
 
 function identityOf(volume: Volume | undefined) {
@@ -36,10 +38,10 @@ export function volumeRemoval(view: View, volume: Volume, obstacle: string | und
   const effects = [
     obstacle
       ? `The cluster forgets volume ${name}. Its data stays on node ${owner}, which ${obstacle}.`
-      : `The data of volume ${name} on node ${owner} is deleted. This can’t be undone.`,
+      : `The data of volume ${name} on node ${owner}${volume.Pair ? ' and in its second copy' : ''} is deleted. This can’t be undone.`,
     ...about(
       nodesWithData(view, name)
-        .filter(({ ID }) => ID !== volume.NodeID)
+        .filter(({ ID }) => ID !== volume.NodeID && (obstacle || !isMember(volume, ID)))
         .map(nodeName),
       (list) => `The copies on these nodes stay until you remove them: ${list}.`,
     ),
@@ -56,6 +58,17 @@ export function volumeMove(view: View, volumes: readonly Volume[], target: Clust
   if (!target) return { identity, effects: [] };
   const [from, to] = [ownerName(view, volumes[0]!), nodeName(target)];
   const names = volumes.map(({ Spec }) => Spec.Name);
+  if (isSwap(volumes, target.ID))
+    return {
+      identity,
+      effects: [
+        ...about(
+          names,
+          (list) => `Node ${to} gets the primary copy of ${list}, and node ${from} keeps the second copy.`,
+        ),
+        ...about(userNames(view, names), (list) => `These services stop, and then start on ${to}: ${list}.`),
+      ],
+    };
   const withData = volumes.filter((one) => hasData(one) && !one.Path).map(({ Spec }) => Spec.Name);
   const effects = [
     ...about(names, (list) => `Moves ${list} from node ${from} to node ${to}.`),

@@ -18,6 +18,7 @@ import {
   volumesOfOperation,
   withOperation,
 } from '../../../model/volumes/operations.ts';
+import { isSwap } from '../../../model/volumes/pairs.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { actionPlan, requireShownPlan } from '../../http/plans.ts';
@@ -150,9 +151,10 @@ async function startMove(
   requireSources(cluster.store, volumes);
   const target = chooseTarget(cluster.volumeTransfers.targets(volumes, Force), wanted, volume);
   requireShownPlan(request, () => volumeMove(visibleStore(cluster, request), volumes, target));
+  const IsSwap = isSwap(volumes, target.ID);
   const operation: MoveOperation = {
     ID: newId(host.random),
-    Kind: 'move',
+    Kind: IsSwap ? 'swap' : 'move',
     StartedAt: new Date(host.clock.now()).toISOString(),
     Description: `being moved to node ${nodeName(target)}`,
     Source: volume.NodeID,
@@ -163,7 +165,13 @@ async function startMove(
   };
   await commit(cluster, withOperation(volumes, operation));
   const Paths = volumes.flatMap(({ Path }) => Path ?? []);
-  return { ID: operation.ID, Volumes, Node: nodeName(target), ...(Paths.length > 0 && { Paths }) };
+  return {
+    ID: operation.ID,
+    Volumes,
+    Node: nodeName(target),
+    ...(Paths.length > 0 && { Paths }),
+    ...(IsSwap && { IsSwap }),
+  };
 }
 
 /** Throws unless the data of all volumes can be read. */

@@ -20,7 +20,13 @@ import type { Change } from '../../../model/change.ts';
 import { canStore } from '../../../model/feature-version.ts';
 import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
-import { isRemovedCopy, nodesWithData, ownerName, reportsVolumes } from '../../../model/volumes/copies.ts';
+import {
+  copyOn,
+  isRemovedCopy,
+  nodesWithData,
+  ownerName,
+  reportsVolumes,
+} from '../../../model/volumes/copies.ts';
 import { hasData, withOperation } from '../../../model/volumes/operations.ts';
 import { newRemovedVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf, presentUsersOf } from '../../../model/volumes/users.ts';
@@ -131,7 +137,7 @@ async function remove(
     };
   }
   const others = holders
-    .filter(({ ID }) => ID !== volume.NodeID)
+    .filter(({ ID }) => ID !== volume.NodeID && copyOn(store.get('node', ID), name))
     .sort((a, b) => nodeName(a).localeCompare(nodeName(b)));
   const warningOf = (what: string, node: ClusterNode | undefined) => {
     if (node && isRemovedCopy(store, node, name)) return unusedCopyWarning(what, name, nodeName(node));

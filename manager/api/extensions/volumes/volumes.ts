@@ -27,6 +27,7 @@ import { streamList } from '../../http/response-stream.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
 import { backupUploadHandlers } from './backup-upload.ts';
 import { volumeBackupHandlers } from './backups.ts';
+import { conversionHandlers } from './conversions.ts';
 import { copyHandlers } from './copies.ts';
 import { hostPathHandlers } from './host-paths.ts';
 import { imageVolumeHandlers } from './image-volumes.ts';
@@ -41,6 +42,7 @@ const routers: readonly ((host: ApiHost) => Router)[] = [
   removalHandlers,
   copyHandlers,
   moveHandlers,
+  conversionHandlers,
   volumeBackupHandlers,
   backupUploadHandlers,
   hostPathHandlers,

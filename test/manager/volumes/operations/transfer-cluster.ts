@@ -24,6 +24,7 @@ import { moveTargets } from '../../../../manager/volumes/operations/move-targets
 import type { OperationContext } from '../../../../manager/volumes/operations/operation-run.ts';
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
 import { TransferRelay } from '../../../../manager/volumes/operations/transfer-relay.ts';
+import { conversionOf } from '../../../../manager/volumes/replication/conversion.ts';
 import { runners } from '../../../../manager/volumes/runners.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../../proto/objects/objects.ts';
@@ -183,6 +184,7 @@ export class TransferCluster {
       propose: (changes) => this.#propose(changes),
       volumeTransfers: {
         targets: (volumes, isForced) => moveTargets(store, volumes, isForced),
+        conversion: (...args) => conversionOf(store, ...args),
         expect: (id, connected) => relay.expect(id, connected),
       },
     };

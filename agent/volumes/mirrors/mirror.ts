@@ -1,0 +1,220 @@
+/** Keeps one mirror in the state that its entry asks for. In: changes of the entry and of DRBD. Out: the steps of next-step.ts, and a status. */
+import pLimit from 'p-limit';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { MirrorStatus } from '../../../proto/objects/pair.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
+import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
+import type { DeviceStep, MirrorDevices, MirrorEntry } from './devices.ts';
+import { type MirrorFacts, mayServe, neededSize, nextStep, type Step, statusOf } from './next-step.ts';
+
+const tickMs = 1_000;
+/** DRBD's events trigger most looks. This look finds other changes, such as a file system that someone has unmounted. */
+const lookEveryMs = 30_000;
+/** A disk that fails again and again is attached only this often. */
+const reattachMs = 10_000;
+/** These steps wait while the device is frozen. They run in the background, so that other steps can end that state. */
+const blockingSteps: ReadonlySet<Step> = new Set(['mount', 'unmount', 'evict', 'grow-file-system']);
+
+export interface MirrorOptions extends ClockAndLog {
+  readonly devices: MirrorDevices;
+  readonly self: () => NodeId;
+  /** Resolves when the entry is on the disk. */
+  readonly store: (entry: MirrorEntry) => Promise<void>;
+  readonly runningContainers: (name: string) => Promise<readonly { id: string; name: string }[]>;
+  readonly onStatus: () => void;
+  /** Replaces `nextStep`. The simulator plants bugs this way. */
+  readonly decide?: typeof nextStep | undefined;
+}
+
+export class Mirror {
+  entry: MirrorEntry;
+  /** Absent until the first look. */
+  status: MirrorStatus | undefined;
+  /** The leader's last inquiry, which the next status answers. */
+  inquiry: number | undefined;
+  readonly #options: MirrorOptions;
+  /** Steps and changes of the entry take turns, so no step of an earlier epoch follows a report of a later one. */
+  readonly #turn = pLimit(1);
+  #facts: MirrorFacts | undefined;
+  #isEnding = false;
+  #isStopped = false;
+  #isQueued = false;
+  #blocking: Promise<void> | undefined;
+  #failure: { readonly step: Step | 'look'; readonly message: string } | undefined;
+  #neededBytes = 0;
+  #fileSystemBytes = 0;
+  #attachedAtMs = Number.NEGATIVE_INFINITY;
+  #lookAtMs = 0;
+  #timer: Timer | undefined;
+
+  constructor(entry: MirrorEntry, options: MirrorOptions) {
+    this.entry = entry;
+    this.#options = options;
+  }
+
+  /** Whether containers can use the data now. */
+  get isUsable(): boolean {
+    return this.status?.Role === 'serving' && !this.#isEnding && mayServe(this.entry, this.#options.self());
+  }
+
+  /** Whether `end` has finished its work. */
+  get hasEnded(): boolean {
+    return this.#facts?.isEnding === true && !this.#facts.device;
+  }
+
+  start(): void {
+    this.#lookAtMs = 0;
+    this.#timer = this.#options.clock.after(0, () => void this.#tick());
+  }
+
+  /** Leaves the device as it is. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  /** Begins to unmount the mirror and to remove its device, and kills the containers that still use it. */
+  end(): void {
+    this.#isEnding = true;
+    this.update();
+  }
+
+  async change(next: (entry: MirrorEntry) => MirrorEntry): Promise<void> {
+    await this.#turn(() => this.#store(next(this.entry)));
+    this.update();
+  }
+
+  update(): void {
+    if (this.#isQueued || this.#isStopped) return;
+    this.#isQueued = true;
+    void this.#turn(async () => {
+      this.#isQueued = false;
+      await this.#converge().catch((error: unknown) => this.#onFailure('look', error));
+    });
+  }
+
+  async #store(entry: MirrorEntry): Promise<void> {
+    if (entry === this.entry) return;
+    await this.#options.store(entry);
+    this.entry = entry;
+  }
+
+  async #tick(): Promise<void> {
+    const { clock, devices } = this.#options;
+    const { device } = this.#facts ?? {};
+    const before = this.#neededBytes;
+    if (device?.isMounted && this.#fileSystemBytes === device.bytes) {
+      const use = await devices.use(this.entry);
+      // The file system may have grown during the measurement.
+      if (use && this.#fileSystemBytes === device.bytes)
+        this.#neededBytes = neededSize(device.bytes, this.entry.headroom, use);
+    }
+    if (this.#isStopped) return;
+    if (this.#neededBytes !== before || clock.monotonicMs() >= this.#lookAtMs) this.update();
+    this.#timer = clock.after(tickMs, () => void this.#tick());
+  }
+
+  /** Runs each step at most once. What is left is tried again at the next tick. */
+  async #converge(): Promise<void> {
+    const { clock, devices, self, onStatus, decide = nextStep } = this.#options;
+    const { inquiry } = this;
+    for (const done = new Set<Step>(); !this.#isStopped; ) {
+      const { entry } = this;
+      const [isEnding, device] = [this.#isEnding, await devices.look(entry)];
+      // Both mirrors of a pair have the size that the leader has chosen.
+      const wantedBytes = entry.pair?.Bytes ?? Math.max(entry.bytes, this.#neededBytes);
+      const facts = {
+        entry,
+        device,
+        self: self(),
+        isEnding,
+        wantedBytes,
+        fileSystemBytes: this.#fileSystemBytes,
+      };
+      this.#facts = facts;
+      const step = decide(facts);
+      if (step && !done.has(step) && this.#mayRun(step)) {
+        done.add(step);
+        const running = this.#run(step, facts).then(
+          () => this.#onSuccess(step),
+          (error: unknown) => this.#onFailure(step, error),
+        );
+        if (!blockingSteps.has(step)) {
+          await running;
+          continue;
+        }
+        this.#blocking = running.then(() => {
+          this.#blocking = undefined;
+          if (this.#failure?.step !== step) this.update();
+        });
+      }
+      if (!step) this.#failure = undefined;
+      const status = statusOf({ ...facts, wantedBytes: Math.max(entry.bytes, this.#neededBytes) });
+      this.status = { ...status, Inquiry: inquiry, Error: this.#failure?.message };
+      this.#lookAtMs = step || status.Percent !== undefined ? 0 : clock.monotonicMs() + lookEveryMs;
+      return onStatus();
+    }
+  }
+
+  #mayRun(step: Step): boolean {
+    if (this.#blocking && (blockingSteps.has(step) || step === 'demote' || step === 'down')) return false;
+    const sinceMs = this.#options.clock.monotonicMs() - this.#attachedAtMs;
+    return step !== 'down' || this.#isEnding || sinceMs >= reattachMs;
+  }
+
+  #onSuccess(step: Step): void {
+    if (step === this.#failure?.step) this.#failure = undefined;
+    this.#options.log.info({ volume: this.entry.name, step }, 'the copy of a replicated volume has changed');
+  }
+
+  #onFailure(step: Step | 'look', error: unknown): void {
+    const message = messageOf(error);
+    if (message !== this.#failure?.message)
+      this.#options.log.warn(
+        { volume: this.entry.name, step, reason: message },
+        'the copy of a replicated volume can’t be changed yet; trying again',
+      );
+    this.#failure = { step, message };
+    this.#lookAtMs = 0;
+  }
+
+  async #run(step: Step, { entry, device, self, wantedBytes }: MirrorFacts): Promise<void> {
+    const { devices, clock, runningContainers } = this.#options;
+    const run = (one: DeviceStep, on = entry) => devices.run(one, on, self);
+    const killUsers = async () => devices.kill((await runningContainers(entry.name)).map(({ id }) => id));
+    switch (step) {
+      case 'prove':
+        return this.#store({ ...entry, isUnproven: false });
+      case 'create':
+        await run(step);
+        return this.#store({ ...entry, toCreate: undefined });
+      case 'attach':
+        this.#attachedAtMs = clock.monotonicMs();
+        await this.#store({ ...entry, isUnproven: true });
+        return run(step);
+      case 'connect':
+        await this.#store({ ...entry, term: entry.pair?.Link?.Term });
+        return run(step);
+      case 'unmount': {
+        const [user] = await runningContainers(entry.name);
+        if (user) throw new Error(`container ${user.name} still uses the volume: stop it`);
+        return run(step);
+      }
+      case 'evict':
+        await killUsers();
+        return run('unmount');
+      case 'abort':
+        await killUsers();
+        return run(step);
+      case 'grow-file':
+        await run(step, { ...entry, bytes: wantedBytes });
+        return this.#store({ ...entry, bytes: wantedBytes });
+      case 'grow-file-system':
+        await run(step);
+        this.#fileSystemBytes = device?.bytes ?? 0;
+        return;
+      default:
+        return run(step);
+    }
+  }
+}

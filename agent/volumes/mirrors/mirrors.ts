@@ -1,0 +1,332 @@
+/**
+ * Manages this node's mirrors, which hold the copies of replicated volumes. In: the leader's requests. Out: volumes that LocalVolumes lists with the
+ * engine's, and their status. The engine has a volume of the same name that only points to the mirror. Without a mirror, nothing runs.
+ */
+import pLimit from 'p-limit';
+import { type NodeId, newId } from '../../../proto/objects/ids.ts';
+import { type MirrorStatus, membersOf } from '../../../proto/objects/pair.ts';
+import type { Labels } from '../../../proto/objects/service-spec.ts';
+import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay, type Runtime, within } from '../../../proto/runtime/runtime.ts';
+import { takingTurns } from '../../../proto/runtime/turns.ts';
+import type { MirrorNeeds } from '../../../proto/volumes/mirror-requests.ts';
+import type { VolumeRequestOf } from '../../../proto/volumes/requests.ts';
+import type { Engine } from '../../engine/engine.ts';
+import type { EngineVolume } from '../../engine/engine-volumes.ts';
+import { removeEngineVolume } from '../../engine/volume-removal.ts';
+import { dataDirectoryOf, type MirrorDevices, type MirrorEntry } from './devices.ts';
+import { Mirror, type MirrorOptions } from './mirror.ts';
+import { firstSize, mayServe, withPair } from './next-step.ts';
+
+/** The label of the engine's volume that points to a mirror. Its value is the mirror's id. */
+const pointerLabel = 'shoal.volume.mirror';
+const pollMs = 50;
+const stopGraceMs = 10_000;
+/** How long a shutdown waits for the mirrors. */
+const endTimeoutMs = 20_000;
+
+export interface MirrorsOptions extends Runtime, Pick<MirrorOptions, 'decide'> {
+  readonly devices: MirrorDevices;
+  readonly engine: Pick<Engine, 'volumes' | 'remove' | 'stop' | 'describe'>;
+  readonly nodeId: () => string;
+}
+
+export class Mirrors {
+  readonly #options: MirrorsOptions;
+  readonly #mirrors = new Set<Mirror>();
+  /** The entries that are on the disk, by id. */
+  #stored: ReadonlyMap<string, MirrorEntry>;
+  readonly #writes = pLimit(1);
+  readonly #inTurn = takingTurns();
+  #stopWatching: (() => void) | undefined;
+  #onChange: (isOfStatus: boolean) => void = () => {};
+
+  constructor(options: MirrorsOptions) {
+    this.#options = options;
+    this.#stored = new Map(options.devices.load().map((entry) => [entry.id, entry]));
+    for (const entry of this.#stored.values()) this.#mirrors.add(this.#newMirror(entry));
+  }
+
+  start(): void {
+    for (const mirror of this.#mirrors) this.#start(mirror);
+  }
+
+  /** Leaves the devices as they are, so that replication continues while the daemon restarts. */
+  stop(): void {
+    this.#stopWatching?.();
+    this.#stopWatching = undefined;
+    for (const mirror of this.#mirrors) mirror.stop();
+  }
+
+  /** Stops the containers and unmounts all mirrors. A mirror that loses its peer while mounted would block the host's shutdown. */
+  async end(): Promise<void> {
+    const { engine, clock } = this.#options;
+    const endOne = async (mirror: Mirror) => {
+      const stops = this.#running(mirror.entry.name).then((all) =>
+        Promise.all(all.map(({ id }) => engine.stop(id, stopGraceMs))),
+      );
+      if (mirror.isUsable) await within(clock, stopGraceMs, Promise.allSettled([stops]));
+      else stops.catch(() => {});
+      mirror.end();
+      const endMs = clock.monotonicMs() + endTimeoutMs - stopGraceMs;
+      while (!mirror.hasEnded && clock.monotonicMs() < endMs) await delay(clock, pollMs);
+    };
+    await Promise.all([...this.#mirrors].map(endOne));
+  }
+
+  /** Says for each mirror how to reach its data without the cluster. */
+  leftovers(): string[] {
+    return [...this.#mirrors].map(
+      ({ entry: { name, folder } }) =>
+        `the copy of the replicated volume ${name} stays in ${folder}, and is no longer mounted. To read its directory _data, run "mount -o loop,ro ${folder}/data /mnt"`,
+    );
+  }
+
+  /** Sets the listener for changes. `isOfStatus` means that no name or marker has changed. */
+  onChange(listener: (isOfStatus: boolean) => void): void {
+    this.#onChange = listener;
+  }
+
+  has(name: string): boolean {
+    return this.#named(name) !== undefined;
+  }
+
+  /** Whether the mirror's pair has continued with other nodes. */
+  isReplaced(name: string): boolean {
+    const { pair } = this.#named(name)?.entry ?? {};
+    return pair !== undefined && !membersOf(pair).includes(this.#self());
+  }
+
+  list(): EngineVolume[] {
+    return [...this.#mirrors].map(volumeOf);
+  }
+
+  async inspect(name: string): Promise<EngineVolume | undefined> {
+    const mirror = this.#named(name);
+    return mirror && volumeOf(mirror);
+  }
+
+  /** A mirror that has not been examined yet has no status. It is reported with its pair, but without a disk that could be relied on. */
+  statusOf(name: string): MirrorStatus | undefined {
+    const mirror = this.#named(name);
+    const unknown = { Disk: 'unproven', Link: 'connecting', Role: 'changing' } as const;
+    return mirror && (mirror.status ?? { ...unknown, Bytes: 0, DeviceBytes: 0, WantedBytes: 0 });
+  }
+
+  /** Creates a mirror with an empty file system, unless the name has a mirror. Resolves when it is mounted. */
+  create(name: string, labels: Labels, needs: MirrorNeeds, marker?: VolumeMarker): Promise<void> {
+    return this.#inTurn(name, async () => {
+      const fields = { name, labels, marker, bytes: firstSize(needs), headroom: needs.headroom };
+      const mirror = this.#named(name) ?? (await this.#add({ ...fields, toCreate: 'formatted' }));
+      while (!mirror.isUsable && !mirror.status?.Error) await delay(this.#options.clock, pollMs);
+      if (mirror.isUsable) return this.#point(mirror.entry);
+      const reason = mirror.status?.Error;
+      if (!mirror.entry.marker?.Generation) await this.#delete(mirror);
+      throw new ShoalError('failed-precondition', `a replicated volume can't be created: ${reason}`);
+    });
+  }
+
+  /** Resolves with the reason why containers can't use the mirror yet. If they can, it ensures that the engine's volume points to it. */
+  async obstacle(name: string): Promise<string | undefined> {
+    const mirror = this.#named(name);
+    if (!mirror) return undefined;
+    if (mirror.isUsable) return this.#inTurn(name, () => this.#point(mirror.entry)).then(() => undefined);
+    const isPrimary = mayServe(mirror.entry, this.#self());
+    const reason = isPrimary ? 'its copies are being compared' : 'this node does not have its primary copy';
+    return `waiting for volume ${name}: ${mirror.status?.Error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
+  }
+
+  /** A new marker makes the data another generation, which belongs to no pair yet. */
+  async writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean> {
+    const mirror = this.#named(name);
+    await mirror?.change((entry) => (isSame(entry.marker, marker) ? entry : unpaired(entry, { marker })));
+    return mirror !== undefined;
+  }
+
+  /** Gives a mirror another name, without a pair. No container may use it. */
+  async rename(from: string, to: Pick<MirrorEntry, 'name' | 'labels' | 'marker'>): Promise<void> {
+    await this.#inTurn(from, async () => {
+      const mirror = this.#named(from);
+      if (!mirror) throw new ShoalError('not-found', `volume ${from} was removed`);
+      await removeEngineVolume(this.#options.engine, from);
+      if (mirror.status?.Disk === 'partial' || mirror.entry.toCreate) return this.#delete(mirror);
+      await mirror.change((entry) => unpaired(entry, to));
+      await this.#point(mirror.entry).catch(() => {});
+    });
+    this.#onChange(false);
+  }
+
+  remove(name: string): Promise<void> {
+    return this.#inTurn(name, async () => {
+      const mirror = this.#named(name);
+      if (mirror) await this.#delete(mirror);
+    });
+  }
+
+  follow({ name, labels, marker, pair }: VolumeRequestOf<'follow-pair'>): Promise<void> {
+    const self = this.#self();
+    return this.#inTurn(name, async () => {
+      let mirror = this.#named(name);
+      const own = mirror?.entry.marker;
+      // Generation 0 means that no task has used the volume.
+      if (mirror && !isSame(own, marker) && own?.Generation !== 0) {
+        if (own?.ID === marker.ID && own.Generation < marker.Generation)
+          await mirror.change((entry) => (entry.isReleased ? entry : { ...entry, isReleased: true }));
+        return;
+      }
+      if (!pair) return;
+      if (pair.Inquiry !== undefined) {
+        if (mirror) mirror.inquiry = pair.Inquiry;
+        return mirror?.update();
+      }
+      const isOutdated = pair.Secondary === self && pair.State === 'outdated';
+      const stored = mirror?.entry;
+      const isLeftOver =
+        stored?.pair?.ID === pair.ID && stored.pair.Epoch < pair.Epoch && stored.addedIn !== pair.AddedIn;
+      // The copy may be too old for DRBD to relate it to the primary's.
+      if (mirror && isOutdated && (own?.Generation === 0 || (isLeftOver && pair.AddedIn !== undefined))) {
+        await this.#delete(mirror);
+        mirror = undefined;
+      }
+      if (mirror)
+        return mirror.change((entry) => (isSame(entry.marker, marker) ? withPair(entry, pair, self) : entry));
+      if (!isOutdated) return;
+      const other = await this.#options.engine.volumes.inspect(name);
+      if (other?.marker?.Generation === 0) await removeEngineVolume(this.#options.engine, name);
+      else if (other && !(pointerLabel in other.labels))
+        throw new ShoalError('already-exists', `the engine has another volume ${name}`);
+      const sizes = { bytes: pair.Bytes, headroom: pair.Headroom };
+      mirror = await this.#add({
+        name,
+        labels,
+        marker,
+        pair,
+        ...sizes,
+        toCreate: 'blank',
+        addedIn: pair.AddedIn,
+      });
+      await this.#point(mirror.entry);
+    });
+  }
+
+  #self(): NodeId {
+    return this.#options.nodeId() as NodeId;
+  }
+
+  #named(name: string): Mirror | undefined {
+    for (const mirror of this.#mirrors) if (mirror.entry.name === name) return mirror;
+    return undefined;
+  }
+
+  async #running(name: string) {
+    return (await this.#options.engine.volumes.containersUsing(name)).filter(
+      ({ phase }) => phase === 'running',
+    );
+  }
+
+  #newMirror(entry: MirrorEntry): Mirror {
+    return new Mirror(entry, {
+      ...this.#options,
+      self: () => this.#self(),
+      store: (next) => this.#store(entry.id, next),
+      runningContainers: (name) => this.#running(name),
+      onStatus: () => this.#onChange(true),
+    });
+  }
+
+  #start(mirror: Mirror): void {
+    mirror.start();
+    this.#stopWatching ??= this.#options.devices.watch(() => {
+      for (const one of this.#mirrors) one.update();
+    });
+  }
+
+  async #add(fields: Omit<MirrorEntry, 'id' | 'folder' | 'owner'>): Promise<Mirror> {
+    const { engine, random } = this.#options;
+    const { directories, remappedRoot: { uid = 0, gid = 0 } = {} } = await engine.describe();
+    const id = newId(random);
+    // The files are on the disk of the engine's volumes, but in no volume, because "docker volume prune" would delete a secondary.
+    const entry = {
+      ...fields,
+      id,
+      folder: `${directories?.root ?? ''}/shoal-mirrors/${id}`,
+      owner: `${uid}:${gid}`,
+    };
+    await this.#store(id, entry);
+    const mirror = this.#newMirror(entry);
+    this.#mirrors.add(mirror);
+    this.#start(mirror);
+    this.#onChange(false);
+    return mirror;
+  }
+
+  async #delete(mirror: Mirror): Promise<void> {
+    const { engine, devices, clock } = this.#options;
+    const { name, id } = mirror.entry;
+    await removeEngineVolume(engine, name);
+    mirror.end();
+    for (const endMs = clock.monotonicMs() + endTimeoutMs; !mirror.hasEnded; await delay(clock, pollMs)) {
+      if (clock.monotonicMs() > endMs)
+        throw new ShoalError('unavailable', `volume ${name} is still in use: ${mirror.status?.Error}`);
+    }
+    await devices.run('delete', mirror.entry, this.#self());
+    mirror.stop();
+    await this.#store(id, undefined);
+    this.#mirrors.delete(mirror);
+    if (this.#mirrors.size === 0) this.stop();
+    this.#onChange(false);
+  }
+
+  /** Creates the engine's volume for a mirror. Users may have pruned it, and the engine would then give a container an empty volume. */
+  async #point(entry: MirrorEntry): Promise<void> {
+    const { engine } = this.#options;
+    const { name, id, labels } = entry;
+    const present = await engine.volumes.inspect(name);
+    if (present?.labels[pointerLabel] === id) return;
+    if (present && !(pointerLabel in present.labels))
+      throw new ShoalError(
+        'failed-precondition',
+        `the engine has another volume ${name}, which hides the replicated volume: save its files, and remove it with "docker volume rm ${name}"`,
+      );
+    if (present) await removeEngineVolume(engine, name);
+    const options = { type: 'none', o: 'bind', device: dataDirectoryOf(entry) };
+    await engine.volumes.create(name, { ...labels, [pointerLabel]: id }, options);
+  }
+
+  #store(id: string, entry: MirrorEntry | undefined): Promise<void> {
+    return this.#writes(async () => {
+      const entries = new Map(this.#stored);
+      if (entry) entries.set(id, entry);
+      else entries.delete(id);
+      await this.#options.devices.save([...entries.values()]).catch((cause: unknown) => {
+        throw new ShoalError(
+          'internal',
+          `the list of replicated volumes can't be saved: ${messageOf(cause)}`,
+          { cause },
+        );
+      });
+      this.#stored = entries;
+    });
+  }
+}
+
+function isSame(one: VolumeMarker | undefined, other: VolumeMarker | undefined): boolean {
+  return one?.ID === other?.ID && one?.Generation === other?.Generation;
+}
+
+function unpaired(entry: MirrorEntry, fields: Partial<MirrorEntry>): MirrorEntry {
+  return { ...entry, pair: undefined, term: undefined, addedIn: undefined, isReleased: false, ...fields };
+}
+
+function volumeOf({ entry, isUsable }: Mirror): EngineVolume {
+  const { name, labels, marker, folder } = entry;
+  return {
+    name,
+    labels,
+    isExternal: false,
+    mirrorFolder: folder,
+    ...(marker && { marker }),
+    ...(isUsable && { directory: dataDirectoryOf(entry) }),
+  };
+}

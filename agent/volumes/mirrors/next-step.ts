@@ -1,0 +1,147 @@
+/** Decides what a node does next with a mirror, and what it reports. In: the stored entry and DRBD's state. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/pair.ts';
+import type { MirrorNeeds } from '../../../proto/volumes/mirror-requests.ts';
+import type { DeviceState, DeviceStep, FileSystemUse, MirrorEntry } from './devices.ts';
+
+const mebibyte = 2 ** 20;
+/** The share of a device that ext4 needs for itself, besides its smallest journal. */
+const overheadShare = 0.1;
+const journalBytes = 32 * mebibyte;
+/** A file system grows when less than this share of its space or inodes is free, or less than its headroom. */
+const leastFreeShare = 0.1;
+const growthShare = 0.25;
+
+/** `prove` clears the entry's `isUnproven`. `evict` kills the containers and unmounts. */
+export type Step = DeviceStep | 'prove' | 'evict';
+
+export interface MirrorFacts {
+  readonly entry: MirrorEntry;
+  readonly device: DeviceState | undefined;
+  readonly self: NodeId;
+  /** Set when the mirror is being removed, or its host shuts down. */
+  readonly isEnding: boolean;
+  /** The size that the file is to have. */
+  readonly wantedBytes: number;
+  /** The device's size when the file system was last grown. */
+  readonly fileSystemBytes: number;
+}
+
+/** Whether tasks may use the mirror as far as its entry says. */
+export function mayServe({ pair, isReleased }: MirrorEntry, self: NodeId): boolean {
+  return !isReleased && (!pair || (pair.Primary === self && !pair.IsHandover));
+}
+
+export function nextStep(facts: MirrorFacts): Step | undefined {
+  const { entry, device, self, isEnding } = facts;
+  if (!device) return isEnding ? undefined : entry.toCreate ? 'create' : 'attach';
+  if (device.link !== 'off' && mustDisconnect(entry, self)) return 'disconnect';
+  // A primary whose disk has failed continues on its peer's disk, until the peer takes over.
+  const hasFailed = device.disk === 'none' && !(device.isPrimary && isPeerEqual(device));
+  const serves = mayServe(entry, self) && !hasFailed && !isEnding;
+  if (device.isPrimary && !serves) {
+    const isOrderly = entry.pair?.Primary === self && !entry.isReleased && !hasFailed && !isEnding;
+    if (device.isFrozen) return isOrderly ? undefined : 'abort';
+    if (device.isMounted) return isOrderly ? 'unmount' : 'evict';
+    return 'demote';
+  }
+  if (hasFailed || isEnding) return 'down';
+  if (entry.isUnproven && isProven(device)) return 'prove';
+  if (mayConnect(entry, self)) return 'connect';
+  return (serves ? servingStep(entry, device) : undefined) ?? growthStep(facts, device);
+}
+
+function mustDisconnect({ pair, term, isReleased }: MirrorEntry, self: NodeId): boolean {
+  if (!pair) return true;
+  // The connection stays, so that a released primary can still unmount.
+  if (isReleased) return false;
+  const isOfOtherTerm = term !== pair.Link?.Term;
+  return (
+    pair.State === 'outdated' || pair.Survivor === self || !membersOf(pair).includes(self) || isOfOtherTerm
+  );
+}
+
+/**
+ * A mirror connects once in a term. After a second connection, DRBD could resynchronize while the pair counts as current, and a primary doesn't
+ * freeze when it loses a peer that is catching up.
+ */
+function mayConnect({ pair, term, isReleased }: MirrorEntry, self: NodeId): boolean {
+  if (pair?.State !== 'behind' || pair.Survivor || isReleased) return false;
+  return membersOf(pair).includes(self) && term !== pair.Link?.Term;
+}
+
+function servingStep({ pair, isUnproven }: MirrorEntry, device: DeviceState): Step | undefined {
+  const isAlone = !pair || pair.State === 'outdated';
+  if (device.isFrozen) return isAlone ? 'resume' : undefined;
+  if (device.isPrimary) return device.isMounted ? undefined : 'mount';
+  if (isAlone) return 'promote-alone';
+  if (pair.Survivor || isUnproven || device.disk !== 'up-to-date') return undefined;
+  return isPeerEqual(device) || (pair.State === 'behind' && device.link === 'source') ? 'promote' : undefined;
+}
+
+function growthStep(
+  { entry, wantedBytes, fileSystemBytes }: MirrorFacts,
+  device: DeviceState,
+): Step | undefined {
+  if (entry.bytes < wantedBytes) return 'grow-file';
+  if (!device.isMounted || device.isFrozen) return undefined;
+  if (fileSystemBytes < device.bytes) return 'grow-file-system';
+  const canResize = !entry.pair || entry.pair.State === 'outdated' || isPeerEqual(device);
+  return device.bytes < entry.bytes && canResize ? 'grow-device' : undefined;
+}
+
+function isPeerEqual({ link, peerDisk }: DeviceState): boolean {
+  return link === 'established' && peerDisk === 'up-to-date';
+}
+
+/** A connection alone proves nothing, because DRBD calls any consistent disk up to date when its peer has none. */
+function isProven(device: DeviceState): boolean {
+  return (
+    device.disk === 'up-to-date' && (device.isPrimary || isPeerEqual(device) || device.link === 'source')
+  );
+}
+
+/** Returns the entry after the leader has sent `pair`. A deposed leader may still send earlier epochs. */
+export function withPair(entry: MirrorEntry, pair: Pair, self: NodeId): MirrorEntry {
+  const stored = entry.pair;
+  if (stored && (stored.ID !== pair.ID || stored.Epoch >= pair.Epoch)) return entry;
+  const mayMissWrites = pair.Primary !== self && pair.State !== 'current';
+  return { ...entry, pair, headroom: pair.Headroom, isUnproven: entry.isUnproven || mayMissWrites };
+}
+
+export function statusOf({ entry, device, wantedBytes }: MirrorFacts): MirrorStatus {
+  const sizes = {
+    Bytes: entry.toCreate ? 0 : entry.bytes,
+    DeviceBytes: device?.bytes ?? 0,
+    WantedBytes: wantedBytes,
+  };
+  if (!device) return { Pair: entry.pair, Disk: 'failed', Link: 'off', Role: 'idle', ...sizes };
+  const { disk, link, isPrimary, isFrozen, isMounted, bytes, unsyncedBytes, key } = device;
+  const usable = disk === 'up-to-date' && !entry.isUnproven ? 'complete' : 'unproven';
+  const isSyncing = link === 'source' || link === 'target';
+  return {
+    Pair: entry.pair,
+    Disk: disk === 'none' ? 'failed' : disk === 'inconsistent' ? 'partial' : usable,
+    Link: link === 'off' || link === 'connecting' ? link : isPeerEqual(device) ? 'equal' : 'lagging',
+    Role: !isPrimary ? 'idle' : isFrozen ? 'frozen' : isMounted ? 'serving' : 'changing',
+    ...sizes,
+    Percent: isSyncing ? Math.floor(100 * (1 - unsyncedBytes / bytes)) : undefined,
+    Key: key,
+  };
+}
+
+export function firstSize({ dataBytes, headroom }: MirrorNeeds): number {
+  const free = 1.25 * Math.max(headroom, dataBytes * 2 * leastFreeShare);
+  return wholeMebibytes((dataBytes + free) * (1 + overheadShare) + journalBytes);
+}
+
+/** Returns the size that a file system of `bytes` needs. */
+export function neededSize(bytes: number, headroom: number, use: FileSystemUse): number {
+  const isTight =
+    use.freeBytes < Math.max(headroom, bytes * leastFreeShare) || use.freeInodeShare < leastFreeShare;
+  return isTight ? wholeMebibytes(bytes + Math.max(headroom, bytes * growthShare)) : bytes;
+}
+
+function wholeMebibytes(bytes: number): number {
+  return Math.ceil(bytes / mebibyte) * mebibyte;
+}

@@ -1,0 +1,68 @@
+/** shoal volume update: converts a volume between one copy and two. */
+import { type Command, Option } from 'commander';
+import { mirrorText } from '../../../proto/api/volumes.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
+import type { StartedOperation } from '../../../proto/volumes/operations.ts';
+import { type Context, type WaitFlags, waitOptions } from '../../client/command-context.ts';
+import { print, printNote } from '../../output/output.ts';
+import { progressLine } from '../../output/progress-line.ts';
+import { followOperation } from './operation-progress.ts';
+import { waitForServices } from './restarted-services.ts';
+import { getVolume, volumePath } from './volume-requests.ts';
+
+const pollMs = 300;
+/** The command fails when the second copy has not been catching up for this long. */
+const patienceMs = 60_000;
+
+export function addUpdate(volume: Command, context: Context): void {
+  waitOptions(volume.command('update'), 'the copies')
+    .description(
+      'keep a volume on two nodes, so that its services survive the loss of either; or on one again',
+    )
+    .argument('<volume>')
+    .addOption(new Option('--copies <number>', 'number of copies').choices(['1', '2']).makeOptionMandatory())
+    .action(async (name: string, flags: WaitFlags & { copies: string }) => {
+      const Copies = Number(flags.copies);
+      const { ID, Volumes, Node } = await context
+        .client()
+        .post<StartedOperation>(`${volumePath(name)}/update`, { Copies });
+      const subject = (one: string, many: string) =>
+        `${nounWithNames('Volume', Volumes)} ${plural(Volumes.length, one, many)}`;
+      if (flags.detach)
+        return print(
+          ID ? `${subject('is', 'are')} being converted.` : `${subject('needs', 'need')} no conversion.`,
+        );
+      if (ID) await followOperation(context, Volumes[0]!, ID, progressLine(context, flags));
+      if (ID) await waitForServices(context, Volumes, flags);
+      let nodes = Node;
+      if (Copies === 2) for (const one of Volumes) nodes = await waitForSecondCopy(context, one, flags);
+      print(`${subject('has', 'have')} ${Copies === 2 ? 'two copies' : 'one copy'}, on ${nodes}.`);
+      if (ID && !flags.quiet)
+        printNote('The data from before the conversion is kept as an old copy for a week.');
+    });
+}
+
+/** Resolves with the names of both nodes. */
+async function waitForSecondCopy(context: Context, name: string, flags: WaitFlags): Promise<string> {
+  const { clock } = context;
+  const line = progressLine(context, flags);
+  try {
+    for (let movedMs = clock.monotonicMs(); ; await delay(clock, pollMs)) {
+      const { Mirrors = [] } = await getVolume(context.client(), name);
+      const [, second] = Mirrors;
+      if (second?.State === 'current') return Mirrors.map(({ Node }) => Node).join(' and ');
+      if (second?.State === 'catching-up') movedMs = clock.monotonicMs();
+      const Text = second ? mirrorText(second) : 'choosing the second node';
+      if (second?.Error || clock.monotonicMs() - movedMs > patienceMs)
+        throw new ShoalError(
+          'failed-precondition',
+          `volume ${name} has only one copy so far (${Text}). The cluster keeps trying, and "shoal doctor" shows what to do`,
+        );
+      line.show({ Text });
+    }
+  } finally {
+    line.clear();
+  }
+}

@@ -1,0 +1,121 @@
+/** Reads what the store says about replicated volumes: how many copies users want, which nodes have mirrors, and what stops tasks. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, Service, Volume } from '../../../proto/objects/objects.ts';
+import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/pair.ts';
+import { drbdCapability, hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import type { Change } from '../change.ts';
+import { featureVersionOf } from '../feature-version.ts';
+import type { View } from '../view.ts';
+import { copyOn } from './copies.ts';
+import { boundUsersOf, namesPlacedWith, volumesPlacedWith } from './users.ts';
+
+export const replicationVersion = 3;
+
+/** Returns the node's report about its mirror of the volume's current generation. */
+export function mirrorOn(
+  view: View,
+  nodeId: NodeId | undefined,
+  { ID, Generation, Spec }: Volume,
+): MirrorStatus | undefined {
+  const { Marker, Mirror } = copyOn(view.get('node', nodeId), Spec.Name) ?? {};
+  return Marker?.ID === ID && Marker.Generation === Generation ? Mirror : undefined;
+}
+
+export function isMember({ Pair }: Volume, nodeId: NodeId): boolean {
+  return Pair !== undefined && membersOf(Pair).includes(nodeId);
+}
+
+/** Whether the node has a current second copy of all the volumes, so that a move there only swaps the roles. */
+export function isSwap(volumes: readonly Volume[], nodeId: NodeId): boolean {
+  return volumes.every(({ Pair }) => Pair?.Secondary === nodeId && Pair.State === 'current' && !Pair.Inquiry);
+}
+
+/** Returns why the node can't have a mirror, or undefined if it can try. */
+export function refusalOfMirrors(node: ClusterNode): string | undefined {
+  const { Labels } = node.Description.Engine;
+  if (!hasCapability(Labels, 'mirrors')) return `node ${nodeName(node)} needs shoald 0.4.0 or newer`;
+  if (hasCapability(Labels, drbdCapability)) return undefined;
+  return `node ${nodeName(node)} needs "apt-get install drbd-utils wireguard-tools", and shoald must run as root on its host`;
+}
+
+/** Returns the services that mount the volume, or a volume that is placed with it. */
+export function servicesWith(view: View, name: string): Service[] {
+  return [
+    ...new Set(
+      namesPlacedWith(view, name).flatMap((one) => boundUsersOf(view, one).map(({ service }) => service)),
+    ),
+  ];
+}
+
+/** Returns the number of copies that labels ask for, with a service that asks. Volumes that are mounted together have the same number. */
+export function labelledCopies(view: View, name: string): { copies: number; service: Service } | undefined {
+  const wishes = servicesWith(view, name).flatMap((service) =>
+    [
+      serviceOption(service.Spec.Labels, 'volume.copies'),
+      ...volumeMountsOf(service.Spec, service.ID).map(({ copies }) => copies),
+    ].flatMap((copies) => (copies ? [{ copies, service }] : [])),
+  );
+  return wishes.sort((a, b) => b.copies - a.copies)[0];
+}
+
+/** Whether the volume is to have two copies. Removing a label changes nothing, so that a deploy without the flag doesn't end the replication. */
+export function wantsTwoCopies(view: View, volume: Volume): boolean {
+  const { Name } = volume.Spec;
+  if (volume.Path || isSlotPin(Name) || featureVersionOf(view) < replicationVersion) return false;
+  const { copies = volumesPlacedWith(view, volume).some(({ Copies }) => Copies) ? 2 : 1 } =
+    labelledCopies(view, Name) ?? {};
+  return copies === 2;
+}
+
+/** Returns the highest value that the volume's services have for the option. */
+export function replicationOption(
+  view: View,
+  { Spec }: Volume,
+  option: 'volume.headroom' | 'volume.replaceAfter',
+): number {
+  const values = servicesWith(view, Spec.Name).flatMap(
+    ({ Spec: { Labels } }) => serviceOption(Labels, option) ?? [],
+  );
+  return values.length > 0
+    ? Math.max(...values)
+    : { 'volume.headroom': 2 ** 30, 'volume.replaceAfter': 600_000 }[option];
+}
+
+/** Returns the headroom for a new mirror of the volume on a node, or undefined if the data is to be in a plain volume. */
+export function newMirrorOn(
+  view: View,
+  node: ClusterNode | undefined,
+  volume: Volume,
+  isWanted = wantsTwoCopies(view, volume),
+) {
+  return isWanted && node && !refusalOfMirrors(node)
+    ? { headroom: replicationOption(view, volume, 'volume.headroom') }
+    : undefined;
+}
+
+/** Returns the record with a changed pair. */
+export function withPair(view: View, volume: Volume, pair: Pair, update: Partial<Pair>, now: number): Volume {
+  const next = { ...pair, Epoch: pair.Epoch + 1, ChangedAt: now, ...update };
+  const primary = view.get('node', next.Primary);
+  // Absent fields are removed, so that the stored pair equals the pair that nodes report.
+  const Pair: Pair = JSON.parse(JSON.stringify(next));
+  return {
+    ...volume,
+    Pair,
+    Copies: 2,
+    NodeID: Pair.Primary,
+    Hostname: primary ? nodeName(primary) : volume.Hostname,
+  };
+}
+
+/** Returns the changes that suspend all pairs until their nodes have answered. Call it when entries may have been lost. */
+export function inquiries(view: View, now: number): Change[] {
+  return view
+    .find('volume', 'copies', '2')
+    .flatMap(({ ID: id, Pair }): Change[] =>
+      Pair ? [{ op: 'merge', kind: 'volume', id, fields: { Pair: { ...Pair, Inquiry: now } } }] : [],
+    );
+}

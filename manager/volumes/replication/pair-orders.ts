@@ -1,0 +1,116 @@
+/**
+ * Tells nodes about their pairs. In: the store. Out: a request to each node whose report differs from the record, and pulls of the services' images on
+ * secondaries, so that a failover doesn't wait for a registry. No timer runs unless a request has failed.
+ */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { Volume } from '../../../proto/objects/objects.ts';
+import { membersOf } from '../../../proto/objects/pair.ts';
+import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
+import type { Timer } from '../../../proto/runtime/runtime.ts';
+import type { Commit } from '../../model/store-event.ts';
+import { volumeNamed } from '../../model/volumes/claims.ts';
+import { copyOn } from '../../model/volumes/copies.ts';
+import { mirrorOn } from '../../model/volumes/pairs.ts';
+import { boundUsersOf } from '../../model/volumes/users.ts';
+import type { OperationContext } from '../operations/operation-run.ts';
+
+const unreachableRetryMs = 500;
+const refusedRetryMs = 30_000;
+
+type Context = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'> & {
+  /** Whether the pairs may be outdated and are not marked as such yet. */
+  readonly mayLackEntries: () => boolean;
+};
+
+export class PairOrders {
+  readonly #context: Context;
+  /** For each node and subject, what was last requested. */
+  readonly #sent = new Map<NodeId, Map<string, string>>();
+  readonly #retries = new Set<Timer>();
+  #isStopped = false;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  start(): void {
+    for (const { Spec } of this.#context.store.list('volume')) this.#check(Spec.Name);
+  }
+
+  onCommit(commit: Commit): void {
+    if (commit.kind !== 'changed') return;
+    for (const event of commit.events) {
+      if (event.kind === 'volume') this.#check(event.object.Spec.Name);
+      if (event.kind !== 'node' && event.kind !== 'service') continue;
+      if (event.kind === 'node') {
+        // A node that was away may have lost what it had not stored.
+        if (event.op === 'remove' || event.object.Status.State !== event.previous?.Status.State)
+          this.#sent.delete(event.object.ID);
+        for (const { Name, Mirror } of event.object.Volumes ?? []) if (Mirror) this.#check(Name);
+      }
+      for (const { Spec } of this.#context.store.find('volume', 'copies', '2')) this.#check(Spec.Name);
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    for (const timer of this.#retries) timer.cancel();
+  }
+
+  #check(name: string): void {
+    const { store, hosts, mayLackEntries } = this.#context;
+    const volume = volumeNamed(store, name);
+    if (!volume || volume.Operation?.Kind === 'remove' || mayLackEntries()) return;
+    const { ID, Generation, Spec, Pair: pair } = volume;
+    const holders = store.find('node', 'volume', name).filter((node) => copyOn(node, name)?.Mirror);
+    for (const nodeId of new Set([...holders.map((node) => node.ID), ...(pair ? membersOf(pair) : [])])) {
+      const order = this.#orderFor(nodeId, volume);
+      const request = { name, labels: Spec.Labels, marker: { ID, Generation }, pair };
+      if (order) this.#once(nodeId, name, name, order, () => hosts.request(nodeId, 'follow-pair', request));
+      else this.#sent.get(nodeId)?.delete(name);
+    }
+    const secondary = pair?.Secondary;
+    for (const { service } of secondary ? boundUsersOf(store, name) : []) {
+      const { Image: image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
+      const pull = () =>
+        hosts.request(secondary!, 'pull-image', { image, registryAuth: PullOptions?.RegistryAuth });
+      this.#once(secondary!, name, service.ID, image, pull);
+    }
+  }
+
+  /** Identifies what the node must be told. Returns undefined if its report shows that it knows the record. */
+  #orderFor(nodeId: NodeId, volume: Volume): string | undefined {
+    const { store } = this.#context;
+    const { Pair: pair, Generation, ID, Spec } = volume;
+    const { Marker } = copyOn(store.get('node', nodeId), Spec.Name) ?? {};
+    // The owner's mirror is about to get the new generation, or to be replaced.
+    if (Marker && Marker.Generation < Generation)
+      return Marker.ID === ID && nodeId !== volume.NodeID ? `${Generation}` : undefined;
+    const status = mirrorOn(store, nodeId, volume);
+    if (!pair) return undefined;
+    if (pair.Inquiry !== undefined) return status?.Inquiry === pair.Inquiry ? undefined : `?${pair.Inquiry}`;
+    return status?.Pair?.Epoch === pair.Epoch ? undefined : `${pair.ID}/${pair.Epoch}/${status?.Pair?.Epoch}`;
+  }
+
+  #once(nodeId: NodeId, name: string, subject: string, value: string, request: () => Promise<unknown>): void {
+    const { store, clock, log } = this.#context;
+    const sent = this.#sent.get(nodeId) ?? new Map<string, string>();
+    if (sent.get(subject) === value || (store.get('node', nodeId)?.Status.State ?? 'down') === 'down') return;
+    this.#sent.set(nodeId, sent.set(subject, value));
+    request().catch((error: unknown) => {
+      if (this.#isStopped) return;
+      const isUnreachable = isShoalError(error, 'unavailable') && subject === name;
+      if (!isUnreachable)
+        log.debug(
+          { node: nodeId, volume: name, error: messageOf(error) },
+          'a node can’t prepare a replicated volume yet',
+        );
+      const timer = clock.after(isUnreachable ? unreachableRetryMs : refusedRetryMs, () => {
+        this.#retries.delete(timer);
+        if (sent.get(subject) === value) sent.delete(subject);
+        this.#check(name);
+      });
+      this.#retries.add(timer);
+    });
+  }
+}

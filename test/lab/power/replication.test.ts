@@ -1,0 +1,51 @@
+/**
+ * PostgreSQL on a volume with two copies, under a client that never stops inserting. SHOAL_FAULTS=N runs N random faults instead of the usual few,
+ * from the seed SHOAL_SEED.
+ */
+import assert from 'node:assert/strict';
+import { seededRandom } from '../../simulation/effects/random.ts';
+import { Shop, shopMissing } from './shop.ts';
+import { faults } from './shop-faults.ts';
+
+const count = Number(process.env.SHOAL_FAULTS ?? 0);
+const usual = ['an isolated primary', 'a failed disk of the secondary', 'a power cut of the primary'];
+
+/** Shuffles all faults again and again, so that each of them occurs. */
+function randomFaults(): string[] {
+  const random = seededRandom(Number(process.env.SHOAL_SEED ?? 1));
+  const shuffled = () =>
+    Object.keys(faults)
+      .map((name) => ({ name, rank: random.float() }))
+      .sort((a, b) => a.rank - b.rank);
+  return Array.from({ length: count }, shuffled)
+    .flat()
+    .slice(0, count)
+    .map(({ name }) => name);
+}
+
+describe('lab: a replicated volume under faults', function () {
+  this.timeout(600_000);
+  this.bail(true);
+  let shop: Shop;
+
+  before(async function () {
+    if (shopMissing()) return this.skip();
+    shop = await Shop.up('shoal-replication');
+    await shop.deploy('--volume-copies', '2', 'db');
+    shop.startWriting();
+    await shop.bothCurrent();
+    await shop.writesSucceed();
+  });
+
+  after(() => shop?.down());
+
+  for (const [at, name] of (count > 0 ? randomFaults() : usual).entries()) {
+    it(`fault ${at + 1}: ${name} loses no acknowledged row, and leaves equal copies`, async () => {
+      await faults[name]!(shop);
+      await shop.bothCurrent();
+      await shop.writesSucceed();
+      assert.deepEqual(await shop.lostRows(), [], `of ${shop.acknowledged.size} rows`);
+      assert.equal(await shop.differingKibibytes(), 0);
+    });
+  }
+});

@@ -1,0 +1,134 @@
+/** The faults that a replicated volume must survive. Each returns when its cause is gone. */
+import { leaderHost } from '../cluster.ts';
+import { type LabHost, waitClosely, waitFor } from '../lab.ts';
+import { patienceMs, type Shop } from './shop.ts';
+
+type Victim = 'primary' | 'secondary' | 'leader';
+/** `whileBroken` is awaited before the cause is removed. */
+type Fault = (shop: Shop, whileBroken: () => Promise<unknown>) => Promise<void>;
+
+async function hostOf(shop: Shop, victim: Victim): Promise<LabHost> {
+  if (victim === 'leader') return leaderHost(shop.lab, shop.manager);
+  return (await shop.roles())[victim === 'primary' ? 0 : 1];
+}
+
+const powerCut =
+  (victim: Victim | 'all'): Fault =>
+  async (shop, whileBroken) => {
+    const hosts = victim === 'all' ? shop.lab.hosts : [await hostOf(shop, victim)];
+    await shop.powerOff(...hosts);
+    if (victim !== 'all') await whileBroken();
+    await shop.powerOn(...hosts);
+  };
+
+/** The client still reaches all hosts, so it would get the acknowledgements of a second writer. */
+const partition =
+  (victim: Victim, from: 'all' | 'peer', ...flags: string[]): Fault =>
+  async (shop, whileBroken) => {
+    const [host, roles] = [await hostOf(shop, victim), await shop.roles()];
+    for (const other of (from === 'all' ? roles : roles.slice(0, 2)).filter((one) => one !== host))
+      await shop.lab.script('cut', ...flags, host.name, other.name);
+    const away = from === 'all' ? [host] : roles.slice(0, 2);
+    for (const one of away) shop.away.add(one);
+    await whileBroken();
+    await shop.lab.script('heal');
+    for (const one of away) shop.away.delete(one);
+  };
+
+const failedDisk =
+  (victim: Victim): Fault =>
+  async (shop, whileBroken) => {
+    const host = await hostOf(shop, victim);
+    const inject = (rate: number) =>
+      host.exec(
+        'sh',
+        '-ec',
+        `cd /sys/module/drbd/parameters; echo 127 >enable_faults; echo ${rate} >fault_rate`,
+      );
+    await inject(100);
+    await whileBroken();
+    await inject(0);
+  };
+
+const firstFaults = {
+  'a power cut of the primary': powerCut('primary'),
+  'a power cut of the secondary': powerCut('secondary'),
+  'an isolated primary': partition('primary', 'all'),
+  'an isolated secondary': partition('secondary', 'all'),
+  'a cut between the copies': partition('primary', 'peer'),
+  'a primary that no node hears': partition('primary', 'all', '--oneway'),
+  'a failed disk of the primary': failedDisk('primary'),
+  'a failed disk of the secondary': failedDisk('secondary'),
+};
+
+/** A failed disk of the primary is not among them, because it would destroy the only complete copy. */
+const secondFaults = {
+  'a power cut of the primary': powerCut('primary'),
+  'a power cut of the secondary': powerCut('secondary'),
+  'a power cut of all hosts': powerCut('all'),
+  'an isolated primary': partition('primary', 'all'),
+  'a failed disk of the secondary': failedDisk('secondary'),
+};
+
+/** Waits until the managers have noticed that a copy is missing, and writes succeed without it. */
+async function continuesAlone(shop: Shop): Promise<void> {
+  await waitFor('a copy to be missing', patienceMs, async () => {
+    const [primary, secondary] = (await shop.volume()).Mirrors ?? [];
+    return primary?.State === 'current' && secondary?.State !== 'current';
+  });
+  await shop.writesSucceed();
+}
+
+/** Slows the resynchronization down, so that the second fault comes before its end. */
+async function duringCatchUp(shop: Shop, second: Fault): Promise<void> {
+  const [, secondary] = await shop.roles();
+  const limit = (rate: string) =>
+    secondary.exec(
+      'sh',
+      '-ec',
+      `for device in /dev/drbd[0-9]*; do drbdsetup disk-options $device --c-max-rate=${rate}; done`,
+    );
+  await limit('500k');
+  await partition('secondary', 'all')(shop, async () => {
+    await continuesAlone(shop);
+    await shop.inDatabase(
+      'dd',
+      'if=/dev/zero',
+      'of=/var/lib/postgresql/data/filler',
+      'bs=1M',
+      'count=16',
+      'conv=fsync',
+    );
+  });
+  const stateOfSecondary = async () => (await shop.volume()).Mirrors?.[1]?.State;
+  await waitClosely(
+    'the copy to catch up',
+    patienceMs,
+    async () => (await stateOfSecondary()) === 'catching-up',
+  );
+  await second(shop, () =>
+    waitFor('the copy to stop catching up', patienceMs, async () => {
+      const { Mirrors = [] } = await shop.volume();
+      return Mirrors[1]?.State !== 'catching-up' || Mirrors[0]?.State === 'node-down';
+    }),
+  );
+  // A disk that was attached again has its usual rate.
+  await limit('400M').catch(() => {});
+}
+
+export const faults: Readonly<Record<string, (shop: Shop) => Promise<void>>> = {
+  ...Object.fromEntries(
+    Object.entries(firstFaults).map(([name, fault]) => [
+      name,
+      (shop: Shop) => fault(shop, () => continuesAlone(shop)),
+    ]),
+  ),
+  'a power cut of the leader': (shop) => powerCut('leader')(shop, () => shop.writesSucceed()),
+  'a power cut of all hosts': (shop) => powerCut('all')(shop, async () => {}),
+  ...Object.fromEntries(
+    Object.entries(secondFaults).map(([name, fault]) => [
+      `${name} while catching up`,
+      (shop: Shop) => duringCatchUp(shop, fault),
+    ]),
+  ),
+};

@@ -1,0 +1,194 @@
+/** A Compose project with a web service, a route and PostgreSQL, on three managers with their own kernels and DRBD. */
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { InspectedVolume } from '../../../proto/api/volumes.ts';
+import { composeProgram } from '../../cli/compose/plugin.ts';
+import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
+import { clientOf, formCluster, isReady, nodesSeenBy } from '../cluster.ts';
+import { realImage } from '../images/real-images.ts';
+import { type Lab, type LabHost, repositoryRoot, waitFor } from '../lab.ts';
+import { labWithOwnKernels, ownKernelsMissing } from './own-kernels.ts';
+
+export const patienceMs = 180_000;
+export const dataVolume = 'shop_db';
+const drbdPackage = join(repositoryRoot, 'deploy/engine/drbd');
+
+/** The web service inserts the row in its query string. The small headroom keeps the first copy short. */
+const composeFile = `services:
+  web:
+    image: postgres:lab
+    depends_on: [db]
+    deploy: { labels: { shoal.route: shop.lab.test=80 } }
+    stop_signal: SIGKILL
+    command:
+      - sh
+      - -ec
+      - |
+        mkdir -p /www/cgi-bin; cd /www
+        cat > cgi-bin/add <<'END'
+        #!/bin/sh
+        PGCONNECT_TIMEOUT=2 timeout 3 psql -q -U postgres -h db -c "insert into rows values ($$QUERY_STRING)" && printf '\\r\\nsaved\\n'
+        END
+        chmod +x cgi-bin/add; exec httpd -f -p 80
+  db:
+    image: postgres:lab
+    ports: ["5432:5432"]
+    volumes: ["db:/var/lib/postgresql/data"]
+    deploy: { labels: { shoal.volume.headroom: 100m } }
+volumes:
+  db: {}
+`;
+
+export function shopMissing(): string | undefined {
+  return (
+    ownKernelsMissing() ??
+    ([drbdPackage, composeProgram].every(existsSync) ? undefined : 'run deploy/setup.sh test')
+  );
+}
+
+export function installDrbd(host: LabHost): Promise<unknown> {
+  const script = `cp -a ${drbdPackage}/sbin/. /sbin; cp -a ${drbdPackage}/lib/drbd /lib; mkdir -p /var/lib/drbd; sync`;
+  return host.exec('sh', '-ec', script);
+}
+
+export class Shop {
+  readonly lab: Lab;
+  /** The rows whose insertion was acknowledged, with the time. */
+  readonly acknowledged = new Map<number, number>();
+  /** The hosts that are off or cut off. */
+  readonly away = new Set<LabHost>();
+  #writer: ChildProcess | undefined;
+
+  constructor(lab: Lab) {
+    this.lab = lab;
+  }
+
+  /** Boots the hosts and forms the cluster. `prepare` runs for each host before its daemon starts. */
+  static async up(name: string, prepare: (host: LabHost) => Promise<unknown> = installDrbd): Promise<Shop> {
+    const [lab, image] = await Promise.all([labWithOwnKernels(3, name), realImage('postgres')]);
+    await Promise.all([lab.script('image', 'postgres:lab', image), ...lab.hosts.map(prepare)]);
+    await formCluster(lab, 3);
+    return new Shop(lab);
+  }
+
+  get manager(): LabHost {
+    return this.lab.hosts.find((host) => !this.away.has(host))!;
+  }
+
+  async deploy(...flags: string[]): Promise<void> {
+    const folder = `/var/lib/${this.lab.name}/shop`;
+    writeFiles(folder, { 'compose.yaml': composeFile });
+    const words = ['up', '-d', '--no-resolve-image', ...flags];
+    const { status, stderr } = await shoalCompose(this.manager.shoalSocket, folder, words);
+    assert.equal(status, 0, stderr);
+    await this.sql('create table if not exists rows (id bigint primary key)');
+    // The image's initdb doesn't flush.
+    await this.inDatabase('sync', '-f', '/var/lib/postgresql/data');
+  }
+
+  volume(name = dataVolume): Promise<InspectedVolume> {
+    return clientOf(this.manager).get<InspectedVolume>(`/swarm/volumes/${name}`);
+  }
+
+  /** Returns the hosts of the primary and the secondary, and the third host. */
+  async roles(): Promise<[LabHost, LabHost, LabHost]> {
+    const { Node, Mirrors = [] } = await this.volume();
+    const names = new Set([
+      Node,
+      ...Mirrors.map((one) => one.Node),
+      ...this.lab.hosts.map(({ name }) => name),
+    ]);
+    return [...names].map((name) => this.lab.hosts.find((host) => host.name === name)!) as [
+      LabHost,
+      LabHost,
+      LabHost,
+    ];
+  }
+
+  /** Runs a command in the database's container, and repeats it until it succeeds. */
+  inDatabase(...command: string[]): Promise<string> {
+    return waitFor(`${command[0]} in the database`, patienceMs, async () => {
+      const [primary] = await this.roles();
+      const id = (await primary.engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
+      return (await primary.engine('exec', id, ...command)).stdout.trim();
+    });
+  }
+
+  sql(query: string): Promise<string> {
+    return this.inDatabase('psql', '-h', '127.0.0.1', '-Atc', query);
+  }
+
+  /** Starts a client that inserts rows through every host. */
+  startWriting(): void {
+    const first = String(Date.now() * 1_000);
+    const program = [process.execPath, join(import.meta.dirname, 'row-writer.js'), first];
+    const words = ['exec', 'sw', ...program, ...this.lab.hosts.map(({ address }) => address)];
+    this.#writer = spawn(this.lab.scriptPath, words, {
+      env: this.lab.environment,
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
+    createInterface({ input: this.#writer.stdout! }).on('line', (line) => {
+      const [row, atMs] = line.split(' ').map(Number);
+      this.acknowledged.set(row!, atMs!);
+    });
+  }
+
+  /** Waits until rows are acknowledged that were sent after this call. */
+  async writesSucceed(): Promise<void> {
+    const newest = Math.max(0, ...[...this.acknowledged.keys()].slice(-100)) + 2 * this.lab.hosts.length;
+    const count = () => [...this.acknowledged.keys()].slice(-100).filter((row) => row > newest).length;
+    await waitFor('writes to succeed', patienceMs, async () => count() >= 10 || this.#fail());
+  }
+
+  async lostRows(): Promise<number[]> {
+    const acknowledged = [...this.acknowledged.keys()];
+    const stored = new Set((await this.sql('select id from rows')).split('\n').map(Number));
+    return acknowledged.filter((row) => !stored.has(row));
+  }
+
+  /** Waits until all nodes are ready, and the volume has two current copies. */
+  async bothCurrent(name = dataVolume): Promise<void> {
+    await waitFor('two current copies', patienceMs, async () => {
+      const { Mirrors = [], Operation } = await this.volume(name);
+      const isCurrent = Mirrors.filter(({ State }) => State === 'current').length === 2 && !Operation;
+      return (isCurrent && (await nodesSeenBy(this.manager)).every(isReady)) || this.#fail(name);
+    });
+  }
+
+  /** Lets DRBD compare the copies block by block, and returns the KiB that differ. */
+  async differingKibibytes(): Promise<number> {
+    const [primary] = await this.roles();
+    const script = `
+      line=$(drbdsetup events2 --now | grep '^exists peer-device.*replication:Established' | head -1); name=\${line#*name:}; name=\${name%% *}
+      state() { drbdsetup events2 --now --statistics $name; }
+      drbdsetup verify $(state | sed -n 's/.* minor:\\([0-9]*\\).*/\\1/p') --start=0
+      while state | grep -q replication:Verify; do sleep 0.3; done
+      dmesg | grep 'Online verify' | tail -1 | grep -q 'Online verify *done'
+      state | sed -n 's/.* out-of-sync:\\([0-9]*\\).*/\\1/p'`;
+    return Number.parseInt((await primary.exec('sh', '-ec', script)).stdout, 10);
+  }
+
+  async powerOff(...hosts: LabHost[]): Promise<void> {
+    for (const host of hosts) this.away.add(host);
+    await this.lab.script('kill', ...hosts.map(({ name }) => name));
+  }
+
+  async powerOn(...hosts: LabHost[]): Promise<void> {
+    await this.lab.script('start', ...hosts.map(({ name }) => name));
+    await Promise.all(hosts.map((host) => host.startShoald()));
+    for (const host of hosts) this.away.delete(host);
+  }
+
+  async down(): Promise<void> {
+    this.#writer?.kill();
+    await this.lab.down();
+  }
+
+  async #fail(name = dataVolume): Promise<never> {
+    const { State, Mirrors, Problem, Operation } = await this.volume(name);
+    throw new Error(JSON.stringify({ State, Mirrors, Operation, Problem: Problem?.Message }));
+  }
+}
