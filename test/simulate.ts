@@ -21,6 +21,7 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --overload         late event loops, slow starts, clocks that jump by years and thousands of tasks
   --volumes          services with volumes in every run instead of every eighth
   --scarce           too few addresses, ports and memory in every run instead of every twelfth
+  --replicated       only a database on volumes with two copies, with failed disks and restored backups
   --resume FILE      saves the progress in FILE, and continues from it when FILE is from the same command
   --plant NAME       plants a bug, and succeeds when an invariant finds it`;
 const defaultSeeds = 100;
@@ -32,7 +33,7 @@ const progressMs = 30_000;
 const mostViolations = 20;
 
 /** Flags that select the kind of simulation. */
-const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes', 'scarce'] as const;
+const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes', 'scarce', 'replicated'] as const;
 type Subjects = Readonly<Record<(typeof subjects)[number], boolean>>;
 
 interface Job extends Subjects {
@@ -68,10 +69,11 @@ async function main(): Promise<number> {
       varied: { type: 'boolean', default: false },
       overload: { type: 'boolean', default: false },
       volumes: { type: 'boolean', default: false },
+      replicated: { type: 'boolean', default: false },
       scarce: { type: 'boolean', default: false },
     },
   });
-  const { plant, resume, whole, guarded, varied, overload, volumes, scarce } = values;
+  const { plant, resume, whole, guarded, varied, overload, volumes, scarce, replicated } = values;
   if (plant !== undefined && !(plant in plants)) {
     console.error(`unknown plant ${plant}; the known ones are ${Object.keys(plants).join(', ')}`);
     return 2;
@@ -87,6 +89,7 @@ async function main(): Promise<number> {
       overload,
       volumes,
       scarce,
+      replicated,
     });
   const from = firstSeed(values.from);
   const seeds = values.seeds === undefined ? defaultSeeds : countAbove0('seeds', values.seeds);
@@ -104,6 +107,7 @@ async function main(): Promise<number> {
     overload,
     volumes,
     scarce,
+    replicated,
     threads,
     resume,
   }).run();
@@ -181,8 +185,8 @@ class Campaign {
   /** Runs one thread until no chunk is left. */
   #runThread(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const { plant, steps, whole, guarded, varied, overload, volumes, scarce } = this.#range;
-      const job: Job = { plant, steps, whole, guarded, varied, overload, volumes, scarce };
+      const { plant, steps, whole, guarded, varied, overload, volumes, scarce, replicated } = this.#range;
+      const job: Job = { plant, steps, whole, guarded, varied, overload, volumes, scarce, replicated };
       const worker = new Worker(new URL(import.meta.url), { workerData: job });
       this.#workers.push(worker);
       let chunk: Chunk | undefined;

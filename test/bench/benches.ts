@@ -18,6 +18,7 @@ import { idle } from './scale/idle.ts';
 import { scheduler } from './scheduler.ts';
 import { soak } from './soak/soak.ts';
 import { startup } from './startup.ts';
+import { survival } from './volumes/survival.ts';
 import { volumes } from './volumes/volumes.ts';
 
 export const benches: readonly Bench[] = [
@@ -37,6 +38,7 @@ export const benches: readonly Bench[] = [
   idle,
   soak,
   volumes,
+  survival,
   images,
   routes,
 ];

@@ -1,6 +1,8 @@
 /** Shows that the invariants find bugs. */
+
 import assert from 'node:assert/strict';
 import { plants } from './planted-bugs.ts';
+import { plantsOfReplication } from './replication/planted-bugs.ts';
 import { runSeed } from './run.ts';
 
 /** A planted bug has to be found within this number of seeds. */
@@ -47,6 +49,9 @@ describe('simulation: planted bugs are found', () => {
     'volume-failover': ['current-data'],
     'kept-marker': ['current-data'],
     'unseen-writer': ['one-writer'],
+    ...Object.fromEntries(
+      Object.keys(plantsOfReplication).map((name) => [name, ['no-write-lost', 'one-writer']]),
+    ),
   };
 
   it('every planted bug has a list of expected invariants', () => {

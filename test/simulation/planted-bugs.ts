@@ -21,6 +21,7 @@ import type { MachineContext, Plant, PlantedMachine } from './cluster/machine-co
 import type { SimulatedDisk } from './effects/disk.ts';
 import { plantsOfKinds } from './kinds/planted-bugs.ts';
 import { plantsOfOverload } from './planted-overload-bugs.ts';
+import { plantsOfReplication } from './replication/planted-bugs.ts';
 import { plantsOfVolumes } from './volumes/planted-bugs.ts';
 
 /** This time is longer than the managers' safety margin. */
@@ -283,4 +284,5 @@ export const plants: Readonly<Record<string, Plant>> = {
   ...plantsOfKinds,
   ...plantsOfOverload,
   ...plantsOfVolumes,
+  ...plantsOfReplication,
 };

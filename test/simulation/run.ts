@@ -74,17 +74,18 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   if (options.plant?.weather) cluster.network.weather = options.plant.weather;
   if (cluster.scope.overload) await runLoad(cluster, cluster.scope.overload);
   await cluster.volumes?.start();
+  await cluster.replication?.start();
   workload.start(cluster.scope.clients);
   faults.start();
   const reasons = new Reasons(cluster);
-  if (cluster.scope.hasServices) reasons.start();
+  if (cluster.scope.hasServices && !cluster.replication) reasons.start();
   if (cluster.scope.isScarce) new WaitingTasks(cluster).start();
   const problems = new Problems(cluster);
-  if (cluster.scope.hasServices) problems.start();
+  if (cluster.scope.hasServices && !cluster.replication) problems.start();
   cluster.kinds?.start();
   const placement = new Placement(cluster);
   if (cluster.scope.overload) placement.start();
-  await cluster.pass(cluster.scope.faultsMs);
+  await passFaults(cluster, faults);
   workload.stop();
   placement.stop();
   faults.healAll();
@@ -113,8 +114,18 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
     listed: problems.counts,
     placed: placement.counts,
     kinds: cluster.kinds?.counts,
-    volumes: cluster.volumes?.counts,
+    volumes: (cluster.volumes ?? cluster.replication)?.counts,
   };
+}
+
+async function passFaults(cluster: SimulatedCluster, faults: Faults): Promise<unknown> {
+  const { replication, scope, invariants } = cluster;
+  if (!replication || invariants.violation) return cluster.pass(scope.faultsMs);
+  let isTold = false;
+  void faults.tell(replication).then(() => {
+    isTold = true;
+  });
+  return cluster.passUntil(() => isTold, scope.faultsMs);
 }
 
 /** Waits until the tasks of the load service run. The cluster has to run the same load after the faults. */
@@ -257,7 +268,7 @@ function hasUnreachable(cluster: SimulatedCluster): boolean {
   if (cluster.scope.isScarce) return false;
   const services = cluster.leader()?.manager.store.list('service') ?? [];
   return services.some(({ Spec: { Labels } }) =>
-    cluster.kinds || cluster.volumes
+    cluster.kinds || cluster.volumes || cluster.replication
       ? Labels[unreachableLabel] !== undefined
       : Object.keys(Labels).length > 0,
   );

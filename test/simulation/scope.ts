@@ -43,6 +43,10 @@ export interface Scope {
   readonly upgradeAfterMs: number | undefined;
   /** An action that the simulated volume users choose half of the time. It is set when the run's planted bug needs that action. */
   readonly frequentAction?: FrequentAction | undefined;
+  /** Whether the only service is a database with replicated volumes. */
+  readonly isReplicated?: true;
+  /** The run's only sequence of faults. By default, the seed chooses one, and other faults come at random. */
+  readonly story?: string | undefined;
   /** Settings for runs with late processes, slow starts, clocks that are wrong by years, and large services. */
   readonly overload: Overload | undefined;
   /** The earlier version that wrote the first manager's initial state; undefined for a new cluster. */
@@ -81,6 +85,9 @@ export interface ScopeOptions {
   /** Whether all runs (true) or no runs (false) have volumes. */
   readonly volumes?: boolean | undefined;
   readonly frequentAction?: FrequentAction | undefined;
+  /** Whether all runs are about replicated volumes. */
+  readonly replicated?: boolean | undefined;
+  readonly story?: string | undefined;
   /** Limits the runs that test overload to this kind of fault. */
   readonly only?: string | undefined;
 }
@@ -112,6 +119,7 @@ const lastFixedSeed = 400;
 
 /** The scope for a seed. */
 export function scopeOf(options: ScopeOptions): Scope {
+  if (options.replicated) return replicated(draw({ ...options, whole: true }), options);
   const drawn = draw(options);
   const isPlain = !options.whole && !options.guarded && !options.varied;
   const { integer } = seededRandom(options.seed + 0x70000000);
@@ -145,6 +153,35 @@ export function scopeOf(options: ScopeOptions): Scope {
     clients: 1,
     faultsMs: options.steps === undefined ? 40_000 + 2 * drawn.faultsMs : drawn.faultsMs,
     has: (kind) => faultsOfGuarded.has(kind) && drawn.has(kind),
+  };
+}
+
+/** The faults that come beside a story. Removed nodes and lost certificates are left out, because only a user can continue after them. */
+const faultsOfReplicated: ReadonlySet<string> = new Set([
+  ...faultsOfGuarded,
+  'crash-all',
+  'crash-engine',
+  'fail-container',
+  'slow-disk',
+  'force',
+]);
+
+/** The story decides when the faults end. With two workers, the volumes can lose both their nodes while a manager remains. */
+function replicated(drawn: Scope, { story, steps = 30 }: ScopeOptions): Scope {
+  return {
+    ...drawn,
+    ...(drawn.workers === 1 && story === undefined
+      ? { managers: 3, workers: 0 }
+      : { managers: 1, workers: drawn.workers === 3 ? 3 : 2 }),
+    isReplicated: true,
+    story,
+    oldFormat: undefined,
+    certificates: {},
+    snapshotEntries: 10_000,
+    clients: 0,
+    faultsMs: steps * 1000,
+    meanGapMs: 3 * drawn.meanGapMs,
+    has: (kind) => story === undefined && faultsOfReplicated.has(kind) && drawn.has(kind),
   };
 }
 

@@ -139,6 +139,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     repeatedBecause: 'it downloads packages from npm and Debian',
   },
   'lab/power/power-cuts': { seconds: 200, isCampaign: true, needsKernel: true },
+  'lab/power/replicated-operations': { seconds: 500, isCampaign: true, needsKernel: true },
+  'lab/power/replication': { seconds: 170, needsKernel: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },
   'lab/routes/routes': { seconds: 200 },
   'lab/routes/routes-load': { seconds: 84, needsQuiet: true, isCampaign: true },

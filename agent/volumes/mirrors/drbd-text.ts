@@ -146,7 +146,7 @@ const scripts: Readonly<Record<DeviceStep, string>> = {
   down: `adm disconnect --force 2>/dev/null || true; drbdsetup down $RESOURCE
     for file in data meta; do losetup -n -O NAME -j $file | xargs -r losetup -d; done`,
   'grow-file': `${reserve}; losetup -c $(losetup -n -O NAME -j data)`,
-  'grow-device': 'adm resize --assume-clean $ALONE',
+  'grow-device': 'adm resize $RESIZE',
   'grow-file-system': 'resize2fs $DEVICE',
   delete: `for file in data meta; do losetup -n -O NAME -j $file | xargs -r losetup -d; done
     rm -f data meta config alone /var/lib/drbd/drbd-minor-$MINOR.*; rmdir mount 2>/dev/null || true
@@ -179,7 +179,8 @@ export function environmentOf(entry: MirrorEntry, self: NodeId): Record<string, 
     FORMAT: toCreate === 'formatted' ? 'yes' : '',
     // A mirror without a pair is new, or a user has chosen it.
     FORCE: pair ? '' : '--force',
-    ALONE: !pair || pair.State === 'outdated' ? '--assume-peer-has-space' : '',
+    // The new space is zeroed on both nodes, so connected mirrors need not copy it.
+    RESIZE: !pair || pair.State === 'outdated' ? '--assume-peer-has-space' : '--assume-clean',
     // DRBD heeds this only if both mirrors have changed. The secondary's changes were then never acknowledged.
     DISCARD: pair?.Secondary === self ? '--discard-my-data' : '',
     ADDRESS: addressOf(self, pair?.ID ?? entry.id),

@@ -10,6 +10,8 @@ import { isRecent } from '../../model/stored-time.ts';
 
 /** Mirrors that can't connect get a new term only this often. */
 export const reconnectMs = 3_000;
+/** Catching up is interrupted for growth only after this time, so that it makes progress even if the growth fails. */
+export const growthWaitMs = 5_000;
 
 export interface PairNode {
   readonly isUp: boolean;
@@ -81,7 +83,8 @@ function behind(facts: PairFacts, primary: Member, secondary: Member): Update {
     first.Role === 'frozen' || (first.Role === 'idle' && ['off', 'connecting'].includes(first.Link));
   const hasNoPeer = !secondary.isUp || !secondary.status || second?.Disk === 'failed' || facts.spare;
   // DRBD can't resize a device while it catches up.
-  const mustGrow = first.Link !== 'equal' && first.DeviceBytes < first.Bytes && first.Role === 'serving';
+  const isSmall = first.Link !== 'equal' && first.DeviceBytes < first.Bytes && first.Role === 'serving';
+  const mustGrow = isSmall && !isRecent(facts.pair.ChangedAt, growthWaitMs, facts.now);
   if (first.Disk === 'complete' && (cantWrite || hasNoPeer || mustGrow))
     return { Survivor: facts.pair.Primary };
   const hasMoved =

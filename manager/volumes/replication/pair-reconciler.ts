@@ -32,7 +32,7 @@ import {
 import { newVolume } from '../../model/volumes/records.ts';
 import { liveTasksOf, volumesPlacedWith } from '../../model/volumes/users.ts';
 import { conversionOf } from './conversion.ts';
-import { nextPair, type PairNode, reconnectMs, recoveredPair } from './next-pair.ts';
+import { growthWaitMs, nextPair, type PairNode, reconnectMs, recoveredPair } from './next-pair.ts';
 import { leadingVolume, refusalOfFailover, secondaryCandidates } from './placement.ts';
 
 /** A conversion that has failed or was cancelled is started again after this time. */
@@ -189,6 +189,7 @@ function pairStep(
     return changed({ UnfitSince: isUnfit ? now : undefined });
   const times = [
     pair.ChangedAt + reconnectMs,
+    pair.ChangedAt + growthWaitMs,
     (pair.UnfitSince ?? 0) + replaceAfterMs,
     ...[pair.Primary, pair.Secondary].map(
       (id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs,

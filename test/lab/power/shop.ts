@@ -20,6 +20,7 @@ const drbdPackage = join(repositoryRoot, 'deploy/engine/drbd');
 const composeFile = `services:
   web:
     image: postgres:lab
+    restart: unless-stopped
     depends_on: [db]
     deploy: { labels: { shoal.route: shop.lab.test=80 } }
     stop_signal: SIGKILL
@@ -35,6 +36,7 @@ const composeFile = `services:
         chmod +x cgi-bin/add; exec httpd -f -p 80
   db:
     image: postgres:lab
+    restart: unless-stopped
     ports: ["5432:5432"]
     volumes: ["db:/var/lib/postgresql/data"]
     deploy: { labels: { shoal.volume.headroom: 100m } }

@@ -5,6 +5,7 @@
 
 import { type Manager, newRaftId } from '../../../manager/manager.ts';
 import { type Change, newMeta } from '../../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import type { Member, RaftStart } from '../../../manager/raft/raft-node.ts';
 import type { ConfigId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Config } from '../../../proto/objects/objects.ts';
@@ -20,6 +21,7 @@ import { Trace } from '../effects/trace.ts';
 import { passTime } from '../effects/turns.ts';
 import { Invariants } from '../invariants/invariants.ts';
 import { Kinds } from '../kinds/kinds.ts';
+import { Replication } from '../replication/replication.ts';
 import { type Scope, type ScopeOptions, scopeOf } from '../scope.ts';
 import { Volumes } from '../volumes/volumes.ts';
 import { refuseClient } from './certificates.ts';
@@ -52,6 +54,8 @@ export class SimulatedCluster implements ClusterView {
   readonly kinds: Kinds | undefined;
   /** The simulated users and the checks of volumes. They exist only in runs with volumes. */
   readonly volumes: Volumes | undefined;
+  /** The database and the checks of replicated volumes. They exist only in runs with such volumes. */
+  readonly replication: Replication | undefined;
   #byAddress = new Map<string, string>();
   readonly #rejoining = new Rejoining(this);
 
@@ -67,6 +71,8 @@ export class SimulatedCluster implements ClusterView {
       volumes: plant ? plant.volumes === true : options.volumes,
       scarce: plant ? plant.scarce === true : options.scarce,
       frequentAction: plant?.frequentAction,
+      replicated: options.replicated || plant?.story !== undefined,
+      story: options.story ?? plant?.story,
       only: options.only ?? plant?.only,
     });
     this.random = seededRandom(seed);
@@ -92,13 +98,14 @@ export class SimulatedCluster implements ClusterView {
     this.machines = Array.from({ length: count }, (_, at) => new Machine(at + 1, context));
     for (const machine of this.machines) this.#byAddress.set(machine.address, machine.name);
     if (scope.hasVolumes) this.volumes = new Volumes(this);
+    if (scope.isReplicated) this.replication = new Replication(this, this.network);
     this.invariants.volumes = this.volumes?.invariants;
     this.directory = {
       network: this.network,
       isExact: scope.isExact,
       isMeasured: scope.isVaried,
-      hasVolumes: scope.hasVolumes,
-      linkVersion: () => this.volumes?.linkVersion,
+      hasVolumes: scope.hasVolumes || scope.isReplicated === true,
+      linkVersion: () => (this.replication ? latestFeatureVersion : this.volumes?.linkVersion),
       acceptMs: scope.overload?.acceptMs ?? 0,
       machineAt: (address) => this.#byAddress.get(address) ?? '',
       managerOn: (name) => this.machine(name).manager,

@@ -1,6 +1,8 @@
 /** Defines the context that all machines of a run share, and which parts of it a planted bug may replace. */
 
+import type { AgentOptions } from '../../../agent/agent.ts';
 import type { Engine } from '../../../agent/engine/engine.ts';
+import type { MirrorDevices } from '../../../agent/volumes/mirrors/devices.ts';
 import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
 import type { Decisions } from '../../../manager/leader/leader.ts';
 import type { ManagerOptions } from '../../../manager/manager.ts';
@@ -45,6 +47,9 @@ export interface Plant {
   readonly frequentAction?: FrequentAction;
   /** If set, runs with this bug inject only this kind of fault. */
   readonly only?: string;
+  /** For a bug of replicated volumes, the sequence of faults that reveals it. */
+  readonly story?: string;
+  mirrors?(devices: MirrorDevices): AgentOptions['mirrors'];
   disk?(disk: SimulatedDisk, context: MachineContext): Disk;
   transport?(transport: RaftTransport, machine: PlantedMachine): RaftTransport;
   decide?(usage: UsageOf, machine: PlantedMachine): Decisions;

@@ -2,11 +2,13 @@
  * One machine of a simulated cluster. Its engine and its disk outlive its two processes, the agent and the manager,
  * which can be killed and started separately.
  */
+
 import { Agent } from '../../../agent/agent.ts';
 import type { ContainerRequest } from '../../../agent/engine/engine.ts';
 import type { SimulatedEngineOptions } from '../../../agent/engine/simulated/simulated-engine.ts';
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../../agent/identity/node-identity.ts';
+import type { MirrorDevices } from '../../../agent/volumes/mirrors/devices.ts';
 import { Manager } from '../../../manager/manager.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import type { Disk } from '../../../manager/raft/log/disk.ts';
@@ -111,6 +113,8 @@ export class Machine {
   isValidAgain = false;
   /** The node's certificate and key, which its connections use. */
   identity: NodeIdentity | undefined;
+  /** The machine's DRBD, in runs with replicated volumes. */
+  mirrors: { devicesFor(process: SimulatedProcess): MirrorDevices; powerCut(): void } | undefined;
   #managerProcess: SimulatedProcess | undefined;
   readonly #context: MachineContext;
   readonly #journal = new MemoryTaskStore();
@@ -314,7 +318,9 @@ export class Machine {
     };
     show(await process.hold(identity.load()));
     identity.onChange(show);
+    const devices = this.mirrors?.devicesFor(process);
     const agent = new Agent({
+      mirrors: devices && (this.#context.plant?.mirrors?.(devices) ?? { devices }),
       identity: {
         current: () => identity.current(),
         tlsInfo: () => undefined,

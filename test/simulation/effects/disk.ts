@@ -99,6 +99,17 @@ export class SimulatedDisk implements Disk {
     this.#files.set(name, new Uint8Array(data));
   }
 
+  /** Returns a copy of all durable files, for `restore`. */
+  durableFiles(): Map<string, Uint8Array> {
+    return new Map([...this.#files].map(([name, data]) => [name, new Uint8Array(data)]));
+  }
+
+  restore(files: ReadonlyMap<string, Uint8Array>): void {
+    this.#files.clear();
+    this.#lastStarts.clear();
+    for (const [name, data] of files) this.place(name, data);
+  }
+
   async list(): Promise<readonly string[]> {
     return [...this.#files.keys()].sort();
   }

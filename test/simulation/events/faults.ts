@@ -2,6 +2,7 @@
  * Injects faults into a simulated cluster. Machines and processes die, pause and restart, connections are cut, disks fill up, clocks are wrong, engines
  * and containers fail, and managers are added and removed. The seed determines all faults, and they can all be repaired at once.
  */
+
 import { removal, replacement } from '../../../manager/api/docker/nodes.ts';
 import { asId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
@@ -10,6 +11,8 @@ import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
 import { calm, type Weather } from '../effects/network.ts';
 import { type SeededRandom, seededRandom } from '../effects/random.ts';
+import type { Replication } from '../replication/replication.ts';
+import { Stage, stories } from '../replication/stories.ts';
 import { type FaultTools, overloadFaults } from './overload.ts';
 
 type Fault = (machine: Machine) => void;
@@ -84,6 +87,20 @@ export class Faults {
     this.#soon();
   }
 
+  /** Runs one sequence of faults of replicated volumes. Resolves at its end, unless it waits for something that other faults prevent. */
+  async tell(replication: Replication): Promise<void> {
+    const names = Object.keys(stories);
+    const drawn = this.#random.integer(2) === 0 ? 'random' : names[this.#random.integer(names.length)]!;
+    const name = this.#cluster.scope.story ?? drawn;
+    this.done[`story ${name}`] = 1;
+    const power = {
+      powerOff: (one: Machine) => this.#powerOff(one),
+      powerOn: (one: Machine) => this.#bringUp(one),
+    };
+    const stage = new Stage({ ...this.#tools(), ...power, isOver: () => this.#isOver }, replication);
+    await stories[name]!(stage, ...replication.members());
+  }
+
   #soon(): void {
     this.#cluster.clock.after(-Math.log(1 - this.#random.float()) * this.#cluster.scope.meanGapMs, () => {
       if (this.#isOver) return;
@@ -115,6 +132,7 @@ export class Faults {
       machine.disk.slow(0);
       machine.resume();
       machine.endDelays();
+      this.#cluster.replication?.repair(machine);
       machine.engine.slowdownMs = 0;
       this.#recoverEngine(machine, true);
       this.#bringUp(machine);
@@ -149,12 +167,17 @@ export class Faults {
 
   #powerCut(machine: Machine): void {
     if (machine.isOff) return;
+    this.#powerOff(machine);
+    this.#later(500, 10_000, () => this.#bringUp(machine));
+  }
+
+  #powerOff(machine: Machine): void {
     this.#note(machine, 'the power is cut');
+    machine.mirrors?.powerCut();
     machine.isOff = true;
     machine.killManager();
     machine.killAgent(() => this.#random.float() < 0.2);
     this.#crashEngine(machine, false);
-    this.#later(500, 10_000, () => this.#bringUp(machine));
   }
 
   #bringUp(machine: Machine): void {

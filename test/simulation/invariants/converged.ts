@@ -35,7 +35,7 @@ export function differences(cluster: SimulatedCluster): string[] {
       .flatMap((service) => ofKind(cluster, store, service) ?? ofService(store, service)),
     ...store.list('task').flatMap((task) => ofTask(store, task)),
     ...cluster.machines.flatMap((machine) => ofEngine(store, machine)),
-    ...(cluster.volumes?.unsettled(store) ?? []),
+    ...((cluster.volumes ?? cluster.replication)?.unsettled(store) ?? []),
   ];
 }
 

@@ -41,6 +41,7 @@ export type InvariantName =
   | 'never-two'
   | 'current-data'
   | 'one-writer'
+  | 'no-write-lost'
   | 'manager-goes-on'
   | 'damage-refused'
   | 'everyone-answers'

@@ -1,0 +1,211 @@
+/** What users do with a volume that has two copies, with the real DRBD and PostgreSQL. The tests build on each other. */
+import assert from 'node:assert/strict';
+import type { Problem } from '../../../proto/api/problems.ts';
+import { clientOf } from '../cluster.ts';
+import { type LabHost, waitFor } from '../lab.ts';
+import { dataVolume, installDrbd, patienceMs, Shop, shopMissing } from './shop.ts';
+
+describe('lab: operations on a replicated volume', function () {
+  this.timeout(600_000);
+  let shop: Shop;
+  let rows = 0;
+
+  const shoal = async (...args: string[]) => (await shop.manager.shoal(...args)).stdout;
+  const sh = async (host: LabHost, script: string) => (await host.exec('sh', '-ec', script)).stdout.trim();
+  const names = async () => (await shop.roles()).slice(0, 2).map(({ name }) => name);
+  const addRow = () => shop.sql(`insert into rows values (${++rows}) on conflict do nothing`);
+  const requireRows = async () => assert.equal(await shop.sql('select count(*) from rows'), String(rows));
+  const restartShoald = async (host: LabHost, meanwhile?: () => Promise<unknown>) => {
+    await sh(
+      host,
+      'pkill -f "[d]ist/cli/shoald"; while pgrep -f "[d]ist/cli/shoald" >/dev/null; do sleep 0.2; done',
+    );
+    await meanwhile?.();
+    await host.startShoald();
+  };
+  const problem = (kind: string, cause: RegExp) =>
+    waitFor(`a problem with ${cause}`, patienceMs, async () =>
+      (await clientOf(shop.manager).get<Problem[]>('/swarm/problems')).find(
+        ({ Kind, Cause }) => Kind === kind && cause.test(Cause),
+      ),
+    );
+
+  before(async function () {
+    if (shopMissing()) return this.skip();
+    shop = await Shop.up('shoal-replicated', async (host) =>
+      host.exec('sh', '-ec', 'mkdir /var/repository; sync'),
+    );
+    await shop.deploy('db');
+    await addRow();
+  });
+
+  after(() => shop?.down());
+
+  it('says what a node lacks', async () => {
+    await assert.rejects(
+      shoal('volume', 'update', dataVolume, '--copies', '2'),
+      /node h\d needs "apt-get install drbd-utils/,
+    );
+    await Promise.all(shop.lab.hosts.map(installDrbd));
+    await shoal('service', 'update', '--detach', '--volume-headroom', '100g', 'shop_db');
+    const update = () =>
+      shoal('volume', 'update', dataVolume, '--copies', '2').catch((error: Error) => error.message);
+    await waitFor('the lack of space', patienceMs, async () =>
+      /has \d+ MiB free, and \d+ MiB are needed/.test(await update()),
+    );
+    await shoal('service', 'update', '--detach', '--volume-headroom', '100m', 'shop_db');
+    await requireRows();
+  });
+
+  it('converts a volume beside a resource of the host, and sends nothing unencrypted', async () => {
+    const [primary] = await shop.roles();
+    await sh(
+      primary,
+      `truncate -s 20M /var/own; loop=$(losetup -f --show /var/own); drbdmeta --force 0 v08 $loop internal create-md
+      drbdsetup new-resource own; drbdsetup new-minor own 0 0; drbdsetup attach 0 $loop $loop internal; drbdsetup primary 0 --force`,
+    );
+    assert.match(
+      await shoal('volume', 'update', dataVolume, '--copies', '2'),
+      /has two copies, on h\d and h\d\./,
+    );
+    await requireRows();
+    assert.match(await shoal('volume', 'ls'), /ready +h\d, h\d\n/);
+    const capture = shop.lab
+      .script('exec', 'sw', 'timeout', '6', 'tcpdump', '-lnAi', 'br0')
+      .catch((error) => error);
+    await shop.inDatabase(
+      'sh',
+      '-ec',
+      'cd $PGDATA; for n in 1 2 3 4; do sleep 1; yes readable | head -5000 >text; sync text; done',
+    );
+    const { stdout } = await capture;
+    assert.match(stdout, /\.51842 > .*\.51842: UDP, length 14/);
+    assert.doesNotMatch(stdout, /readable/);
+    assert.equal(await sh(primary, 'drbdsetup role 0; drbdsetup down own'), 'Primary/Unknown');
+    assert.match(
+      await sh(primary, 'curl -s 127.0.0.1:9323/metrics'),
+      /synced_ratio\{.*role="secondary",state="current"\} 1/,
+    );
+  });
+
+  it('grows while it is in use', async () => {
+    const fill =
+      'cd $PGDATA; for n in 1 2 3 4 5 6; do dd if=/dev/zero of=filler$n bs=1M count=40 conv=fsync; sleep 1; done; rm filler*';
+    const [primary] = await shop.roles();
+    const id = (await primary.engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
+    await primary.engine('exec', id, 'sh', '-ec', fill);
+    await shop.bothCurrent();
+    assert.equal(await shop.differingKibibytes(), 0);
+  });
+
+  it('replicates while the daemons restart', async () => {
+    const roles = await shop.roles();
+    const id = (await roles[0].engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
+    for (const host of roles.slice(0, 2))
+      await restartShoald(host, () =>
+        roles[0].engine('exec', id, 'psql', '-c', `insert into rows values (${++rows})`),
+      );
+    await shop.bothCurrent();
+    assert.deepEqual(await shop.roles(), roles);
+    assert.equal(await shop.differingKibibytes(), 0);
+  });
+
+  it('swaps the roles for a move and a drain, and keeps unflushed files', async () => {
+    const [first = '', second = ''] = await names();
+    const { Generation } = await shop.volume();
+    await shop.inDatabase('sh', '-c', 'echo kept > $PGDATA/unflushed');
+    await shoal('volume', 'move', dataVolume, second);
+    assert.deepEqual(await names(), [second, first]);
+    const { stderr } = await shop.manager.shoal('node', 'drain', second);
+    assert.doesNotMatch(stderr, /does not run/);
+    assert.equal(await shop.inDatabase('sh', '-c', 'cat $PGDATA/unflushed'), 'kept');
+    assert.deepEqual([await names(), (await shop.volume()).Generation], [[first, second], Generation]);
+    await problem('replication', /can't fail over to node h\d: node h\d is drained/);
+    await shoal('node', 'update', '--availability', 'active', second);
+    await requireRows();
+  });
+
+  it('backs up, restores, exports and imports, and has two copies afterwards', async () => {
+    await shop.manager.shoalWithInput('RESTIC_PASSWORD=lab', 'secret', 'create', 'backup', '-');
+    await shoal('swarm', 'update', '--backup-target', '/var/repository', '--backup-secret', 'backup');
+    await shoal('volume', 'backup', dataVolume);
+    await shop.sql('insert into rows values (-1)');
+    await shoal('volume', 'restore', '--force', dataVolume);
+    await requireRows();
+    await shop.bothCurrent();
+    await addRow();
+    const archive = `/var/lib/${shop.lab.name}/db.tar`;
+    await shoal('volume', 'export', '--stop', dataVolume, archive);
+    await shop.sql('insert into rows values (-2)');
+    await shoal('volume', 'import', '--force', dataVolume, archive);
+    await requireRows();
+    await shop.bothCurrent();
+    const [{ Name, Node } = { Name: '', Node: '' }] = (await shop.volume()).OldCopies;
+    await shoal('volume', 'assign', Name, Node);
+    await shoal('volume', 'export', Name, `${archive}.old`);
+    await shoal('volume', 'rm', Name);
+  });
+
+  it('makes a new copy when a node stays away, and removes the old copy when it returns', async () => {
+    await shoal('service', 'update', '--detach', '--volume-replace-after', '10s', 'shop_db');
+    const [primary, secondary, third] = await shop.roles();
+    await shop.powerOff(secondary);
+    await problem('replication', /only one current copy: h\d \(node down\)/);
+    await waitFor('a new copy', patienceMs, async () => {
+      const second = (await shop.volume()).Mirrors?.[1];
+      return second?.Node === third.name && second.State === 'current';
+    });
+    await shop.powerOn(secondary);
+    await waitFor(
+      'the old copy to be removed',
+      patienceMs,
+      async () => (await shop.volume()).Copies.length === 2,
+    );
+    assert.deepEqual(await names(), [primary.name, third.name]);
+    await shoal('service', 'update', '--detach', '--volume-replace-after', '10m', 'shop_db');
+  });
+
+  it('waits for a user when only a rebooted copy is left, and follows the advice', async () => {
+    await addRow();
+    const [primary, secondary] = await shop.roles();
+    await shop.powerOff(primary, secondary);
+    await shop.powerOn(secondary);
+    const { Advice } = await problem('volume', /which is down/);
+    await waitFor(
+      'the copy to be attached',
+      patienceMs,
+      async () => (await shop.volume()).Mirrors?.[1]?.State === 'unconfirmed',
+    );
+    assert.equal((await shop.volume()).Node, primary.name);
+    const advice = await waitFor('the advice', patienceMs, async () =>
+      (await problem('volume', /which is down/)).Advice.find(({ Text }) => /second copy/.test(Text)),
+    );
+    assert.match(Advice[0]!.Text, /start/);
+    await shoal(...advice.Command!.split(' ').slice(1));
+    await requireRows();
+    await shop.powerOn(primary);
+    await shop.bothCurrent();
+    assert.equal((await shop.volume()).Copies.find(({ Node }) => Node === primary.name)?.Status, 'outdated');
+    await shoal('volume', 'rm', '--node', primary.name, dataVolume);
+  });
+
+  it('converts back to one copy', async () => {
+    assert.match(await shoal('volume', 'update', dataVolume, '--copies', '1'), /has one copy/);
+    await requireRows();
+    assert.equal((await shop.volume()).Mirrors, undefined);
+    await waitFor('one copy', patienceMs, async () => (await shop.volume()).Copies.length === 1);
+  });
+
+  it('converts a volume when a deploy asks for it, and removes both copies with the volume', async () => {
+    await shop.deploy('--volume-copies', '2', 'db');
+    await shop.bothCurrent();
+    await requireRows();
+    await shoal('stack', 'rm', 'shop');
+    await shoal('volume', 'rm', dataVolume);
+    for (const host of shop.lab.hosts)
+      assert.doesNotMatch(
+        await sh(host, `docker volume ls -q; cat ${host.dataDir}/mirrors.json || true`),
+        /^shop_db$|"name": ?"shop_db"/m,
+      );
+  });
+});

@@ -1,0 +1,127 @@
+/** One bug for each check of the replication protocol, with the story that reveals it. */
+import { nextStep } from '../../../agent/volumes/mirrors/next-step.ts';
+import { decisions } from '../../../manager/leader/leader.ts';
+import { nextPair, type PairFacts, recoveredPair } from '../../../manager/volumes/replication/next-pair.ts';
+import { pairReconciler } from '../../../manager/volumes/replication/pair-reconciler.ts';
+import type { MirrorStatus } from '../../../proto/objects/pair.ts';
+import type { Plant } from '../cluster/machine-context.ts';
+
+function inLeader(what: string, story: string, decide = nextPair, recover = recoveredPair): Plant {
+  const real = () => decisions(() => undefined);
+  const planted = () =>
+    real().reconcilers.map((one) => (one.name === 'pairs' ? pairReconciler(decide, recover) : one));
+  return { what, story, decide: () => ({ ...real(), reconcilers: planted() }) };
+}
+
+function inAgent(what: string, story: string, decide: typeof nextStep): Plant {
+  return { what, story, mirrors: (devices) => ({ devices, decide }) };
+}
+
+/** Changes the reports before the leader decides. */
+function withReports(facts: PairFacts, change: (status: MirrorStatus) => Partial<MirrorStatus>): PairFacts {
+  const node: PairFacts['node'] = (id) => {
+    const { status, ...rest } = facts.node(id);
+    return { ...rest, status: status && { ...status, ...change(status) } };
+  };
+  return { ...facts, node };
+}
+
+const trusted = ({ Disk }: MirrorStatus) => (Disk === 'unproven' ? ({ Disk: 'complete' } as const) : {});
+
+export const plantsOfReplication: Readonly<Record<string, Plant>> = {
+  'unconfirmed-survivor': inLeader(
+    'a survivor becomes the primary without a new report',
+    'unreported-disk',
+    (facts) => {
+      const { pair } = facts;
+      const reportOf = () => (pair.Survivor ? ({ Pair: pair, Link: 'off' } as const) : {});
+      const { Survivor } = pair;
+      return nextPair(
+        withReports(
+          {
+            ...facts,
+            node: (id) => ({ ...facts.node(id), ...(id === (Survivor ?? pair.Secondary) && { isUp: true }) }),
+          },
+          reportOf,
+        ),
+      );
+    },
+  ),
+  'rebooted-takes-over': inLeader(
+    'a copy that has not met its peer since a reboot takes over',
+    'stale-secondary',
+    (facts) => nextPair(withReports(facts, trusted)),
+  ),
+  'outdated-takes-over': inLeader('an outdated copy takes over', 'lost-while-outdated', (facts) => {
+    const isLost = !facts.node(facts.pair.Primary).isUp;
+    return nextPair(
+      isLost ? withReports({ ...facts, pair: { ...facts.pair, State: 'current' } }, trusted) : facts,
+    );
+  }),
+  'early-current': inLeader(
+    'the secondary’s report alone makes it current',
+    'cut-at-end-of-sync',
+    (facts) => {
+      const { Disk, Pair } = facts.node(facts.pair.Secondary).status ?? {};
+      const isEarly =
+        facts.pair.State === 'behind' && Disk === 'complete' && Pair?.Epoch === facts.pair.Epoch;
+      return isEarly ? { State: 'current', AddedIn: undefined } : nextPair(facts);
+    },
+  ),
+  'no-inquiry': inLeader(
+    'a restored pair continues without its nodes’ answers',
+    'restored-with-old-primary',
+    nextPair,
+    (pair, _, now) => ({
+      ...pair,
+      Epoch: now,
+      Inquiry: undefined,
+    }),
+  ),
+  'one-answer': inLeader(
+    'a restored pair continues after its primary’s answer',
+    'restored-with-old-primary',
+    nextPair,
+    (pair, answers, now) => recoveredPair(pair, new Map([[pair.Secondary!, undefined], ...answers]), now),
+  ),
+  'ignored-answers': inLeader(
+    'a restored pair ignores later epochs',
+    'restored-while-outdated',
+    nextPair,
+    (pair, answers, now) =>
+      recoveredPair(pair, new Map([...answers.keys()].map((id) => [id, undefined])), now),
+  ),
+  'unrecorded-resume': inAgent(
+    'a frozen primary continues without the managers',
+    'isolated-primary',
+    (facts) =>
+      facts.device?.isFrozen && facts.entry.pair?.Primary === facts.self ? 'resume' : nextStep(facts),
+  ),
+  'lonely-promotion': inAgent('a rebooted primary starts without its peer', 'stale-primary', (facts) => {
+    const { device, entry, self } = facts;
+    const isWaiting = device?.disk === 'consistent' && entry.pair?.Primary === self;
+    return isWaiting ? 'promote-alone' : nextStep(facts);
+  }),
+  'proof-by-connection': inAgent(
+    'any connection proves that a disk is complete',
+    'peer-without-disk',
+    (facts) =>
+      facts.entry.isUnproven && facts.device?.disk === 'up-to-date' && facts.device.link === 'established'
+        ? 'prove'
+        : nextStep(facts),
+  ),
+  'second-connection': inAgent('a mirror connects again in the same term', 'unrecorded-sync', (facts) => {
+    const step = nextStep(facts);
+    return (
+      step ??
+      (facts.device?.link === 'off' && facts.entry.pair?.State === 'current' && !facts.entry.pair.Survivor
+        ? 'connect'
+        : undefined)
+    );
+  }),
+  'living-writers': {
+    what: 'an old primary ends its waiting writes without killing their processes',
+    story: 'isolated-primary',
+    mirrors: (devices) => ({ devices: { ...devices, kill: async () => {} } }),
+  },
+};

@@ -1,0 +1,271 @@
+/**
+ * The faults of runs with replicated volumes. Most losses of data need several faults in the right order, which random faults rarely have. So a run also
+ * has a story: one of these sequences, with random gaps.
+ */
+import type { DeviceStep } from '../../../agent/volumes/mirrors/devices.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import type { SimulatedCluster } from '../cluster/cluster.ts';
+import type { Machine } from '../cluster/machine.ts';
+import type { SeededRandom } from '../effects/random.ts';
+import type { Replication } from './replication.ts';
+
+export interface StoryTools {
+  readonly cluster: SimulatedCluster;
+  readonly random: SeededRandom;
+  readonly isOver: () => boolean;
+  powerOff(machine: Machine): void;
+  powerOn(machine: Machine): void;
+}
+
+type Story = (stage: Stage, primary: Machine, secondary: Machine) => Promise<unknown>;
+
+export class Stage {
+  readonly tools: StoryTools;
+  readonly #cluster: SimulatedCluster;
+  readonly #replication: Replication;
+
+  constructor(tools: StoryTools, replication: Replication) {
+    this.tools = tools;
+    this.#cluster = tools.cluster;
+    this.#replication = replication;
+  }
+
+  /** Waits about that long. Never resolves after the faults have ended. */
+  async wait(aboutMs: number): Promise<void> {
+    await delay(this.#cluster.clock, aboutMs * (0.5 + this.tools.random.float()));
+    if (this.tools.isOver()) await new Promise(() => {});
+  }
+
+  async until(condition: () => boolean): Promise<void> {
+    while (!condition()) await this.wait(30);
+  }
+
+  /** Waits until the machine has been promoted, and its database has written. */
+  async takeover(machine: Machine): Promise<void> {
+    await this.until(() => this.#replication.members()[0] === machine);
+    await this.writes();
+  }
+
+  async writes(): Promise<void> {
+    const count = () => this.#replication.counts['acknowledged writes'] ?? 0;
+    const before = count();
+    await this.until(() => count() > before + 4);
+  }
+
+  linkOf(machine: Machine): string | undefined {
+    return [...this.#replication.hostOf(machine).devices.values()][0]?.link;
+  }
+
+  onStep(machine: Machine, wanted: DeviceStep): Promise<void> {
+    return new Promise((resolve) => {
+      this.#replication.hostOf(machine).onStep = (step) =>
+        step === wanted && !this.tools.isOver() && resolve();
+    });
+  }
+
+  disk(machine: Machine, isFailing: boolean): void {
+    this.#cluster.trace.note(`${machine.name}: the disk of the volumes ${isFailing ? 'fails' : 'works'}`);
+    this.#replication.hostOf(machine).isDiskFailing = isFailing;
+  }
+
+  /** Detaches the machine's disks now, whether or not anything writes. */
+  async detach(machine: Machine): Promise<void> {
+    this.disk(machine, true);
+    this.#replication.hostOf(machine).accessDisks();
+  }
+
+  async fill(machine: Machine): Promise<void> {
+    this.#replication.hostOf(machine).isFull = true;
+    await this.wait(1_500);
+    this.#replication.hostOf(machine).isFull = false;
+  }
+
+  cut(machine: Machine, others = this.#cluster.machines): void {
+    this.#cluster.trace.note(`${machine.name}: is cut off from ${others.map(({ name }) => name)}`);
+    for (const { name } of others) {
+      this.#cluster.network.cut(machine.name, name);
+      this.#cluster.network.cut(name, machine.name);
+    }
+  }
+
+  heal(): void {
+    this.#cluster.trace.note('the network works');
+    this.#cluster.network.healAll();
+  }
+
+  /** Stops or starts all managers, so that no report is recorded meanwhile. */
+  managers(areRunning: boolean): void {
+    this.#cluster.trace.note(`all managers ${areRunning ? 'start' : 'are killed'}`);
+    for (const machine of this.#cluster.machines) {
+      if (areRunning) this.#cluster.startManager(machine);
+      else machine.killManager();
+    }
+  }
+
+  availability(machine: Machine, Availability: 'drain' | 'active'): void {
+    const leader = this.#cluster.leader();
+    const node = leader?.manager.store.get('node', machine.nodeId);
+    if (!leader || !node) return;
+    this.#cluster.trace.note(`${machine.name}: availability ${Availability}`);
+    const change = {
+      op: 'merge',
+      kind: 'node',
+      id: node.ID,
+      fields: { Spec: { ...node.Spec, Availability } },
+    } as const;
+    this.#cluster
+      .ask(this.#cluster.machine(leader.machine), (manager) => manager.propose([change]))
+      .catch(() => {});
+  }
+
+  /** Copies the disk of a manager other than `avoided`. The returned function replaces all managers with that copy. */
+  async backUp(...avoided: Machine[]): Promise<() => Promise<void>> {
+    const cluster = this.#cluster;
+    const candidate = () =>
+      cluster.machines.find((one) => one.manager?.manager.store.count('volume') && !avoided.includes(one));
+    await this.until(() => candidate() !== undefined);
+    const machine = candidate()!;
+    const { appliedIndex } = machine.manager!.manager.raft.status();
+    const files = machine.disk.durableFiles();
+    cluster.trace.note(`${machine.name}: a backup is made at index ${appliedIndex}`);
+    return async () => {
+      await this.until(() => !machine.isOff && machine.hasLog);
+      cluster.trace.note(`${machine.name}: the backup is restored`);
+      for (const other of cluster.machines) if (other !== machine) void other.wipe();
+      machine.killManager();
+      machine.disk.restore(files);
+      cluster.force(machine, appliedIndex);
+    };
+  }
+}
+
+/** The fault comes while only one mirror knows that a resynchronization has ended. */
+async function cutAtEndOfSync(stage: Stage, primary: Machine, secondary: Machine): Promise<void> {
+  await stage.until(() => stage.linkOf(secondary) === 'established' && stage.linkOf(primary) === 'source');
+  await stage.wait(150);
+  stage.cut(primary);
+  await stage.wait(9_000);
+}
+
+/** One disk misses writes while no manager can record that. Then both machines lose their power, and the one with that disk returns first. */
+const missedWrites =
+  (isOfPrimary: boolean): Story =>
+  async (stage, primary, secondary) => {
+    const stale = isOfPrimary ? primary : secondary;
+    stage.managers(false);
+    stage.disk(stale, true);
+    await stage.writes();
+    for (const machine of [primary, secondary]) stage.tools.powerOff(machine);
+    stage.disk(stale, false);
+    stage.tools.powerOn(stale);
+    stage.managers(true);
+    await stage.wait(12_000);
+  };
+
+export const stories: Readonly<Record<string, Story>> = {
+  async 'isolated-primary'(stage, primary, secondary) {
+    stage.cut(primary);
+    await stage.takeover(secondary);
+    stage.heal();
+    await stage.wait(3_000);
+  },
+  async 'lost-while-outdated'(stage, primary, secondary) {
+    stage.cut(secondary);
+    await stage.wait(4_000);
+    await stage.writes();
+    stage.tools.powerOff(primary);
+    stage.heal();
+    await stage.wait(9_000);
+  },
+  async 'unreported-disk'(stage, primary, secondary) {
+    for (const machine of [primary, secondary]) machine.killAgent(() => false);
+    stage.disk(secondary, true);
+    await stage.writes();
+    stage.tools.powerOff(primary);
+    stage.tools.powerOff(secondary);
+    stage.disk(secondary, false);
+    await stage.wait(1_000);
+    stage.tools.powerOn(secondary);
+    await stage.wait(9_000);
+  },
+  'stale-secondary': missedWrites(false),
+  'stale-primary': missedWrites(true),
+  async 'peer-without-disk'(stage, primary, secondary) {
+    stage.managers(false);
+    stage.disk(primary, true);
+    await stage.writes();
+    for (const machine of [primary, secondary]) stage.tools.powerOff(machine);
+    stage.disk(primary, false);
+    for (const machine of [primary, secondary]) stage.tools.powerOn(machine);
+    stage.managers(true);
+    await stage.onStep(secondary, 'connect');
+    await stage.detach(secondary);
+    await stage.wait(4_000);
+  },
+  async 'cut-at-end-of-sync'(stage, primary, secondary) {
+    stage.cut(primary, [secondary]);
+    await stage.wait(4_000);
+    await stage.writes();
+    stage.heal();
+    await cutAtEndOfSync(stage, primary, secondary);
+  },
+  async 'unrecorded-sync'(stage, primary, secondary) {
+    primary.agent?.process.pause();
+    stage.managers(false);
+    stage.disk(secondary, true);
+    await stage.writes();
+    stage.disk(secondary, false);
+    await Promise.race([stage.wait(12_000), stage.until(() => stage.linkOf(primary) === 'source')]);
+    const cut = cutAtEndOfSync(stage, primary, secondary);
+    await stage.wait(3_000);
+    stage.managers(true);
+    await Promise.race([cut, stage.wait(9_000)]);
+  },
+  async 'restored-with-old-primary'(stage, primary, secondary) {
+    const restore = await stage.backUp(primary, secondary);
+    stage.cut(primary);
+    await stage.takeover(secondary);
+    stage.tools.powerOff(secondary);
+    await restore();
+    stage.heal();
+    await stage.wait(9_000);
+  },
+  async 'restored-while-outdated'(stage, primary, secondary) {
+    stage.cut(secondary);
+    await stage.wait(4_000);
+    await stage.writes();
+    const restore = await stage.backUp(primary, secondary);
+    stage.heal();
+    await stage.until(() => stage.linkOf(primary) === 'established');
+    await stage.wait(2_500);
+    stage.tools.powerOff(primary);
+    await stage.takeover(secondary);
+    await restore();
+    stage.tools.powerOn(primary);
+    await stage.wait(4_000);
+  },
+  async random(stage, ...members) {
+    const { random, powerOff, powerOn } = stage.tools;
+    const restore = random.integer(2) === 0 ? await stage.backUp() : undefined;
+    const actions: ((machine: Machine) => unknown)[] = [
+      powerOff,
+      powerOn,
+      powerOn,
+      (machine) => stage.cut(machine),
+      () => stage.cut(members[0], [members[1]]),
+      () => stage.heal(),
+      () => stage.heal(),
+      (machine) => stage.disk(machine, true),
+      (machine) => stage.disk(machine, false),
+      (machine) => stage.availability(machine, 'drain'),
+      (machine) => stage.availability(machine, 'active'),
+      (machine) => void stage.fill(machine),
+      () => stage.managers(random.integer(2) === 0),
+      () => void restore?.(),
+    ];
+    for (let count = 4 + random.integer(8); count > 0; count -= 1) {
+      actions[random.integer(actions.length)]!(members[random.integer(2)]!);
+      await stage.wait([20, 300, 2_000, 5_000][random.integer(4)]!);
+    }
+  },
+};
