@@ -101,6 +101,8 @@ export class Replication {
           Mounts: this.names.map((Source) => ({ Type: 'volume', Source, Target: `/${Source}` })),
         },
         RestartPolicy: { Condition: 'any', Delay: 2e8 },
+        // Nothing fails over while the only manager is off.
+        Placement: { Constraints: cluster.scope.workers > 0 ? ['node.role == worker'] : [] },
       },
       Mode: { Replicated: { Replicas: 1 } },
     };
