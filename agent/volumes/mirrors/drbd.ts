@@ -1,9 +1,10 @@
 /** The adapter for mirrors on this host: files, loop devices, DRBD, ext4 and the WireGuard tunnel. The scripts are in drbd-text.ts. */
 import { existsSync, readFileSync } from 'node:fs';
-import { readFile, rm, statfs, writeFile } from 'node:fs/promises';
+import { readFile, rm, statfs } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { NodeId } from '../../../proto/objects/ids.ts';
+import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { writeJsonFile } from '../../../proto/runtime/json-file.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
@@ -94,7 +95,10 @@ export class Drbd implements MirrorDevices {
     if (step === 'create' || step === 'attach') await inFolder(moduleScript);
     if (configuredSteps.has(step)) {
       const loops = (await inFolder(loopScript)).trim().split('\n');
-      await writeFile(join(entry.folder, 'config'), configOf(entry, self, hostname(), loops));
+      // The file needs no flush, because `attach` writes it again after a reboot.
+      await replaceFile(join(entry.folder, 'config'), configOf(entry, self, hostname(), loops), {
+        flush: false,
+      });
     }
     await inFolder(scriptOf(step));
   }

@@ -145,7 +145,7 @@ export class Mirrors {
   }
 
   /** Gives a mirror another name, without a pair. No container may use it. */
-  async rename(from: string, to: Pick<MirrorEntry, 'name' | 'labels' | 'marker'>): Promise<void> {
+  async changeName(from: string, to: Pick<MirrorEntry, 'name' | 'labels' | 'marker'>): Promise<void> {
     await this.#inTurn(from, async () => {
       const mirror = this.#named(from);
       if (!mirror) throw new ShoalError('not-found', `volume ${from} was removed`);

@@ -50,7 +50,7 @@ export async function activate(context: Context, name: string, staging: string, 
     if (staged.mirrorFolder) {
       if (present) await makeRoom(context, present, labels);
       await volumes.remove(name);
-      await volumes.mirrors?.rename(staging, { name, labels, marker });
+      await volumes.mirrors?.changeName(staging, { name, labels, marker });
       // If the staging volume has no directory, its data was already moved before a crash.
     } else if (staged.directory !== undefined) {
       if (present) await makeRoom(context, present, labels);
@@ -112,7 +112,7 @@ async function keepAsOldCopy(
     const old = oldCopyName(name, timeMs);
     if (await volumes.inspect(old)) continue;
     const labels = oldCopyLabels(name, marker);
-    if (mirrorFolder) return volumes.mirrors?.rename(name, { name: old, labels, marker: undefined });
+    if (mirrorFolder) return volumes.mirrors?.changeName(name, { name: old, labels, marker: undefined });
     await volumes.create(old, labels);
     return moveData(directory!, old);
   }
