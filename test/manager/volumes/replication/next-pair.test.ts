@@ -1,0 +1,165 @@
+/** Tests how the leader changes a pair. The pair has the epoch 7, the primary n1 and the secondary n2. */
+import assert from 'node:assert/strict';
+import {
+  growthWaitMs,
+  nextPair,
+  type PairFacts,
+  reconnectMs,
+  recoveredPair,
+} from '../../../../manager/volumes/replication/next-pair.ts';
+import type { NodeId } from '../../../../proto/objects/ids.ts';
+import type { MirrorStatus, Pair } from '../../../../proto/objects/pair.ts';
+import { n1, n2, n3, testLink, testPair, testStatus } from './pair-examples.ts';
+
+/** A node that is down keeps its last report, in which its mirror was healthy. */
+type Report = Partial<MirrorStatus> | 'down' | 'no mirror';
+type Scene = Partial<Pick<PairFacts, 'mayFailOver' | 'wantsHandover' | 'spare' | 'now'>> & {
+  pair?: Partial<Pair>;
+  first?: Report;
+  second?: Report;
+};
+type Row = [title: string, scene: Scene, update: Partial<Pair> | undefined];
+
+function table(title: string, base: Scene, rows: readonly Row[]): void {
+  describe(title, () => {
+    for (const [name, scene, update] of rows) {
+      it(name, () => {
+        const { first = {}, second = {}, ...facts } = { ...base, ...scene };
+        const pair = testPair({ ...base.pair, ...scene.pair });
+        const node = (id: NodeId | undefined) => {
+          const report = id === n1 ? first : id === n2 ? second : 'down';
+          const fields = typeof report === 'string' ? {} : report;
+          const status = id && report !== 'no mirror' ? testStatus(pair, id, fields) : undefined;
+          return { isUp: report !== 'down', status, address: `at-${id}` };
+        };
+        const defaults = { mayFailOver: true, wantsHandover: false, spare: undefined, now: 60_000 };
+        assert.deepEqual(nextPair({ ...defaults, ...facts, pair, node }), update);
+      });
+    }
+  });
+}
+
+const earlier = { Pair: testPair({ Epoch: 6 }) };
+const waits = undefined;
+const [toN1, toN2] = [{ Survivor: n1 }, { Survivor: n2 }];
+const newTerm = { State: 'behind', Link: testLink(8), IsHandover: undefined } as const;
+const rebooted = { Disk: 'unproven', Link: 'off', Role: 'idle' } as const;
+
+describe('the next change of a pair', () => {
+  table('when both copies are current', {}, [
+    ['changes nothing while both are healthy', {}, waits],
+    ['fails over when the primary is down', { first: 'down' }, toN2],
+    ['fails over when the primary has lost its mirror', { first: 'no mirror' }, toN2],
+    ['fails over when the primary’s disk has failed', { first: { Disk: 'failed' } }, toN2],
+    ['does not fail over if the services can’t follow', { first: 'down', mayFailOver: false }, waits],
+    ['does not fail over to a rebooted secondary', { first: 'down', second: rebooted }, waits],
+    ['does not fail over when both nodes are down', { first: 'down', second: 'down' }, waits],
+    ['does not fail over on a report of an earlier epoch', { first: 'down', second: earlier }, waits],
+    ['ignores a report of another pair', { first: 'down', second: { Pair: testPair({ ID: 'p2' }) } }, waits],
+    [
+      'ignores a failed disk in a report of an earlier epoch',
+      { first: { ...earlier, Disk: 'failed' } },
+      waits,
+    ],
+    ['keeps the primary when the link is lost', { first: { Link: 'connecting', Role: 'frozen' } }, toN1],
+    ['disconnects the secondary before it is replaced', { spare: n3 }, toN1],
+    ['lets DRBD compare the copies after both have rebooted', { first: rebooted, second: rebooted }, newTerm],
+    ['lets a rebooted primary wait for its peer', { first: rebooted, second: 'down' }, waits],
+    ['grows when the primary needs space', { first: { WantedBytes: 200 } }, { Bytes: 200 }],
+  ]);
+
+  const idle = { Role: 'idle' } as const;
+  const ended = { IsHandover: undefined };
+  table('during a handover', { pair: { IsHandover: true }, wantsHandover: true }, [
+    ['begins on request', { pair: ended }, { IsHandover: true }],
+    ['does not begin if the services can’t follow', { pair: ended, mayFailOver: false }, waits],
+    ['waits while the primary serves', {}, waits],
+    ['waits while the primary is unmounted but not demoted', { first: { Role: 'changing' } }, waits],
+    ['waits when the primary was idle in an earlier epoch', { first: { ...idle, ...earlier } }, waits],
+    ['waits for the secondary’s report', { first: idle, second: earlier }, waits],
+    ['swaps the roles when the primary is idle', { first: idle }, { Primary: n2, Secondary: n1, ...ended }],
+    ['ends when it is no longer wanted', { first: idle, wantsHandover: false }, ended],
+    ['ends when the services can no longer follow', { first: idle, mayFailOver: false }, ended],
+  ]);
+
+  const off = { Link: 'off' } as const;
+  const dropped = { Survivor: undefined };
+  const alone = (Primary: NodeId, Secondary: NodeId) =>
+    ({ Primary, Secondary, State: 'outdated', ...dropped, ...ended }) as const;
+  table('with a survivor', { pair: toN2, first: 'down' }, [
+    ['waits while the survivor is connected', {}, waits],
+    ['waits when it was disconnected in an earlier epoch', { second: { ...off, ...earlier } }, waits],
+    ['makes it the primary once it has disconnected', { second: off }, alone(n2, n1)],
+    ['keeps the roles if it is the primary', { pair: toN1, first: off }, alone(n1, n2)],
+    ['drops it when it is down', { second: 'down' }, dropped],
+    ['drops it when it has lost its mirror', { second: 'no mirror' }, dropped],
+    ['drops it when it has rebooted', { second: rebooted }, dropped],
+  ]);
+
+  table('when the secondary is outdated', { pair: { State: 'outdated' } }, [
+    ['starts a term when the primary serves', {}, newTerm],
+    ...(['idle', 'changing', 'frozen'] as const).map(
+      (Role): Row => [`starts no term while the primary is ${Role}`, { first: { Role } }, waits],
+    ),
+    ['starts no term when the primary served in an earlier epoch', { first: earlier }, waits],
+    ['starts no term while the former primary is frozen', { second: { Role: 'frozen' } }, waits],
+    ['starts no term while the secondary is too small', { second: { Bytes: 50 } }, waits],
+    ['starts no term while the secondary’s disk has failed', { second: { Disk: 'failed' } }, waits],
+    ['starts no term without the secondary’s key', { second: { Key: undefined } }, waits],
+    ['never fails over', { first: 'down' }, waits],
+    ['keeps the secondary while the primary is down', { first: 'down', spare: n3 }, waits],
+    ['takes a spare node', { spare: n3 }, { Secondary: n3, AddedIn: 8, UnfitSince: undefined }],
+  ]);
+
+  const equal = { Link: 'equal' } as const;
+  const small = { DeviceBytes: 50 };
+  table('when the secondary catches up', { pair: { State: 'behind' } }, [
+    ['waits while data is copied', { second: { Disk: 'partial' } }, waits],
+    ['becomes current when both agree', { first: equal }, { State: 'current', AddedIn: undefined }],
+    ['waits until the secondary is proven', { first: equal, second: { Disk: 'unproven' } }, waits],
+    ['waits when the link was equal in an earlier epoch', { first: { ...equal, ...earlier } }, waits],
+    ['never fails over', { first: 'down' }, waits],
+    ['continues alone when the primary is frozen', { first: { Role: 'frozen' } }, toN1],
+    ['continues alone when the secondary is down', { second: 'down' }, toN1],
+    ['does not continue alone on an unproven disk', { first: rebooted, second: 'down' }, waits],
+    ['starts a new term when a mirror has disconnected', { second: off }, newTerm],
+    ['starts new terms only at intervals', { second: off, now: reconnectMs - 1 }, waits],
+    [
+      'starts a new term when the link’s ends have changed',
+      { pair: { Link: { Term: 5, Ends: [] } } },
+      newTerm,
+    ],
+    ['interrupts copying so that the device can grow', { first: small }, toN1],
+    ['copies for a while before it interrupts', { first: small, now: growthWaitMs - 1 }, waits],
+  ]);
+});
+
+describe('the pair after the managers may have lost changes', () => {
+  const now = 1000;
+  const stored = testPair();
+  const failedOver = testPair({ Epoch: 9, Primary: n2, Secondary: n1, State: 'outdated' });
+  const replaced = testPair({ Epoch: 12, Secondary: n3 });
+  const rows: [string, Record<string, Pair | undefined>, Pair | undefined][] = [
+    ['is unknown without answers', {}, undefined],
+    ['is unknown while the secondary may have taken over', { n1: stored }, undefined],
+    ['is unknown while the primary may have continued alone', { n2: stored }, undefined],
+    ['is the stored pair when both nodes confirm it', { n1: stored, n2: stored }, stored],
+    ['is the newest pair that a node has', { n1: stored, n2: failedOver }, failedOver],
+    ['needs only the answer of a primary that runs alone', { n2: failedOver }, failedOver],
+    ['is unknown when only the outdated secondary answers', { n1: failedOver }, undefined],
+    ['waits for a member that the managers did not know', { n1: replaced, n2: stored }, undefined],
+    ['does not wait for a node that was replaced', { n1: replaced, n3: replaced }, replaced],
+    ['is never another pair', { n1: stored, n2: { ...failedOver, ID: 'p2' } }, stored],
+  ];
+  const recover = (answers: Record<string, Pair | undefined>, at: number) =>
+    recoveredPair({ ...stored, Inquiry: 900 }, new Map(Object.entries(answers) as [NodeId, Pair][]), at);
+  for (const [name, answers, expected] of rows) {
+    it(name, () => {
+      assert.deepEqual(recover(answers, now), expected && { ...expected, Epoch: now, Inquiry: undefined });
+    });
+  }
+
+  it('has a later epoch than the answers, even if the clock is behind', () => {
+    assert.equal(recover({ n2: failedOver }, 1)?.Epoch, 10);
+  });
+});
