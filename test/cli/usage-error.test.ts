@@ -65,6 +65,10 @@ describe('cli: usage', function () {
     ['a switch that is neither', ['node', 'rm', '--force=perhaps', 'x'], /"perhaps" for "--force"/],
     ['a bad role', ['swarm', 'join-token', 'chief'], /role: "chief" is not one of worker, manager/],
     ['no compose file', ['stack', 'deploy', 'app'], /-c\/--compose-file/],
+    ['no number of copies', ['volume', 'update', 'data'], /required option '--copies <number>'/],
+    ['no volume to convert', ['volume', 'update', '--copies', '2'], /missing required argument 'volume'/],
+    ['three copies', ['volume', 'update', 'data', '--copies', '3'], /'3' is invalid.*choices are 1, 2/],
+    ['no copies of a project', ['compose', 'up', '--volume-copies', '0'], /'0' is invalid.*choices are 1, 2/],
   ];
   for (const [name, args, words] of wrong) {
     it(`exits with status 2 for ${name}`, async () => {

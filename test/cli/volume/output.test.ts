@@ -123,6 +123,14 @@ describe('output about volumes', function () {
     );
   });
 
+  it('ls has the column COPIES only if it lists a replicated volume', async () => {
+    cluster.record('mail', 'h2');
+    cluster.changeVolume('mail', { Copies: 2 });
+    const ls = async (node: string) => (await shoal('volume', 'ls', '-f', `node=${node}`)).stdout;
+    assert.match(await ls('h2'), /STATE +COPIES\n.*^mail .* h2, no second copy$/ms);
+    assert.doesNotMatch(await ls('h1'), /COPIES/);
+  });
+
   it('create explains how volumes are created', async () => {
     const { status, stderr } = await shoal('volume', 'create', '--driver', 'local', 'new');
     assert.equal(status, 2);

@@ -11,6 +11,7 @@ import type { Change } from '../../../manager/model/change.ts';
 import { raiseFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { kinds } from '../../../manager/model/tables.ts';
+import { newVolume } from '../../../manager/model/volumes/records.ts';
 import { openKeyFile } from '../../../manager/raft/log/key-file.ts';
 import { MemoryDisk } from '../../../manager/raft/log/memory-disk.ts';
 import { createSealer } from '../../../manager/raft/log/sealer.ts';
@@ -36,6 +37,7 @@ import { oldFormats, placeOldFormat } from '../formats/formats.ts';
 import { testProblem, testWebhook } from '../notifications/examples.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { contentsOf, writtenAnew } from '../store/snapshot-contents.ts';
+import { testPair } from '../volumes/replication/pair-examples.ts';
 
 const random = seededRandom(3);
 const key = newBackupKey(random);
@@ -211,6 +213,30 @@ describe('backup: restore', function () {
       ['w2', 'worker', 'down'],
       [plan.nodeId, 'manager', 'unknown'],
     ]);
+  });
+
+  it('suspends the pairs of replicated volumes, whose roles may have changed since the backup', async () => {
+    const Pair = testPair();
+    const plain = newVolume(newId(random), 'plain', undefined, makeNode('w1'));
+    const paired = {
+      ...newVolume(newId(random), 'paired', undefined, makeNode('w1')),
+      Copies: 2 as const,
+      Pair,
+    };
+    const empty = await makeBackup();
+    const store = new Store();
+    store.restore(38, empty.state);
+    for (const index of [39, 40]) store.applyEntry(index, { now, changes: raiseFeatureVersion(store, []) });
+    const changes = [plain, paired].map((object): Change => ({ op: 'create', kind: 'volume', object }));
+    store.applyEntry(41, { now, changes });
+    const backup = { ...empty, state: store.snapshot() };
+    const plan = await planRestore(backup, { now, random, availability: 'active', awaitNodesMs: 60_000 });
+    store.restore(plan.restored.stateIndex, plan.restored.state);
+    assert.deepEqual(store.applyEntry(plan.restored.index, { now, changes: plan.changes }), { ok: true });
+    assert.deepEqual(
+      [plain, paired].map(({ ID }) => store.get('volume', ID)!.Pair),
+      [undefined, { ...Pair, Inquiry: now }],
+    );
   });
 
   it('gives workers the specified time to reconnect before they count as down', async () => {

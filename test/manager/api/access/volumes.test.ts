@@ -43,6 +43,29 @@ describe('access: volumes', () => {
     await succeeds(shop.post('/swarm/volumes/shop_data/cancel'));
   });
 
+  it('only a user of the volume’s stack can convert it, and a refusal names no other stack’s service', async () => {
+    cluster.installDrbd('h1', 'h2');
+    const convert = (client: TestApi, name: string) =>
+      client.post(`/swarm/volumes/${name}/update`, { Copies: 2 });
+    const viewer = await stacks.user({ Name: 'eve', Role: 'view' });
+    const guest = await stacks.user({ Name: 'guest', Stacks: ['shop'], Grants: ['volume:bank_data'] });
+    for (const client of [viewer, shop, guest])
+      assert.equal((await convert(client, 'bank_data')).status, 403);
+    assert.equal(cluster.volume('bank_data').Operation, undefined);
+    await succeeds(convert(shop, 'shop_data'));
+    cluster.record('shop_logs', 'h1', 'shop');
+    const Labels = { ...labelsOf('bank'), 'shoal.volume.copies': '1' };
+    await cluster.create('bank_reports', ['shop_logs'], { Labels });
+    assert.match((await convert(shop, 'shop_logs')).json.message, /service of another stack asks for 1/);
+  });
+
+  it('a user can’t convert a volume that is mounted together with another stack’s volume', async () => {
+    cluster.installDrbd('h1', 'h2');
+    await cluster.create('bank_reports', ['shop_data', 'bank_data'], { Labels: labelsOf('bank') });
+    assert.equal((await shop.post('/swarm/volumes/shop_data/update', { Copies: 2 })).status, 403);
+    assert.equal(cluster.volume('bank_data').Operation, undefined);
+  });
+
   it("another stack's volumes are hidden, and requests for them fail as if they did not exist", async () => {
     assert.deepEqual(await names(shop), ['shop_data']);
     const refusals = ['bank_data', 'bank_jobs', 'bank_none'].map(async (name) => {

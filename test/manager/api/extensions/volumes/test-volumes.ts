@@ -4,7 +4,11 @@ import { volumeNamed } from '../../../../../manager/model/volumes/claims.ts';
 import { newVolume } from '../../../../../manager/model/volumes/records.ts';
 import { type NodeId, newId } from '../../../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume, VolumeCopy } from '../../../../../proto/objects/objects.ts';
-import { agentCapabilities, capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
+import {
+  agentCapabilities,
+  capabilitiesLabel,
+  drbdCapability,
+} from '../../../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../../../proto/runtime/errors.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { type Answer, type TestApi, type TestHost, testNode, testTask } from '../../host.ts';
@@ -55,6 +59,14 @@ export class TestVolumes {
 
   changeVolume(name: string, fields: Partial<Volume>): void {
     this.host.apply([{ op: 'merge', kind: 'volume', id: this.volume(name).ID, fields }]);
+  }
+
+  installDrbd(...names: string[]): void {
+    for (const name of names) {
+      const Description = structuredClone(this.node(name).Description);
+      Description.Engine.Labels[capabilitiesLabel] += `,${drbdCapability}`;
+      this.changeNode(name, { Description });
+    }
   }
 
   markDown(name: string): void {
