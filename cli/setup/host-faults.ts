@@ -30,6 +30,8 @@ export function installationOf(
   const packages = [
     ...(host.dockerVersion ? [] : ['docker.io']),
     ...['haproxy', 'keepalived', 'rsync', 'restic'].filter(lacks),
+    ...(lacks('drbdadm') ? ['drbd-utils'] : []),
+    ...(lacks('mkfs.ext4') ? ['e2fsprogs'] : []),
     ...(lacks('wg') ? ['wireguard-tools'] : []),
     ...(lacks('kernel-wireguard') && lacks('wireguard-go') ? ['wireguard-go'] : []),
   ];

@@ -31,7 +31,7 @@ say disk df -Pk /var
 [ -d /run/systemd/system ] && echo has systemd
 say package dpkg-query -W -f '\${Package} \${db:Status-Status} \${Version}\\n' shoal docker.io wireguard-go
 [ -n "$(dpkg --audit 2>/dev/null; ls /var/lib/dpkg/updates 2>/dev/null)" ] && echo has unfinished-dpkg
-for program in haproxy keepalived rsync restic wg wireguard-go perl podman shoald; do has $program && echo "has $program"; done
+for program in haproxy keepalived rsync restic drbdadm mkfs.ext4 wg wireguard-go perl podman shoald; do has $program && echo "has $program"; done
 [ -e /run/shoal/shoal.sock ] && systemctl -q is-active shoald && echo has shoald
 [ -e /var/lib/shoal/node.json ] && echo has state
 [ -e /snap/bin/docker ] && echo has snap-docker
@@ -97,6 +97,9 @@ export interface Installation {
   readonly hasShoal: boolean;
 }
 
+/** Only replicated volumes need this package, so a host whose sources lack it is set up without it. */
+const optionalPackages = ['drbd-utils'];
+
 // DPkg::Lock::Timeout covers neither dpkg itself nor the locks of apt's lists and downloads.
 const aptFunctions = `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 patiently() {
@@ -115,6 +118,8 @@ began=$(date +%s); date`;
 
 export function installScript({ packages, extras, hasShoal }: Installation): string {
   const deb = `${cache}/shoal.deb`;
+  const optional = packages.filter((name) => optionalPackages.includes(name));
+  const required = packages.filter((name) => !optional.includes(name));
   const steps = [
     aptFunctions,
     `if [ -n "$(dpkg --audit; ls /var/lib/dpkg/updates)" ]; then
@@ -124,10 +129,10 @@ export function installScript({ packages, extras, hasShoal }: Installation): str
     fi`,
     packages.length > 0 &&
       `update; extras=
-      for name in ${extras.join(' ')}; do
+      for name in ${[...optional, ...extras].join(' ')}; do
         if apt-cache policy $name | grep -q 'Candidate: [0-9]'; then extras="$extras $name"; fi
       done
-      get ${packages.join(' ')} $extras`,
+      get ${required.join(' ')} $extras`,
     // Shoal starts its own HAProxy.
     packages.includes('haproxy') && 'systemctl disable --now haproxy || true',
     // Shoal comes last, because its daemon looks for Docker's group and for WireGuard when it starts.

@@ -108,7 +108,7 @@ Section: admin
 Priority: optional
 Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools, rsync, restic
-Suggests: haproxy (>= 2.6), keepalived, docker-compose-plugin | docker-compose-v2 | docker-compose (>= 2)
+Suggests: haproxy (>= 2.6), keepalived, drbd-utils, e2fsprogs, docker-compose-plugin | docker-compose-v2 | docker-compose (>= 2)
 Description: Docker Swarm compatible cluster scheduler with fast failover
  Shoal runs compose files and services on a cluster of Docker hosts. It has
  the commands, flags and API of Docker Swarm mode, replaces the tasks of a

@@ -4,7 +4,17 @@ import type { ListedNode, SwarmInfo } from '../../../proto/api/docker.ts';
 
 export const release = { version: '0.4.0', architectures: ['amd64', 'arm64'] };
 export const basics = ['systemd', 'perl', 'kernel-wireguard'];
-export const tools = [...basics, 'docker-socket', 'haproxy', 'keepalived', 'rsync', 'restic', 'wg'];
+export const tools = [
+  ...basics,
+  'docker-socket',
+  'haproxy',
+  'keepalived',
+  'rsync',
+  'restic',
+  'drbdadm',
+  'mkfs.ext4',
+  'wg',
+];
 
 /** A new server `hN` at 10.0.0.N. */
 export function bare(number: number, changes: Partial<HostFacts> = {}): HostFacts {

@@ -185,22 +185,27 @@ describe('the plan of shoal setup', () => {
     [
       'Debian 13',
       {},
-      'docker.io haproxy keepalived rsync restic wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx',
+      'docker.io haproxy keepalived rsync restic drbd-utils e2fsprogs wireguard-tools + ca-certificates apparmor docker-cli docker-compose docker-buildx',
     ],
     [
       'Debian 12',
       { release: '12' },
-      'docker.io haproxy keepalived rsync restic wireguard-tools + ca-certificates apparmor',
+      'docker.io haproxy keepalived rsync restic drbd-utils e2fsprogs wireguard-tools + ca-certificates apparmor',
     ],
     [
       'Ubuntu',
       { system: 'ubuntu', release: '24.04' },
-      'docker.io haproxy keepalived rsync restic wireguard-tools + ca-certificates apparmor docker-compose-v2 docker-buildx',
+      'docker.io haproxy keepalived rsync restic drbd-utils e2fsprogs wireguard-tools + ca-certificates apparmor docker-compose-v2 docker-buildx',
     ],
     [
       'a host with Docker, but without WireGuard in its kernel',
       { ...docker, has: tools.filter((one) => one !== 'kernel-wireguard') },
       'wireguard-go +',
+    ],
+    [
+      'a host that lacks only the tools of DRBD',
+      { ...docker, has: tools.filter((one) => one !== 'drbdadm') },
+      'drbd-utils +',
     ],
   ];
   for (const [title, changes, expected] of installations)

@@ -9,7 +9,7 @@ roots=$folder/$(sha256sum <"$0" | cut -c1-12)
 bare_packages=(systemd-sysv dbus openssh-server sudo ufw iproute2 procps)
 added_packages=(
   docker.io docker-cli docker-compose docker-buildx firewalld
-  nftables iptables conntrack kmod ca-certificates curl wireguard-tools haproxy keepalived restic rsync
+  nftables iptables conntrack kmod ca-certificates curl wireguard-tools haproxy keepalived restic rsync drbd-utils e2fsprogs
   # For a kernel without WireGuard.
   wireguard-go
 )

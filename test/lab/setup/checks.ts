@@ -26,7 +26,7 @@ export async function assertClusterIsComplete(lab: SetupLab, hosts: readonly Deb
     hosts.map(({ name }, index) => `${name} Ready Active${index < 3 ? ' Reachable' : ''}`),
   );
   const installed = `dpkg --audit; systemctl is-active docker shoald
-    for program in docker haproxy keepalived rsync restic wg; do command -v $program >/dev/null; done`;
+    for program in docker haproxy keepalived rsync restic drbdadm mkfs.ext4 wg; do command -v $program >/dev/null; done`;
   for (const host of hosts) assert.equal(await host.shell(installed), 'active\nactive', host.name);
   assert.match(await lab.workstation.shell('shoal doctor'), /nothing found/);
 }
