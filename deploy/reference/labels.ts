@@ -58,6 +58,7 @@ const internalLabels = {
   'shoal.host-path': 'on a volume: the path of the host that it stands for',
   'shoal.project-directory': "on a volume for a relative path: hashes that identify the project's directory",
   'shoal.volume.former-marker': 'on an old copy: the ID and generation of its data',
+  'shoal.volume.mirror': "on an engine's volume: the ID of the replicated volume's copy that it points to",
   'shoal.volume.old-copy-of': 'on an old copy: the name of its volume',
   'shoal.volume.staging-of': 'on a volume that is being filled: the volume that it will replace',
   'shoal.network.id': "on an engine's network: the ID of the cluster's network",
@@ -96,7 +97,8 @@ export function labelsPage(): string {
     '## Images and containers',
     'The label `shoal.cleanup` with the value `keep` protects an image or container from the cleanup policy.',
     '## Volumes, networks and tasks',
-    "Shoal sets these labels for its own use. Don't set them yourself.",
+    'The label `shoal.volume.copies` also works on a volume that a service mounts ([replicated volumes](../replicated-volumes.md)).',
+    "Shoal sets the following labels for its own use. Don't set them yourself.",
     described(internalLabels),
   );
 }

@@ -34,6 +34,7 @@ export function metricsPage(): string {
 - In \`shoal_network_drops_total\`, \`reason\` is \`stranger\` (vxlan from an unknown host), \`unencrypted\`, \`isolated\` (from another network) or \`refused\` (no task).
 - In \`shoal_problems\`, \`kind\` is a [kind of problem](../problems.md#the-list).
 - In \`shoal_route_requests_total\`, \`code\` is a class such as \`2xx\`. HAProxy's own redirects and errors count too.
+- In \`shoal_volume_copy_synced_ratio\`, \`role\` is \`primary\` or \`secondary\`, and \`state\` is \`current\` or another [state of a copy](../replicated-volumes.md#status), with a hyphen for a space.
 - For a job, \`shoal_service_tasks_desired\` counts the unfinished tasks, so it is 0 between runs.`,
   );
 }
