@@ -1,5 +1,4 @@
 /** Shows that the invariants find bugs. */
-
 import assert from 'node:assert/strict';
 import { plants } from './planted-bugs.ts';
 import { plantsOfReplication } from './replication/planted-bugs.ts';

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
+import { stories } from './replication/stories.ts';
 import { type RunReport, runSeed } from './run.ts';
 
 /**
@@ -80,6 +81,24 @@ describe('simulation', () => {
       }
     });
   }
+
+  it('no invariant is violated in any story of replicated volumes', async () => {
+    const from = seedOfCode('replicated');
+    // Seed 1 of each story shows that the planted bugs, and not the stories, cause the violations.
+    const runs = [
+      ...Object.keys(stories).map((story) => ({ seed: 1, story })),
+      ...[0, 1, 2, 3].map((at) => ({ seed: from + at })),
+    ];
+    for (const run of runs) {
+      const report = await runSeed({ ...run, replicated: true });
+      assert.equal(
+        report.violation,
+        undefined,
+        `${JSON.stringify(run)}\n${explain(report, ' --replicated')}`,
+      );
+      assert.ok(report.volumes!['acknowledged writes']! > 10);
+    }
+  });
 
   it('the same seed gives the same events', async () => {
     for (const [seed, whole] of [

@@ -152,7 +152,7 @@ const scripts: Readonly<Record<DeviceStep, string>> = {
     rm -f data meta config alone /var/lib/drbd/drbd-minor-$MINOR.*; rmdir mount 2>/dev/null || true
     ip address del $ADDRESS/48 dev ${tunnel} 2>/dev/null || true
     cd ..; rmdir "$OLDPWD"; rmdir "$PWD" 2>/dev/null || exit 0
-    ip link del ${tunnel} 2>/dev/null; nft delete table ip6 shoal_mirrors 2>/dev/null; ip6tables -w -D ${firewallRule} 2>/dev/null; exit 0`,
+    set +e; ip link del ${tunnel}; nft delete table ip6 shoal_mirrors; ip6tables -w -D ${firewallRule}; exit 0`,
 };
 
 /** Defines what all scripts use. */

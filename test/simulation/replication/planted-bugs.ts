@@ -32,20 +32,8 @@ export const plantsOfReplication: Readonly<Record<string, Plant>> = {
   'unconfirmed-survivor': inLeader(
     'a survivor becomes the primary without a new report',
     'unreported-disk',
-    (facts) => {
-      const { pair } = facts;
-      const reportOf = () => (pair.Survivor ? ({ Pair: pair, Link: 'off' } as const) : {});
-      const { Survivor } = pair;
-      return nextPair(
-        withReports(
-          {
-            ...facts,
-            node: (id) => ({ ...facts.node(id), ...(id === (Survivor ?? pair.Secondary) && { isUp: true }) }),
-          },
-          reportOf,
-        ),
-      );
-    },
+    (facts) =>
+      nextPair(withReports(facts, () => (facts.pair.Survivor ? { Pair: facts.pair, Link: 'off' } : {}))),
   ),
   'rebooted-takes-over': inLeader(
     'a copy that has not met its peer since a reboot takes over',

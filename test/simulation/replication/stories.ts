@@ -131,8 +131,8 @@ export class Stage {
     return async () => {
       await this.until(() => !machine.isOff && machine.hasLog);
       cluster.trace.note(`${machine.name}: the backup is restored`);
-      for (const other of cluster.machines) if (other !== machine) void other.wipe();
       machine.killManager();
+      await Promise.all(cluster.machines.filter((other) => other !== machine).map((other) => other.wipe()));
       machine.disk.restore(files);
       cluster.force(machine, appliedIndex);
     };
@@ -178,13 +178,15 @@ export const stories: Readonly<Record<string, Story>> = {
     await stage.wait(9_000);
   },
   async 'unreported-disk'(stage, primary, secondary) {
-    for (const machine of [primary, secondary]) machine.killAgent(() => false);
+    primary.killAgent(() => false);
+    await stage.wait(1_500);
+    secondary.killAgent(() => false);
     stage.disk(secondary, true);
     await stage.writes();
     stage.tools.powerOff(primary);
     stage.tools.powerOff(secondary);
     stage.disk(secondary, false);
-    await stage.wait(1_000);
+    await stage.wait(3_000);
     stage.tools.powerOn(secondary);
     await stage.wait(9_000);
   },
