@@ -116,7 +116,7 @@ describe('lab: operations on a replicated volume', function () {
     await shop.inDatabase('sh', '-c', 'echo kept > $PGDATA/unflushed');
     await shoal('volume', 'move', dataVolume, second);
     assert.deepEqual(await names(), [second, first]);
-    const { stderr } = await shop.manager.shoal('node', 'drain', second);
+    const { stderr } = await shop.manager.shoal('node', 'drain', '--wait', second);
     assert.doesNotMatch(stderr, /does not run/);
     assert.equal(await shop.inDatabase('sh', '-c', 'cat $PGDATA/unflushed'), 'kept');
     assert.deepEqual([await names(), (await shop.volume()).Generation], [[first, second], Generation]);
