@@ -2,7 +2,6 @@
  * The main program of shoald. In: flags and signals. Out: the API on its sockets, metrics, a log on standard error. It reads its
  * flags, creates the adapters to the machine and passes them to the daemon. It holds no state of its own.
  */
-
 import { accessSync, constants, mkdirSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';

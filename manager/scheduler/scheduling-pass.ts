@@ -5,7 +5,6 @@
  * With 100,000 tasks, most of the time goes into about eight look-ups by id per task, because the data no longer fits into the
  * processor's caches. Reducing those look-ups is the next step to a faster scheduler.
  */
-
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';

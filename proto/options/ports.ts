@@ -30,4 +30,5 @@ export const usualHostPorts: readonly number[] = [
   9443,
   gossipPort,
   ...wireguardPorts,
+  mirrorTunnelPort,
 ];

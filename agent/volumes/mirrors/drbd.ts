@@ -46,7 +46,7 @@ export class Drbd implements MirrorDevices {
 
   hasTools(): boolean {
     // The kernel calls drbdadm at this path.
-    return existsSync('/sbin/drbdadm') && existsSync('/usr/bin/wg');
+    return ['/sbin/drbdadm', '/usr/bin/wg', '/sbin/mkfs.ext4'].every(existsSync);
   }
 
   load(): MirrorEntry[] {
@@ -55,7 +55,7 @@ export class Drbd implements MirrorDevices {
     } catch (cause) {
       throw new ShoalError(
         'corrupted',
-        `${this.#file} is damaged (${messageOf(cause)}): move it away, and see docs/replicated-volumes.md for the copies that it listed`,
+        `${this.#file} is damaged (${messageOf(cause)}): the copies that it listed are not affected. Follow the steps at the end of docs/replicated-volumes.md`,
         { cause },
       );
     }

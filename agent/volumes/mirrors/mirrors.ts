@@ -79,7 +79,7 @@ export class Mirrors {
   leftovers(): string[] {
     return [...this.#mirrors].map(
       ({ entry: { name, folder } }) =>
-        `the copy of the replicated volume ${name} stays in ${folder}, and is no longer mounted. To read its directory _data, run "mount -o loop,ro ${folder}/data /mnt"`,
+        `the copy of the replicated volume ${name} stays in ${folder}, and is no longer mounted. To read its files in /mnt/_data, run "cp ${folder}/data copy && mount -o loop copy /mnt"`,
     );
   }
 

@@ -38,7 +38,7 @@ export function refusalOfMirrors(node: ClusterNode): string | undefined {
   const { Labels } = node.Description.Engine;
   if (!hasCapability(Labels, 'mirrors')) return `node ${nodeName(node)} needs shoald 0.4.0 or newer`;
   if (hasCapability(Labels, drbdCapability)) return undefined;
-  return `node ${nodeName(node)} needs "apt-get install drbd-utils wireguard-tools", and shoald must run as root on its host`;
+  return `node ${nodeName(node)} needs "apt-get install drbd-utils wireguard-tools e2fsprogs", and shoald must run as root on its host`;
 }
 
 /** Returns the services that mount the volume, or a volume that is placed with it. */

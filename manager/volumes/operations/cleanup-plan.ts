@@ -1,5 +1,4 @@
 /** Decides whether data that operations have left on a node is removed or becomes an old copy. Pure. */
-
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';

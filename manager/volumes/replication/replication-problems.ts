@@ -10,6 +10,7 @@ import { problemOf } from '../../model/problem.ts';
 import type { View } from '../../model/view.ts';
 import { listedMirrors } from '../../model/volumes/pair-descriptions.ts';
 import { replicationOption, wantsTwoCopies } from '../../model/volumes/pairs.ts';
+import { liveTasksOf } from '../../model/volumes/users.ts';
 import { refusalOfConversion } from './conversion.ts';
 import { refusalOfFailover, secondaryCandidates } from './placement.ts';
 
@@ -42,12 +43,22 @@ function ofPlain(view: View, volume: Volume): Finding | undefined {
   return reason ? { cause: `it is to have two copies, but has one: ${reason}`, advice: [again] } : undefined;
 }
 
+function lackOfRestarts(view: View, volume: Volume): string | undefined {
+  const service = liveTasksOf(view, volume)
+    .map(({ ServiceID }) => view.get('service', ServiceID)?.Spec)
+    .find((spec) => spec?.Mode.Replicated && spec.TaskTemplate.RestartPolicy?.Condition === 'none');
+  return (
+    service &&
+    `service ${service.Name} has no restart policy. Give it "restart: unless-stopped" in its compose file, or run "shoal service update --restart-condition any ${service.Name}"`
+  );
+}
+
 function ofPair(view: View, volume: Volume): Finding | undefined {
   const [primary, secondary] = listedMirrors(view, volume);
   if (primary?.State === 'current' && secondary?.State === 'current') {
     const failing = [primary, secondary].find(({ Error: error }) => error);
     if (failing) return { cause: `its copy on node ${mirrorText(failing)}`, advice: [] };
-    const refusal = refusalOfFailover(view, volume);
+    const refusal = refusalOfFailover(view, volume) ?? lackOfRestarts(view, volume);
     return refusal
       ? { cause: `its services can't fail over to node ${secondary.Node}: ${refusal}`, advice: [] }
       : undefined;

@@ -2,7 +2,6 @@
  * One machine of a simulated cluster. Its engine and its disk outlive its two processes, the agent and the manager,
  * which can be killed and started separately.
  */
-
 import { Agent } from '../../../agent/agent.ts';
 import type { ContainerRequest } from '../../../agent/engine/engine.ts';
 import type { SimulatedEngineOptions } from '../../../agent/engine/simulated/simulated-engine.ts';

@@ -2,7 +2,6 @@
  * Injects faults into a simulated cluster. Machines and processes die, pause and restart, connections are cut, disks fill up, clocks are wrong, engines
  * and containers fail, and managers are added and removed. The seed determines all faults, and they can all be repaired at once.
  */
-
 import { removal, replacement } from '../../../manager/api/docker/nodes.ts';
 import { asId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';

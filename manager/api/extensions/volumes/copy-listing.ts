@@ -1,5 +1,4 @@
 /** Lists and describes the volume copies on nodes, except for the current data of recorded volumes. Pure. */
-
 import type { OtherCopy } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Volume, VolumeCopy } from '../../../../proto/objects/objects.ts';

@@ -1,5 +1,4 @@
 /** Describes what removing, moving or restoring a volume would do. `view` contains only what the caller may see. */
-
 import { userName } from '../../../../proto/api/volumes.ts';
 import { type Snapshot, shortId } from '../../../../proto/backup/snapshot-tags.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
