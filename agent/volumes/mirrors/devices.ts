@@ -27,6 +27,8 @@ export interface MirrorEntry {
   readonly isUnproven?: boolean | undefined;
   /** Set when the volume has continued with other data. */
   readonly isReleased?: boolean | undefined;
+  /** Set when the mirror has left a pair, perhaps while it was catching up. */
+  readonly wasPaired?: boolean | undefined;
 }
 
 export type DiskState = 'up-to-date' | 'consistent' | 'inconsistent' | 'none';

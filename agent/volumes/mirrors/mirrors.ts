@@ -107,11 +107,15 @@ export class Mirrors {
     return mirror && volumeOf(mirror);
   }
 
-  /** A mirror that has not been examined yet has no status. It is reported with its pair, but without a disk that could be relied on. */
+  /** Until a mirror has been examined, also after it has left its pair, it is reported with epoch 0, from which the leader decides nothing. */
   statusOf(name: string): MirrorStatus | undefined {
     const mirror = this.#named(name);
+    if (!mirror) return undefined;
+    const { status, entry } = mirror;
+    if (status && (!status.Pair || status.Pair.ID === entry.pair?.ID)) return status;
     const unknown = { Disk: 'unproven', Link: 'connecting', Role: 'changing' } as const;
-    return mirror && (mirror.status ?? { ...unknown, Bytes: 0, DeviceBytes: 0, WantedBytes: 0 });
+    const Pair = entry.pair && { ...entry.pair, Epoch: 0 };
+    return { ...unknown, Pair, Bytes: 0, DeviceBytes: 0, WantedBytes: 0 };
   }
 
   /** Creates a mirror with an empty file system, unless the name has a mirror. Resolves when it is mounted. */
@@ -133,7 +137,11 @@ export class Mirrors {
     if (!mirror) return undefined;
     if (mirror.isUsable) return this.#inTurn(name, () => this.#point(mirror.entry)).then(() => undefined);
     const isPrimary = mayServe(mirror.entry, this.#self());
-    const reason = isPrimary ? 'its copies are being compared' : 'this node does not have its primary copy';
+    const ofPrimary =
+      mirror.status?.Disk === 'partial'
+        ? 'its copy on this node is incomplete'
+        : 'its copies are being compared';
+    const reason = isPrimary ? ofPrimary : 'this node does not have its primary copy';
     return `waiting for volume ${name}: ${mirror.status?.Error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
   }
 
@@ -316,7 +324,16 @@ function isSame(one: VolumeMarker | undefined, other: VolumeMarker | undefined):
 }
 
 function unpaired(entry: MirrorEntry, fields: Partial<MirrorEntry>): MirrorEntry {
-  return { ...entry, pair: undefined, term: undefined, addedIn: undefined, isReleased: false, ...fields };
+  const wasPaired = entry.wasPaired || entry.pair !== undefined;
+  return {
+    ...entry,
+    wasPaired,
+    pair: undefined,
+    term: undefined,
+    addedIn: undefined,
+    isReleased: false,
+    ...fields,
+  };
 }
 
 function volumeOf({ entry, isUsable }: Mirror): EngineVolume {

@@ -70,11 +70,12 @@ function mayConnect({ pair, term, isReleased }: MirrorEntry, self: NodeId): bool
   return membersOf(pair).includes(self) && term !== pair.Link?.Term;
 }
 
-function servingStep({ pair, isUnproven }: MirrorEntry, device: DeviceState): Step | undefined {
+function servingStep({ pair, isUnproven, wasPaired }: MirrorEntry, device: DeviceState): Step | undefined {
   const isAlone = !pair || pair.State === 'outdated';
   if (device.isFrozen) return isAlone ? 'resume' : undefined;
   if (device.isPrimary) return device.isMounted ? undefined : 'mount';
-  if (isAlone) return 'promote-alone';
+  // DRBD calls a newly formatted disk inconsistent too.
+  if (isAlone) return wasPaired && device.disk === 'inconsistent' ? undefined : 'promote-alone';
   if (pair.Survivor || isUnproven || device.disk !== 'up-to-date') return undefined;
   return isPeerEqual(device) || (pair.State === 'behind' && device.link === 'source') ? 'promote' : undefined;
 }

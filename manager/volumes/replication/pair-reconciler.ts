@@ -22,23 +22,19 @@ import type { View } from '../../model/view.ts';
 import { possibleClaims, volumeNamed } from '../../model/volumes/claims.ts';
 import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
 import { withOperation } from '../../model/volumes/operations.ts';
-import {
-  isMember,
-  mirrorOn,
-  replicationOption,
-  wantsTwoCopies,
-  withPair,
-} from '../../model/volumes/pairs.ts';
+import { mirrorOn, replicationOption, wantsTwoCopies, withPair } from '../../model/volumes/pairs.ts';
 import { newVolume } from '../../model/volumes/records.ts';
 import { liveTasksOf, volumesPlacedWith } from '../../model/volumes/users.ts';
 import { conversionOf } from './conversion.ts';
 import { growthWaitMs, nextPair, type PairNode, reconnectMs, recoveredPair } from './next-pair.ts';
-import { leadingVolume, refusalOfFailover, secondaryCandidates } from './placement.ts';
+import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
 
 /** A conversion that has failed or was cancelled is started again after this time. */
 const conversionRetryMs = 600_000;
 /** An engine that restarts causes no failover. */
 const engineGraceMs = 20_000;
+/** A secondary that has not created or grown its mirror after this time counts as unfit. */
+const creationMs = 30_000;
 
 /** `decide` and `recover` are parameters so that the simulator can plant bugs. */
 export function pairReconciler(decide = nextPair, recover = recoveredPair): Reconciler {
@@ -86,7 +82,7 @@ function keysFor(event: StoreEvent, view: View): readonly string[] {
 }
 
 /**
- * Returns the record that follows from a pair which the managers don't know. That happens after a backup of the cluster was restored. Its nodes must
+ * Returns the record that follows from a pair or an epoch which the managers don't know. That happens after a backup of the cluster was restored. Its nodes must
  * answer an inquiry before the pair changes.
  */
 function reportedRecord(
@@ -99,7 +95,9 @@ function reportedRecord(
     const { Marker, Mirror: { Pair } = {} } = copyOn(node, name) ?? {};
     if (!Marker || !Pair) continue;
     const record = volume ?? newVolume(Marker.ID, name, stackOfVolume(view, name), node);
-    const isPaired = record.Pair && (record.Pair.ID === Pair.ID || node.ID !== record.NodeID);
+    const { ID, Epoch = 0, Inquiry } = record.Pair ?? {};
+    const isPaired =
+      ID === Pair.ID ? Pair.Epoch <= Epoch || Inquiry !== undefined : ID && node.ID !== record.NodeID;
     const isKnown =
       Marker.Generation < record.Generation || (Marker.Generation === record.Generation && isPaired);
     if (record.ID !== Marker.ID || isKnown) continue;
@@ -155,12 +153,7 @@ function pairStep(
   const leading = leadingVolume(view, volume);
   const replaceAfterMs = replicationOption(view, volume, 'volume.replaceAfter');
   const isOverdue = !isRecent(pair.UnfitSince ?? now, replaceAfterMs, now);
-  const isApart =
-    leading.Pair?.Secondary && leading.NodeID === volume.NodeID && leading.Pair.Secondary !== pair.Secondary;
-  const needsNew = isOverdue || !view.get('node', pair.Secondary);
-  const spare = (needsNew || isApart ? secondaryCandidates(view, volume) : []).find(
-    ({ node: { ID }, refusal }) => !refusal && (needsNew || isMember(leading, ID)),
-  )?.node.ID;
+  const spare = spareFor(view, volume, isOverdue || !view.get('node', pair.Secondary));
   const isDrained = view.get('node', pair.Primary)?.Spec.Availability === 'drain';
   const isMoving =
     volume.Operation?.Kind === 'swap' &&
@@ -180,7 +173,9 @@ function pairStep(
   if (Headroom > pair.Headroom) return changed({ Headroom });
   // A failing disk is attached again and again, so the time counts until the pair is current.
   const secondary = node(pair.Secondary);
+  const isStuck = pair.State === 'outdated' && !isRecent(pair.ChangedAt, creationMs, now);
   const isUnfit =
+    (isStuck && (!secondary.status || secondary.status.Error !== undefined)) ||
     !secondary.isUp ||
     secondary.status?.Disk === 'failed' ||
     view.get('node', pair.Secondary)?.Spec.Availability === 'drain';
@@ -190,6 +185,7 @@ function pairStep(
   const times = [
     pair.ChangedAt + reconnectMs,
     pair.ChangedAt + growthWaitMs,
+    ...(pair.State === 'outdated' ? [pair.ChangedAt + creationMs] : []),
     (pair.UnfitSince ?? 0) + replaceAfterMs,
     ...[pair.Primary, pair.Secondary].map(
       (id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs,

@@ -29,6 +29,19 @@ export function secondaryCandidates(view: View, volume: Volume): MoveTarget[] {
     .sort((a, b) => rank(a.node.ID) - rank(b.node.ID) || nodeName(a.node).localeCompare(nodeName(b.node)));
 }
 
+/**
+ * Returns the node that is to replace the volume's secondary: the best candidate if it `needsNew`, or else the secondary of the first volume that is
+ * mounted with it. The order is by name and not by state, so that two volumes never follow each other.
+ */
+export function spareFor(view: View, volume: Volume, needsNew: boolean): NodeId | undefined {
+  const first = groupOf(view, volume).find(({ Pair, NodeID }) => Pair && NodeID === volume.NodeID);
+  const shared = first?.Pair?.Secondary;
+  if (!needsNew && (!shared || shared === volume.Pair?.Secondary)) return undefined;
+  return secondaryCandidates(view, volume).find(
+    ({ node, refusal }) => !refusal && (needsNew || node.ID === shared),
+  )?.node.ID;
+}
+
 /** Returns why the volume's services could not run on its secondary, or undefined if they could. */
 export function refusalOfFailover(view: View, volume: Volume): string | undefined {
   const target = volume.Pair?.Secondary;
@@ -42,8 +55,12 @@ export function refusalOfFailover(view: View, volume: Volume): string | undefine
   return found ? (reasonToStay(view, group) ?? found.refusal) : 'its second node is not in the cluster';
 }
 
-/** Returns the volume to whose nodes the volumes that are mounted with it go: a volume that can't swap its roles, or else the first by name. */
+/** Returns the volume to whose primary the volumes that are mounted with it go: a volume that can't swap its roles, or else the first by name. */
 export function leadingVolume(view: View, volume: Volume): Volume {
-  const group = volumesPlacedWith(view, volume).sort((a, b) => a.Spec.Name.localeCompare(b.Spec.Name));
+  const group = groupOf(view, volume);
   return group.find(({ Pair }) => Pair?.State !== 'current') ?? group[0] ?? volume;
+}
+
+function groupOf(view: View, volume: Volume): Volume[] {
+  return volumesPlacedWith(view, volume).sort((a, b) => a.Spec.Name.localeCompare(b.Spec.Name));
 }

@@ -3,13 +3,20 @@ import type { Problem, Remedy } from '../../../proto/api/problems.ts';
 import { mirrorText } from '../../../proto/api/volumes.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
 import { mirrorTunnelPort } from '../../../proto/options/ports.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { featureVersionOf } from '../../model/feature-version.ts';
 import { startRemedy } from '../../model/named-nodes.ts';
 import { problemOf } from '../../model/problem.ts';
 import type { View } from '../../model/view.ts';
 import { listedMirrors } from '../../model/volumes/pair-descriptions.ts';
-import { replicationOption, wantsTwoCopies } from '../../model/volumes/pairs.ts';
+import {
+  labelledCopies,
+  replicationOption,
+  replicationVersion,
+  wantsTwoCopies,
+} from '../../model/volumes/pairs.ts';
 import { liveTasksOf } from '../../model/volumes/users.ts';
 import { refusalOfConversion } from './conversion.ts';
 import { refusalOfFailover, secondaryCandidates } from './placement.ts';
@@ -33,7 +40,13 @@ interface Finding {
 }
 
 function ofPlain(view: View, volume: Volume): Finding | undefined {
-  if (volume.Operation || !wantsTwoCopies(view, volume)) return undefined;
+  const isLabelled = !isSlotPin(volume.Spec.Name) && labelledCopies(view, volume.Spec.Name)?.copies === 2;
+  if (volume.Operation || !(isLabelled || wantsTwoCopies(view, volume))) return undefined;
+  if (featureVersionOf(view) < replicationVersion)
+    return {
+      cause: 'it is to have two copies, but has one',
+      advice: [{ Text: 'upgrade all managers to 0.4.0 or newer' }],
+    };
   const { Kind, Error: error } = volume.Outcome ?? {};
   const reason = refusalOfConversion(view, volume, 2) ?? (Kind === 'conversion' ? error : undefined);
   const again = {
