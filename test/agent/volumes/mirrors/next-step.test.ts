@@ -50,6 +50,11 @@ describe('the next step of a mirror', () => {
   const rows: [string, Scene, Step | undefined][] = [
     ['a serving primary does nothing', {}, waits],
     ['a connected secondary does nothing', { self: n2, device: idle }, waits],
+    [
+      'a half-filled copy is not promoted after it has left its pair',
+      { entry: { pair: undefined, wasPaired: true }, device: { ...apart, disk: 'inconsistent' } },
+      waits,
+    ],
     ['a new mirror is created', { device: 'none', entry: { toCreate: 'blank' } }, 'create'],
     ['a mirror is attached after a reboot', { device: 'none' }, 'attach'],
     ['an ending mirror is not attached again', { device: 'none', isEnding: true }, waits],

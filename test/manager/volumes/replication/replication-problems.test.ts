@@ -30,6 +30,7 @@ function problemsIn({ drbd = [n1, n2, n3], service = {}, ...scene }: Scene): str
   if (Pair?.Secondary) world.has(n2, { ...copy, Mirror: testStatus(Pair, n2, scene.second) });
   const fields: Partial<Volume> = { Seen: 'marker', ...(Pair && { Pair, Copies: 2 }), ...scene.volume };
   world.apply([{ op: 'merge', kind: 'volume', id: world.volume('data')!.ID, fields }]);
+  world.settle().schedule();
   if (scene.down) world.setNode(scene.down, { Status: { State: 'down' } });
   return replicationProblems(world.store, world.now).map(({ Cause, Advice = [] }) =>
     [Cause, ...Advice.map((one) => remedyLine(one))].join('\n'),
@@ -58,6 +59,16 @@ describe('problems of replicated volumes', () => {
       'an owner without DRBD',
       { service, drbd: [n2] },
       /but has one: node n1 needs "apt-get install drbd-utils/,
+    ],
+    [
+      'a label on a host directory',
+      { service, volume: { Path: '/srv/data' } },
+      /directory \/srv\/data of the host can't be replicated/,
+    ],
+    [
+      'a service without a restart policy',
+      { pair: {}, service: { TaskTemplate: { RestartPolicy: { Condition: 'none' } } } },
+      /service db has no restart policy/,
     ],
     ['a failed conversion', { service, volume: { Outcome } }, /has one: no space\n.*update data --copies 2/],
     ['a pair whose second node is being chosen', { pair: single }, /^it has only one copy\n/],

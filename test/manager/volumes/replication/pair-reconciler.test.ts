@@ -1,0 +1,105 @@
+/** Tests what the leader does with the reports of mirrors. The volume `data` has its primary on n1 and its secondary on n2. */
+import assert from 'node:assert/strict';
+import type { MirrorDevices } from '../../../../agent/volumes/mirrors/devices.ts';
+import { Mirrors, type MirrorsOptions } from '../../../../agent/volumes/mirrors/mirrors.ts';
+import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
+import { pairReconciler } from '../../../../manager/volumes/replication/pair-reconciler.ts';
+import { spareFor } from '../../../../manager/volumes/replication/placement.ts';
+import type { Pair } from '../../../../proto/objects/pair.ts';
+import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { silentLog } from '../../../../proto/runtime/runtime.ts';
+import { settle, VirtualClock } from '../../../simulation/effects/clock.ts';
+import { mount, VolumeWorld } from '../volume-world.ts';
+import { n1, n2, n3, testPair, testStatus } from './pair-examples.ts';
+
+function worldWith(pairs: Record<string, Pair>): VolumeWorld {
+  const world = new VolumeWorld();
+  const Labels = { [capabilitiesLabel]: [...agentCapabilities, 'drbd'].join(',') };
+  for (const id of [n1, n2, n3]) world.setNode(id, { Description: { Engine: { Labels } } });
+  for (const [name, Pair] of Object.entries(pairs)) {
+    const id = world.assign(name, n1).volume(name)!.ID;
+    world.apply([{ op: 'merge', kind: 'volume', id, fields: { Pair, Copies: 2, Seen: 'marker' } }]);
+  }
+  return world.add(
+    'db',
+    Object.keys(pairs).map((name) => mount(name)),
+  );
+}
+
+function step(world: VolumeWorld, now = world.now): void {
+  for (const reconciler of [pairReconciler(), volumeOwnership])
+    world.apply(reconciler.reconcile(world.store, 'data', now, world.newId).changes);
+}
+
+describe('the record of a replicated volume', () => {
+  const outdated = testPair({ State: 'outdated' });
+
+  /** Returns the mirrors of n2. Their device answers only the first look. */
+  function secondaryOf(world: VolumeWorld) {
+    const marker = world.marked('data').Marker;
+    const entry = { id: 'm', name: 'data', labels: {}, marker, bytes: 100, pair: outdated };
+    const looks = [Promise.resolve({ disk: 'up-to-date', link: 'off' })];
+    const look = () => looks.pop() ?? new Promise(() => {});
+    const devices = {
+      load: () => [entry],
+      save: async () => {},
+      look,
+      watch: () => () => {},
+    } as unknown as MirrorDevices;
+    const clock = new VirtualClock();
+    const mirrors = new Mirrors({
+      devices,
+      clock,
+      log: silentLog,
+      nodeId: () => n2,
+    } as unknown as MirrorsOptions);
+    const report = () =>
+      world.has(n2, { Name: 'data', Marker: mirrors.list()[0]!.marker!, Mirror: mirrors.statusOf('data')! });
+    return { mirrors, clock, report };
+  }
+
+  it('stays with a removed primary while the outdated secondary has not examined its mirror', () => {
+    const world = worldWith({ data: outdated }).removeNode(n1);
+    secondaryOf(world).report();
+    step(world);
+    assert.equal(world.volume('data')!.NodeID, n1);
+  });
+
+  it('does not return to its former pair after it was assigned to the secondary', async () => {
+    const world = worldWith({ data: outdated });
+    const { mirrors, clock, report } = secondaryOf(world);
+    mirrors.start();
+    await clock.run(1);
+    assert.equal(mirrors.statusOf('data')!.Pair!.Epoch, outdated.Epoch);
+    await mirrors.writeMarker('data', world.assign('data', n2).marked('data').Marker);
+    await settle();
+    report();
+    step(world);
+    assert.deepEqual([world.volume('data')!.NodeID, world.volume('data')!.Pair], [n2, undefined]);
+  });
+
+  it('begins an inquiry when a node reports a later epoch', () => {
+    const world = worldWith({ data: outdated });
+    world.has(n2, { ...world.marked('data'), Mirror: testStatus(testPair({ Epoch: 9 }), n2) });
+    step(world);
+    assert.equal(world.volume('data')!.Pair!.Inquiry, world.now);
+  });
+
+  it('replaces a secondary that is up but makes no mirror', () => {
+    const pair = testPair({ State: 'outdated', Headroom: 2 ** 30 });
+    const world = worldWith({ data: pair });
+    for (const minutes of [1, 12]) {
+      world.has(n1, { ...world.marked('data'), Mirror: testStatus(world.volume('data')!.Pair!, n1) });
+      step(world, world.now + minutes * 60_000);
+    }
+    assert.equal(world.volume('data')!.Pair!.Secondary, n3);
+  });
+
+  it('moves only one of two secondaries of volumes that are mounted together', () => {
+    for (const State of ['current', 'outdated'] as const) {
+      const world = worldWith({ data: testPair(), log: testPair({ ID: 'p2', Secondary: n3, State }) });
+      const spares = ['data', 'log'].map((name) => spareFor(world.store, world.volume(name)!, false));
+      assert.deepEqual(spares, [undefined, n2]);
+    }
+  });
+});
