@@ -36,8 +36,9 @@ export function nextStep(facts: MirrorFacts): Step | undefined {
   const { entry, device, self, isEnding } = facts;
   if (!device) return isEnding ? undefined : entry.toCreate ? 'create' : 'attach';
   if (device.link !== 'off' && mustDisconnect(entry, self)) return 'disconnect';
-  // A primary whose disk has failed continues on its peer's disk, until the peer takes over.
-  const hasFailed = device.disk === 'none' && !(device.isPrimary && isPeerEqual(device));
+  // A primary whose disk has failed continues on the disk of a current peer, until the peer takes over.
+  const hasSubstitute = device.isPrimary && isPeerEqual(device) && entry.pair?.State === 'current';
+  const hasFailed = device.disk === 'none' && !hasSubstitute;
   const serves = mayServe(entry, self) && !hasFailed && !isEnding;
   if (device.isPrimary && !serves) {
     const isOrderly = entry.pair?.Primary === self && !entry.isReleased && !hasFailed && !isEnding;

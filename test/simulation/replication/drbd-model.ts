@@ -68,6 +68,9 @@ function sourceOf(one: Device, other: Device): Device | 'equal' | undefined {
     [other, one],
   ] as const;
   const where = (isNewer: (a: Device, b: Device) => boolean) => ends.find(([a, b]) => isNewer(a, b))?.[0];
+  // A primary without a disk connects only to the data that it has last used.
+  if (where((a, b) => a.disk === 'none' && a.isPrimary && a.data.generation !== b.data.generation))
+    return undefined;
   if (one.disk === 'none' || other.disk === 'none') return 'equal';
   if (!one.data.isConsistent || !other.data.isConsistent) return where(({ data }) => data.isConsistent);
   if (one.data.generation === other.data.generation)

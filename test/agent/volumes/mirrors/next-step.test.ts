@@ -55,6 +55,11 @@ describe('the next step of a mirror', () => {
       { entry: { pair: undefined, wasPaired: true }, device: { ...apart, disk: 'inconsistent' } },
       waits,
     ],
+    [
+      'a primary without a disk does not use a peer that is not current',
+      { pair: behind, device: { disk: 'none' } },
+      'evict',
+    ],
     ['a new mirror is created', { device: 'none', entry: { toCreate: 'blank' } }, 'create'],
     ['a mirror is attached after a reboot', { device: 'none' }, 'attach'],
     ['an ending mirror is not attached again', { device: 'none', isEnding: true }, waits],
