@@ -22,5 +22,7 @@ export function contentText({ Size, ChangedAt, IsNodeDown }: ListedCopy, nowMs: 
 }
 
 export function copyLines(copies: readonly ListedCopy[], nowMs: number): string[] {
-  return copies.map((copy) => ` - ${copy.Node}: ${contentText(copy, nowMs)} (${copy.Status})`);
+  const isReplicated = copies.some(({ Status }) => Status === 'secondary');
+  const role = ({ Status }: ListedCopy) => (isReplicated && Status === 'current' ? 'primary' : Status);
+  return copies.map((copy) => ` - ${copy.Node}: ${contentText(copy, nowMs)} (${role(copy)})`);
 }

@@ -156,7 +156,8 @@ async function removeVolume(
   if (only) await client.post(`${volumePath(Name)}/assign`, { Node: only.NodeID });
   const isRecorded = ID !== '' || only !== undefined;
   for (const copy of Copies) {
-    if (isRecorded && (copy === only || copy.NodeID === NodeID || copy.IsNodeDown)) continue;
+    const goesWithVolume = copy === only || copy.NodeID === NodeID || copy.Status === 'secondary';
+    if (isRecorded && (goesWithVolume || copy.IsNodeDown)) continue;
     const { Warnings } = await removeCopy(client, Name, copy.NodeID, true).catch((error: unknown) => {
       if (!isShoalError(error, 'not-supported')) throw error;
       return { Warnings: [error.message] };

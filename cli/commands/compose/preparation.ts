@@ -160,9 +160,19 @@ function withFlags(project: Project, named: readonly string[], flags: Preparatio
 
 /** Applies `--volume-copies`. Services without mounts get the label too, because their images may declare volumes. */
 function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): ServiceSpec {
-  return volumeCopies
-    ? { ...spec, Labels: { ...spec.Labels, [optionLabel('volume.copies')]: volumeCopies } }
-    : spec;
+  if (!volumeCopies) return spec;
+  const label = optionLabel('volume.copies');
+  // The next `up` without the flag would convert the volumes back.
+  if ((spec.Labels[label] ?? volumeCopies) !== volumeCopies)
+    throw new ShoalError(
+      'invalid-argument',
+      `--volume-copies ${volumeCopies} contradicts the label ${label} of service ${spec.Name}: change the label, or leave out the flag`,
+    );
+  if (volumeCopies === '2' && spec.Mode.Replicated && spec.TaskTemplate.RestartPolicy?.Condition === 'none')
+    printWarnings([
+      `service ${spec.Name} stays stopped when its node fails. Unless it is to run only once, give it "restart: unless-stopped"`,
+    ]);
+  return { ...spec, Labels: { ...spec.Labels, [label]: volumeCopies } };
 }
 
 function pulledServices({ services }: Project, stack: StackState, { pull }: PreparationFlags): string[] {

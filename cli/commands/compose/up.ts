@@ -168,6 +168,8 @@ async function up(
     undefined,
   );
   await startExited(context, before, selected);
+  if (flags.volumeCopies === '2')
+    printNote('A volume is protected once "shoal volume ls" shows two nodes without a remark under COPIES.');
   const interrupt = new AbortController();
   const onInterrupt = () => {
     printNote('The services keep running. To remove them, run: shoal compose down');

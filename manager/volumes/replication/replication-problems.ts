@@ -106,5 +106,10 @@ function ofPair(view: View, volume: Volume): Finding | undefined {
       : []),
     ...(isUnfit ? [{ Text: hasSpare ? `otherwise another node gets a new copy after ${after}` : lack }] : []),
   ];
-  return { cause: `it has only one current copy: ${mirrorText(lagging)}`, advice };
+  const other = lagging === secondary ? primary! : secondary;
+  const cause =
+    other.State === 'current'
+      ? `its only current copy is on node ${other.Node}, and the other copy is on ${mirrorText(lagging)}`
+      : `no copy is known to be current: ${mirrorText(primary!)}, ${mirrorText(secondary)}`;
+  return { cause, advice };
 }

@@ -150,7 +150,7 @@ describe('lab: operations on a replicated volume', function () {
     await shoal('service', 'update', '--detach', '--volume-replace-after', '10s', 'shop_db');
     const [primary, secondary, third] = await shop.roles();
     await shop.powerOff(secondary);
-    await problem('replication', /only one current copy: h\d \(node down\)/);
+    await problem('replication', /the other copy is on h\d \(node down\)/);
     await waitFor('a new copy', patienceMs, async () => {
       const second = (await shop.volume()).Mirrors?.[1];
       return second?.Node === third.name && second.State === 'current';
@@ -200,8 +200,7 @@ describe('lab: operations on a replicated volume', function () {
     await shop.deploy('--volume-copies', '2', 'db');
     await shop.bothCurrent();
     await requireRows();
-    await shoal('stack', 'rm', 'shop');
-    await shoal('volume', 'rm', dataVolume);
+    await shop.compose('down', '-v', '--yes');
     for (const host of shop.lab.hosts)
       assert.doesNotMatch(
         await sh(host, `docker volume ls -q; cat ${host.dataDir}/mirrors.json || true`),

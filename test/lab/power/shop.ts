@@ -80,12 +80,15 @@ export class Shop {
     return this.lab.hosts.find((host) => !this.away.has(host))!;
   }
 
-  async deploy(...flags: string[]): Promise<void> {
+  async compose(...words: string[]): Promise<void> {
     const folder = `/var/lib/${this.lab.name}/shop`;
     writeFiles(folder, { 'compose.yaml': composeFile });
-    const words = ['up', '-d', '--no-resolve-image', ...flags];
     const { status, stderr } = await shoalCompose(this.manager.shoalSocket, folder, words);
     assert.equal(status, 0, stderr);
+  }
+
+  async deploy(...flags: string[]): Promise<void> {
+    await this.compose('up', '-d', '--no-resolve-image', ...flags);
     await this.sql('create table if not exists rows (id bigint primary key)');
     // The image's initdb doesn't flush.
     await this.inDatabase('sync', '-f', '/var/lib/postgresql/data');

@@ -31,7 +31,7 @@ export function conversionHandlers(host: ApiHost): Router {
         const service =
           visibleStore(cluster, request).get('service', label.service.ID)?.Spec.Name ?? 'of another stack';
         throw refuse(
-          `service ${service} asks for ${label.copies} with the label shoal.volume.copies. Change or remove that label`,
+          `service ${service} asks for ${label.copies} with the label shoal.volume.copies. Change or remove that label. If "shoal compose up --volume-copies" has set it, repeat that command with ${Copies}`,
         );
       }
       const { volumes, operation, refusal } = volumeTransfers.conversion(

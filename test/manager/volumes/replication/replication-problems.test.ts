@@ -86,7 +86,7 @@ describe('problems of replicated volumes', () => {
     [
       'a secondary that is down',
       { pair: outdated, down: n2 },
-      /one current copy: n2 \(node down\)\n.*start the host n2.*\n.*new copy after 10m/,
+      /only current copy is on node n1, and the other copy is on n2 \(node down\)\n.*start the host n2.*\n.*new copy after 10m/,
     ],
     [
       'a secondary that is down and can’t be replaced',
