@@ -376,6 +376,8 @@ export class DrbdHost {
         Object.assign(one, { link: 'source', disk: 'up-to-date', syncEndsAtMs: endsAtMs + 400 });
       else Object.assign(one, { link: 'target', disk: 'inconsistent', syncEndsAtMs: endsAtMs });
       if (one.link === 'target') one.data.isConsistent = false;
+      // Every resynchronization gives its source a bitmap UUID.
+      if (one.link === 'source') one.data.base ??= ++generations;
       if (!isRefused)
         Object.assign(one, {
           peer: other,
