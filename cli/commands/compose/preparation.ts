@@ -6,6 +6,7 @@
 import type { CompiledStack } from '../../../proto/api/stacks.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { buildsOf } from '../../compose/project/builds.ts';
@@ -163,10 +164,11 @@ function withCopies(spec: ServiceSpec, { volumeCopies }: PreparationFlags): Serv
   if (!volumeCopies) return spec;
   const label = optionLabel('volume.copies');
   // The next `up` without the flag would convert the volumes back.
-  if ((spec.Labels[label] ?? volumeCopies) !== volumeCopies)
+  const labelled = [spec.Labels[label], ...volumeMountsOf(spec, spec.Name).map(({ copies }) => copies)];
+  if (labelled.some((copies) => copies !== undefined && String(copies) !== volumeCopies))
     throw new ShoalError(
       'invalid-argument',
-      `--volume-copies ${volumeCopies} contradicts the label ${label} of service ${spec.Name}: change the label, or leave out the flag`,
+      `--volume-copies ${volumeCopies} contradicts the label ${label} of service ${spec.Name} or of its volume: change the label, or leave out the flag`,
     );
   if (volumeCopies === '2' && spec.Mode.Replicated && spec.TaskTemplate.RestartPolicy?.Condition === 'none')
     printWarnings([

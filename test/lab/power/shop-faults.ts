@@ -82,13 +82,13 @@ async function continuesAlone(shop: Shop): Promise<void> {
 /** Slows the resynchronization down, so that the second fault comes before its end. */
 async function duringCatchUp(shop: Shop, second: Fault): Promise<void> {
   const [, secondary] = await shop.roles();
-  const limit = (rate: string) =>
-    secondary.exec(
+  const limit = (host: LabHost, rate: string) =>
+    host.exec(
       'sh',
       '-ec',
       `for device in /dev/drbd[0-9]*; do drbdsetup disk-options $device --c-max-rate=${rate}; done`,
     );
-  await limit('500k');
+  await limit(secondary, '500k');
   await partition('secondary', 'all')(shop, async () => {
     await continuesAlone(shop);
     await shop.inDatabase(
@@ -112,8 +112,8 @@ async function duringCatchUp(shop: Shop, second: Fault): Promise<void> {
       return Mirrors[1]?.State !== 'catching-up' || Mirrors[0]?.State === 'node-down';
     }),
   );
-  // A disk that was attached again has its usual rate.
-  await limit('400M').catch(() => {});
+  // The peers exchange their rates when they connect. A host without an attached disk refuses the command.
+  for (const host of shop.lab.hosts) await limit(host, '400M').catch(() => {});
 }
 
 export const faults: Readonly<Record<string, (shop: Shop) => Promise<void>>> = {
