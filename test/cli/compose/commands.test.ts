@@ -222,6 +222,20 @@ describe('shoal compose', function () {
     }
   });
 
+  it('up --volume-copies refuses a contradicting label, and warns of a missing restart policy', async () => {
+    const labels = { 'shoal.volume.copies': '1' };
+    const services = {
+      plain: { image: 'web' },
+      labelled: { image: 'web', deploy: { labels } },
+      mounting: { image: 'web', volumes: ['data:/data'] },
+    };
+    project = new ProjectFolder('copies', { 'compose.yaml': { services, volumes: { data: { labels } } } });
+    const up = 'up --dry-run --volume-copies 2';
+    for (const name of ['labelled', 'mounting'])
+      assert.match(await failure(`${up} ${name}`), new RegExp(`contradicts the label .* copies_${name}`));
+    assert.match((await compose(`${up} plain`)).stderr, /copies_plain stays stopped when its node fails/);
+  });
+
   it('says that the Docker socket shows one node, unless the service is global', async () => {
     const watcher = { image: 'web', volumes: ['/var/run/docker.sock:/var/run/docker.sock'] };
     project = new ProjectFolder('watch', {
