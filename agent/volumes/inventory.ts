@@ -61,7 +61,7 @@ export class Inventory {
   }
 
   /** Reports the last listing with the present status of the mirrors, if that is new. */
-  onMirrorStatus(): void {
+  reportLastListing(): void {
     if (!this.#listed) return;
     const copies = this.#bounded(this.#volumes.withMirrors(this.#listed)).map((volume): VolumeCopy => {
       const Mirror = this.#volumes.mirrors?.statusOf(volume.name);
@@ -79,8 +79,10 @@ export class Inventory {
       const send = this.#send;
       if (!send) return;
       try {
-        this.#listed = await this.#volumes.list();
-        if (send === this.#send) this.onMirrorStatus();
+        const listed = await this.#volumes.list();
+        if (send !== this.#send) return;
+        this.#listed = listed;
+        this.reportLastListing();
       } catch (error) {
         this.#log.debug({ reason: messageOf(error) }, 'the volumes of this node could not be listed');
         this.#reportIn(retryMs);

@@ -31,7 +31,7 @@ export class VolumeStream {
     this.#inventory = inventory;
     options.volumes.onChange(() => inventory.onChange());
     options.volumes.mirrors?.onChange((isOfStatus) =>
-      isOfStatus ? inventory.onMirrorStatus() : inventory.onChange(),
+      isOfStatus ? inventory.reportLastListing() : inventory.onChange(),
     );
     options.onEngineEvent((event) => {
       // Report again, so that the leader retries the operations that failed while the engine was down.
