@@ -132,7 +132,9 @@ export function recoveredPair(
   const known = [...answers.values()].flatMap((one) => (one?.ID === pair.ID ? [one] : []));
   const newest = known.reduce((best, one) => (one.Epoch >= best.Epoch ? one : best), pair);
   // An outdated secondary can't become current unless the primary has stored a later epoch.
-  const isAlone = newest.State === 'outdated' && answers.get(newest.Primary)?.Epoch === newest.Epoch;
+  const isAlone = [newest, answers.get(newest.Primary)].every(
+    (one) => one?.ID === pair.ID && one.State === 'outdated' && one.Primary === newest.Primary,
+  );
   if (!isAlone && !membersOf(newest).every((id) => answers.has(id))) return undefined;
   // Nodes that have not answered may have stored epochs of the lost changes.
   return { ...newest, Epoch: Math.max(newest.Epoch + 1, now), Inquiry: undefined };

@@ -159,6 +159,14 @@ describe('the pair after the managers may have lost changes', () => {
     });
   }
 
+  it('does not wait for a new secondary of which a primary that writes alone has not heard', () => {
+    const record = testPair({ State: 'outdated', Epoch: 8, Secondary: n3, Inquiry: 900 });
+    const withAnswer = (State: Pair['State']) =>
+      recoveredPair(record, new Map([[n1, testPair({ State })]]), now);
+    assert.equal(withAnswer('outdated')?.Secondary, n3);
+    assert.equal(withAnswer('current'), undefined);
+  });
+
   it('has a later epoch than the answers, even if the clock is behind', () => {
     assert.equal(recover({ n2: failedOver }, 1)?.Epoch, 10);
   });
