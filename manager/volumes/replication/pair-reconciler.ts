@@ -96,8 +96,11 @@ function reportedRecord(
     if (!Marker || !Pair) continue;
     const record = volume ?? newVolume(Marker.ID, name, stackOfVolume(view, name), node);
     const { ID, Epoch = 0, Inquiry } = record.Pair ?? {};
+    // A pair that no node has stored was made from a report in the backup.
+    const isStored =
+      ID && nodesWithData(view, name).some((one) => mirrorOn(view, one.ID, record)?.Pair?.ID === ID);
     const isPaired =
-      ID === Pair.ID ? Pair.Epoch <= Epoch || Inquiry !== undefined : ID && node.ID !== record.NodeID;
+      ID === Pair.ID ? Pair.Epoch <= Epoch || Inquiry !== undefined : isStored && node.ID !== record.NodeID;
     const isKnown =
       Marker.Generation < record.Generation || (Marker.Generation === record.Generation && isPaired);
     if (record.ID !== Marker.ID || isKnown) continue;

@@ -85,6 +85,14 @@ describe('the record of a replicated volume', () => {
     assert.equal(world.volume('data')!.Pair!.Inquiry, world.now);
   });
 
+  it('gives up a pair that no node has stored for a pair that a node reports', () => {
+    const world = worldWith({ data: outdated });
+    const real = testPair({ ID: 'p2', Primary: n3 });
+    world.has(n3, { ...world.marked('data'), Mirror: testStatus(real, n3) });
+    step(world);
+    assert.deepEqual([world.volume('data')!.NodeID, world.volume('data')!.Pair!.ID], [n3, 'p2']);
+  });
+
   it('replaces a secondary that is up but makes no mirror', () => {
     const pair = testPair({ State: 'outdated', Headroom: 2 ** 30 });
     const world = worldWith({ data: pair });
