@@ -1,6 +1,6 @@
 /**
  * Tells nodes about their pairs. In: the store. Out: a request to each node whose report differs from the record, and pulls of the services' images on
- * secondaries, so that a failover doesn't wait for a registry. No timer runs unless a request has failed.
+ * secondaries, so that a failover doesn't wait for a registry. No timer runs unless a request has failed or an inquiry is open.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
@@ -16,6 +16,7 @@ import type { OperationContext } from '../operations/operation-run.ts';
 
 const unreachableRetryMs = 500;
 const refusedRetryMs = 30_000;
+const inquiryRetryMs = 5_000;
 
 type Context = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'> & {
   /** Whether the pairs may be outdated and are not marked as such yet. */
@@ -97,20 +98,27 @@ export class PairOrders {
     const sent = this.#sent.get(nodeId) ?? new Map<string, string>();
     if (sent.get(subject) === value || (store.get('node', nodeId)?.Status.State ?? 'down') === 'down') return;
     this.#sent.set(nodeId, sent.set(subject, value));
-    request().catch((error: unknown) => {
+    const checkAgain = (afterMs: number) => {
       if (this.#isStopped) return;
-      const isUnreachable = isShoalError(error, 'unavailable') && subject === name;
-      if (!isUnreachable)
-        log.debug(
-          { node: nodeId, volume: name, error: messageOf(error) },
-          'a node can’t prepare a replicated volume yet',
-        );
-      const timer = clock.after(isUnreachable ? unreachableRetryMs : refusedRetryMs, () => {
+      const timer = clock.after(afterMs, () => {
         this.#retries.delete(timer);
         if (sent.get(subject) === value) sent.delete(subject);
         this.#check(name);
       });
       this.#retries.add(timer);
-    });
+    };
+    request().then(
+      // A node doesn't store an inquiry, so it may restart before it has answered.
+      () => value.startsWith('?') && checkAgain(inquiryRetryMs),
+      (error: unknown) => {
+        const isUnreachable = isShoalError(error, 'unavailable') && subject === name;
+        if (!isUnreachable)
+          log.debug(
+            { node: nodeId, volume: name, error: messageOf(error) },
+            'a node can’t prepare a replicated volume yet',
+          );
+        checkAgain(isUnreachable ? unreachableRetryMs : refusedRetryMs);
+      },
+    );
   }
 }
