@@ -30,13 +30,13 @@ export function secondaryCandidates(view: View, volume: Volume): MoveTarget[] {
 }
 
 /**
- * Returns the node that is to replace the volume's secondary: the best candidate if it `needsNew`, or else the secondary of the first volume that is
- * mounted with it. The order is by name and not by state, so that two volumes never follow each other.
+ * Returns the node that is to replace the volume's secondary: the best candidate if it `needsNew`, or else a node that it lacks of the first volume
+ * that is mounted with it. The order is by name and not by state, so that two volumes never follow each other.
  */
 export function spareFor(view: View, volume: Volume, needsNew: boolean): NodeId | undefined {
-  const first = groupOf(view, volume).find(({ Pair, NodeID }) => Pair && NodeID === volume.NodeID);
-  const shared = first?.Pair?.Secondary;
-  if (!needsNew && (!shared || shared === volume.Pair?.Secondary)) return undefined;
+  const first = groupOf(view, volume).find(({ Pair }) => Pair);
+  const shared = first?.NodeID === volume.NodeID ? first.Pair?.Secondary : first?.NodeID;
+  if (!needsNew && (!shared || isMember(volume, shared))) return undefined;
   return secondaryCandidates(view, volume).find(
     ({ node, refusal }) => !refusal && (needsNew || node.ID === shared),
   )?.node.ID;

@@ -17,7 +17,7 @@ function worldWith(pairs: Record<string, Pair>): VolumeWorld {
   const Labels = { [capabilitiesLabel]: [...agentCapabilities, 'drbd'].join(',') };
   for (const id of [n1, n2, n3]) world.setNode(id, { Description: { Engine: { Labels } } });
   for (const [name, Pair] of Object.entries(pairs)) {
-    const id = world.assign(name, n1).volume(name)!.ID;
+    const id = world.assign(name, Pair.Primary).volume(name)!.ID;
     world.apply([{ op: 'merge', kind: 'volume', id, fields: { Pair, Copies: 2, Seen: 'marker' } }]);
   }
   return world.add(
@@ -101,6 +101,11 @@ describe('the record of a replicated volume', () => {
       step(world, world.now + minutes * 60_000);
     }
     assert.equal(world.volume('data')!.Pair!.Secondary, n3);
+  });
+
+  it('gives a volume a copy on the primary of a volume that is mounted with it', () => {
+    const world = worldWith({ data: testPair(), log: testPair({ ID: 'p2', Primary: n2, Secondary: n3 }) });
+    assert.equal(spareFor(world.store, world.volume('log')!, false), n1);
   });
 
   it('moves only one of two secondaries of volumes that are mounted together', () => {
