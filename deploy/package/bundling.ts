@@ -72,6 +72,17 @@ const separateBundles: Plugin = {
   },
 };
 
+/** Leaves the table of service options out of bundles that don't use it. esbuild can't tell that building the table has no side effects. */
+const unusedOptions: Plugin = {
+  name: 'unused-options',
+  setup({ onResolve }) {
+    onResolve({ filter: /\/service-options\.ts$/ }, ({ path, resolveDir }) => ({
+      path: join(resolveDir, path),
+      sideEffects: false,
+    }));
+  },
+};
+
 /** Bundles the dashboard's page for browsers. */
 export async function bundlePage(root: string, target: string): Promise<Metafile> {
   const source = (name: string) => join(root, 'cli/dashboard/page', name);
@@ -82,7 +93,7 @@ export async function bundlePage(root: string, target: string): Promise<Metafile
     outdir: join(target, bundleFolder, 'page'),
     loader: { '.html': 'copy', '.svg': 'copy' },
     bundle: true,
-    plugins: [separateBundles],
+    plugins: [separateBundles, unusedOptions],
     alias: { 'node:path': 'path-browserify' },
     format: 'esm',
     target: 'es2023',
