@@ -151,7 +151,9 @@ export class Mirror {
       if (!step) this.#failure = undefined;
       const status = statusOf({ ...facts, wantedBytes: Math.max(entry.bytes, this.#neededBytes) });
       this.status = { ...status, Inquiry: inquiry, Error: this.#failure?.message };
-      this.#lookAtMs = step || status.Percent !== undefined ? 0 : clock.monotonicMs() + lookEveryMs;
+      // DRBD has no events for the progress of catching up, or for a resize by the peer.
+      const isChanging = status.Percent !== undefined || (device?.isMounted && device.bytes < entry.bytes);
+      this.#lookAtMs = step || isChanging ? 0 : clock.monotonicMs() + lookEveryMs;
       return onStatus();
     }
   }

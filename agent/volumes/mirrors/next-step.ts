@@ -82,13 +82,15 @@ function servingStep({ pair, isUnproven, wasPaired }: MirrorEntry, device: Devic
 }
 
 function growthStep(
-  { entry, wantedBytes, fileSystemBytes }: MirrorFacts,
+  { entry, self, wantedBytes, fileSystemBytes }: MirrorFacts,
   device: DeviceState,
 ): Step | undefined {
   if (entry.bytes < wantedBytes) return 'grow-file';
-  if (!device.isMounted || device.isFrozen) return undefined;
-  if (fileSystemBytes < device.bytes) return 'grow-file-system';
-  const canResize = !entry.pair || entry.pair.State === 'outdated' || isPeerEqual(device);
+  if (device.isFrozen) return undefined;
+  if (device.isMounted && fileSystemBytes < device.bytes) return 'grow-file-system';
+  const isAlone = !entry.pair || entry.pair.State === 'outdated';
+  // On a primary, a resize waits for all writes and blocks all other commands. It would never end if the peer had just died.
+  const canResize = isAlone ? device.isMounted : entry.pair?.Secondary === self && isPeerEqual(device);
   return device.bytes < entry.bytes && canResize ? 'grow-device' : undefined;
 }
 

@@ -27,6 +27,7 @@ interface Disk {
   history: Set<number>;
   wasPrimary: boolean;
   bytes: number;
+  fileBytes: number;
 }
 
 export interface Device extends Mutable<DeviceState> {
@@ -149,10 +150,17 @@ export class DrbdHost {
     this.#world.note(`${this.name}: ${name}: ${step}`);
     if (step === 'create') {
       const fresh = { writes: new Set<number>(), history: new Set<number>(), wasPrimary: false };
-      this.#disks.set(id, { ...fresh, isConsistent: false, generation: ++generations, bytes });
+      this.#disks.set(id, {
+        ...fresh,
+        isConsistent: false,
+        generation: ++generations,
+        bytes,
+        fileBytes: bytes,
+      });
     } else if (step === 'delete') this.#disks.delete(id);
     else if (step === 'attach') this.#attach(entry);
-    else if (step !== 'grow-file') {
+    else if (step === 'grow-file') this.#disks.get(id)!.fileBytes = bytes;
+    else {
       const device = this.devices.get(id)!;
       const peerKey = pair?.Link?.Ends.find(({ NodeID }) => NodeID !== self)?.Key ?? '';
       if (step === 'connect')
@@ -162,6 +170,8 @@ export class DrbdHost {
           discards: pair?.Secondary === self,
         };
       this.#change(step, device, entry);
+      // DRBD has no event for a resize.
+      if (step === 'grow-device') return;
       device.peer?.host.changed();
     }
     this.changed();
@@ -222,7 +232,10 @@ export class DrbdHost {
     if (step === 'down') this.devices.delete(entry.id);
     if (step === 'grow-device') {
       refuseIf(device.link === 'source' || device.link === 'target');
-      for (const one of peer ? [device, peer] : [device]) one.bytes = one.data.bytes = entry.bytes;
+      const ends = peer && this.#reaches(device) ? [device, peer] : [device];
+      refuseIf(!ends.some(({ isPrimary }) => isPrimary));
+      const bytes = Math.min(...ends.map(({ data }) => data.fileBytes));
+      for (const one of ends) one.bytes = one.data.bytes = Math.max(one.bytes, bytes);
     }
   }
 
@@ -233,6 +246,10 @@ export class DrbdHost {
   /** Returns the data that a process on this host reads, or undefined when reads fail. */
   visibleWrites(device: Device): ReadonlySet<number> | undefined {
     return [device, device.peer].find((one) => one?.disk === 'up-to-date')?.data.writes;
+  }
+
+  hasEqualPeer(device: Device): boolean {
+    return this.#reaches(device) && [device, device.peer].every((one) => one?.disk === 'up-to-date');
   }
 
   /** Writes to a mounted device. Returns false after an I/O error. */

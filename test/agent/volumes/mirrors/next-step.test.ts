@@ -112,10 +112,25 @@ describe('the next step of a mirror', () => {
     ['a secondary with a failed disk goes down', { self: n2, device: { ...idle, disk: 'none' } }, 'down'],
 
     ['the file grows first', { wantedBytes: 200 }, 'grow-file'],
-    ['the device grows after the file', { entry: { bytes: 200 } }, 'grow-device'],
+    [
+      'the secondary grows the device after the file',
+      { self: n2, entry: { bytes: 200 }, device: idle },
+      'grow-device',
+    ],
+    ['a connected primary leaves the resize to its peer', { entry: { bytes: 200 } }, waits],
+    [
+      'a primary that is alone resizes',
+      { entry: { bytes: 200 }, pair: outdated, device: off },
+      'grow-device',
+    ],
     [
       'the device does not grow during copying',
-      { entry: { bytes: 200 }, pair: behind, device: copying },
+      {
+        self: n2,
+        entry: { bytes: 200 },
+        pair: behind,
+        device: { ...idle, link: 'target', disk: 'inconsistent' },
+      },
       waits,
     ],
     ['the file system grows after the device', { fileSystemBytes: 50 }, 'grow-file-system'],
