@@ -12,7 +12,7 @@ import { stackLabel, type Task, type Volume } from '../../proto/objects/objects.
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { untilAborted } from '../../proto/runtime/runtime.ts';
-import { inventoryOfWire, resultOf } from '../../proto/volumes/messages.ts';
+import { resultOf } from '../../proto/volumes/messages.ts';
 import type {
   VolumeProgressOf,
   VolumeRequestKind,
@@ -27,6 +27,7 @@ import { unrecordedPaths } from '../model/volumes/directories.ts';
 import type { NodeStream } from '../node-streams/node-streams.ts';
 import { errorAbout, type RequestOptions, RequestStreams } from '../node-streams/request-streams.ts';
 import { InventoryWriter } from './inventory-writer.ts';
+import { inventoryOfWire } from './reported-inventory.ts';
 
 const streamWaitMs = 3_000;
 

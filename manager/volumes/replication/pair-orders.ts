@@ -13,6 +13,7 @@ import { copyOn } from '../../model/volumes/copies.ts';
 import { mirrorOn } from '../../model/volumes/pairs.ts';
 import { boundUsersOf } from '../../model/volumes/users.ts';
 import type { OperationContext } from '../operations/operation-run.ts';
+import { namesAffectedBy } from './pair-facts.ts';
 
 const unreachableRetryMs = 500;
 const refusedRetryMs = 30_000;
@@ -40,16 +41,16 @@ export class PairOrders {
 
   onCommit(commit: Commit): void {
     if (commit.kind !== 'changed') return;
+    const { store } = this.#context;
     for (const event of commit.events) {
       if (event.kind === 'volume') this.#check(event.object.Spec.Name);
-      if (event.kind !== 'node' && event.kind !== 'service') continue;
-      if (event.kind === 'node') {
-        // A node that was away may have lost what it had not stored.
-        if (event.op === 'remove' || event.object.Status.State !== event.previous?.Status.State)
-          this.#sent.delete(event.object.ID);
-        for (const { Name, Mirror } of event.object.Volumes ?? []) if (Mirror) this.#check(Name);
-      }
-      for (const { Spec } of this.#context.store.find('volume', 'copies', '2')) this.#check(Spec.Name);
+      if (event.kind === 'service' && event.object.Spec !== event.previous?.Spec)
+        for (const { Spec } of store.find('volume', 'copies', '2')) this.#check(Spec.Name);
+      if (event.kind !== 'node') continue;
+      // A node that was away may have lost what it had not stored.
+      if (event.op === 'remove' || event.object.Status.State !== event.previous?.Status.State)
+        this.#sent.delete(event.object.ID);
+      for (const name of namesAffectedBy(store, event)) this.#check(name);
     }
   }
 
@@ -89,7 +90,8 @@ export class PairOrders {
       return Marker.ID === ID && nodeId !== volume.NodeID ? `${Generation}` : undefined;
     const status = mirrorOn(store, nodeId, volume);
     if (!pair) return undefined;
-    if (pair.Inquiry !== undefined) return status?.Inquiry === pair.Inquiry ? undefined : `?${pair.Inquiry}`;
+    if (pair.Inquiry !== undefined)
+      return status?.Inquiry === pair.Inquiry ? undefined : `inquiry ${pair.Inquiry}`;
     return status?.Pair?.Epoch === pair.Epoch ? undefined : `${pair.ID}/${pair.Epoch}/${status?.Pair?.Epoch}`;
   }
 
@@ -109,7 +111,10 @@ export class PairOrders {
     };
     request().then(
       // A node doesn't store an inquiry, so it may restart before it has answered.
-      () => value.startsWith('?') && checkAgain(inquiryRetryMs),
+      () =>
+        volumeNamed(store, name)?.Pair?.Inquiry !== undefined &&
+        subject === name &&
+        checkAgain(inquiryRetryMs),
       (error: unknown) => {
         const isUnreachable = isShoalError(error, 'unavailable') && subject === name;
         if (!isUnreachable)

@@ -3,9 +3,8 @@
  * labels ask for. Each key is a volume's name. Pure.
  */
 
-import { dataPathAddress } from '../../../proto/networks/nat.ts';
-import type { NewId, NodeId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
+import type { NewId } from '../../../proto/objects/ids.ts';
+import type { Volume } from '../../../proto/objects/objects.ts';
 import type { Pair } from '../../../proto/objects/pair.ts';
 import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from '../../model/access/ownership.ts';
@@ -24,20 +23,25 @@ import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
 import { withOperation } from '../../model/volumes/operations.ts';
 import { mirrorOn, replicationOption, wantsTwoCopies, withPair } from '../../model/volumes/pairs.ts';
 import { newVolume } from '../../model/volumes/records.ts';
-import { liveTasksOf, volumesPlacedWith } from '../../model/volumes/users.ts';
+import { liveTasksOf, namesPlacedWith, volumesPlacedWith } from '../../model/volumes/users.ts';
 import { conversionOf } from './conversion.ts';
-import { growthWaitMs, nextPair, type PairNode, reconnectMs, recoveredPair } from './next-pair.ts';
-import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
+import { nextPair, reconnectMs, recoveredPair } from './next-pair.ts';
+import { mirrorNames, namesAffectedBy, nextDeadline, pairFacts, upkeepOf } from './pair-facts.ts';
 
 /** A conversion that has failed or was cancelled is started again after this time. */
 const conversionRetryMs = 600_000;
-/** An engine that restarts causes no failover. */
-const engineGraceMs = 20_000;
-/** A secondary that has not created or grown its mirror after this time counts as unfit. */
-const creationMs = 30_000;
 
 /** `decide` and `recover` are parameters so that the simulator can plant bugs. */
 export function pairReconciler(decide = nextPair, recover = recoveredPair): Reconciler {
+  function nextRecord(view: View, volume: Volume, now: number, newId: NewId): Volume | undefined {
+    const { Pair: pair } = volume;
+    if (!pair) return firstPair(view, volume, now, newId);
+    if (pair.Inquiry !== undefined) return afterInquiry(view, volume, pair, now, recover);
+    const facts = pairFacts(view, volume, pair, now);
+    const update = decide(facts) ?? upkeepOf(view, volume, facts);
+    return update && withPair(view, volume, pair, update, now);
+  }
+
   return {
     name: 'pairs',
     keysFor,
@@ -51,34 +55,21 @@ export function pairReconciler(decide = nextPair, recover = recoveredPair): Reco
       if (found) return { changes: [{ op: volume ? 'update' : 'create', kind: 'volume', object: found }] };
       // A mirror that was removed must not be created again.
       if (!volume || volume.Operation?.Kind === 'remove') return nothing;
-      const { object, wakeAt } = volume.Pair
-        ? pairStep(view, volume, volume.Pair, now, decide, recover)
-        : { object: firstPair(view, volume, now, newId), wakeAt: undefined };
+      const object = nextRecord(view, volume, now, newId);
       if (object) return { changes: [{ op: 'update', kind: 'volume', object }] };
       const conversion = conversionStep(view, volume, now, newId);
-      return reconciliation(conversion.changes, earlier(wakeAt, conversion.wakeAt));
+      return reconciliation(conversion.changes, earlier(nextDeadline(view, volume, now), conversion.wakeAt));
     },
   };
 }
 
-function mirrorNames({ Volumes = [] }: ClusterNode): string[] {
-  return Volumes.flatMap(({ Name, Mirror }) => (Mirror ? [Name] : []));
-}
-
 function keysFor(event: StoreEvent, view: View): readonly string[] {
-  const replicated = () => view.find('volume', 'copies', '2').map(({ Spec }) => Spec.Name);
-  if (event.kind === 'volume') return [event.object.Spec.Name, ...replicated()];
-  if (event.kind === 'service' && event.object.Spec !== event.previous?.Spec) {
-    const slots = new Set(view.find('task', 'service', event.object.ID).map(({ Slot = 1 }) => Slot));
-    const hasMounts = event.object.Spec.TaskTemplate.ContainerSpec.Mounts?.length;
-    return hasMounts ? [...new Set([1, ...slots])].flatMap((slot) => possibleClaims(event.object, slot)) : [];
-  }
-  if (event.kind !== 'node') return [];
-  const { object, previous } = event;
-  // A node may have got DRBD's programs.
-  const owned =
-    object.Description === previous?.Description ? [] : view.list('volume').map(({ Spec }) => Spec.Name);
-  return [...replicated(), ...mirrorNames(object), ...owned];
+  if (event.kind === 'node') return namesAffectedBy(view, event);
+  if (event.kind === 'volume') return namesPlacedWith(view, event.object.Spec.Name);
+  if (event.kind !== 'service' || event.object.Spec === event.previous?.Spec) return [];
+  const slots = new Set(view.find('task', 'service', event.object.ID).map(({ Slot = 1 }) => Slot));
+  const hasMounts = event.object.Spec.TaskTemplate.ContainerSpec.Mounts?.length;
+  return hasMounts ? [...new Set([1, ...slots])].flatMap((slot) => possibleClaims(event.object, slot)) : [];
 }
 
 /**
@@ -129,72 +120,14 @@ function firstPair(view: View, volume: Volume, now: number, newId: NewId): Volum
   return withPair(view, volume, pair, {}, now);
 }
 
-function pairStep(
-  view: View,
-  volume: Volume,
-  pair: Pair,
-  now: number,
-  decide: typeof nextPair,
-  recover: typeof recoveredPair,
-): { object?: Volume | undefined; wakeAt?: number | undefined } {
-  const changed = (update: Partial<Pair>) => ({ object: withPair(view, volume, pair, update, now) });
-  if (pair.Inquiry !== undefined) {
-    const answers = nodesWithData(view, volume.Spec.Name).flatMap(({ ID }) => {
-      const status = mirrorOn(view, ID, volume);
-      return status?.Inquiry === pair.Inquiry ? [[ID, status?.Pair] as const] : [];
-    });
-    const recovered = recover(pair, new Map(answers), now);
-    return recovered ? { object: withPair(view, volume, recovered, { Epoch: recovered.Epoch }, now) } : {};
-  }
-  const node = (id: NodeId | undefined): PairNode => {
-    const found = view.get('node', id);
-    const { EngineDownSince = now } = found?.Private ?? {};
-    const isUp =
-      found !== undefined && found.Status.State !== 'down' && isRecent(EngineDownSince, engineGraceMs, now);
-    return { isUp, status: mirrorOn(view, id, volume), address: found ? dataPathAddress(found) : '' };
-  };
-  const leading = leadingVolume(view, volume);
-  const replaceAfterMs = replicationOption(view, volume, 'volume.replaceAfter');
-  const isOverdue = !isRecent(pair.UnfitSince ?? now, replaceAfterMs, now);
-  const spare = spareFor(view, volume, isOverdue || !view.get('node', pair.Secondary));
-  const isDrained = view.get('node', pair.Primary)?.Spec.Availability === 'drain';
-  const isMoving =
-    volume.Operation?.Kind === 'swap' &&
-    volume.Operation.StopsUsers &&
-    (volume.Operation as { Target?: NodeId }).Target === pair.Secondary;
-  const update = decide({
-    pair,
-    node,
-    mayFailOver: refusalOfFailover(view, volume) === undefined,
-    wantsHandover:
-      Boolean(isMoving) || (!volume.Operation && (isDrained || leading.NodeID === pair.Secondary)),
-    spare,
-    now,
+/** Ends an inquiry once enough nodes have answered. */
+function afterInquiry(view: View, volume: Volume, pair: Pair, now: number, recover: typeof recoveredPair) {
+  const answers = nodesWithData(view, volume.Spec.Name).flatMap(({ ID }) => {
+    const status = mirrorOn(view, ID, volume);
+    return status?.Inquiry === pair.Inquiry ? [[ID, status?.Pair] as const] : [];
   });
-  if (update) return changed(update);
-  const Headroom = replicationOption(view, volume, 'volume.headroom');
-  if (Headroom > pair.Headroom) return changed({ Headroom });
-  // A failing disk is attached again and again, so the time counts until the pair is current.
-  const secondary = node(pair.Secondary);
-  const isStuck = pair.State === 'outdated' && !isRecent(pair.ChangedAt, creationMs, now);
-  const isUnfit =
-    (isStuck && (!secondary.status || secondary.status.Error !== undefined)) ||
-    !secondary.isUp ||
-    secondary.status?.Disk === 'failed' ||
-    view.get('node', pair.Secondary)?.Spec.Availability === 'drain';
-  const isFit = !isUnfit && (pair.State === 'current' || secondary.status?.Link === 'lagging');
-  if (pair.Secondary && !pair.Survivor && (pair.UnfitSince === undefined ? isUnfit : isFit))
-    return changed({ UnfitSince: isUnfit ? now : undefined });
-  const times = [
-    pair.ChangedAt + reconnectMs,
-    pair.ChangedAt + growthWaitMs,
-    ...(pair.State === 'outdated' ? [pair.ChangedAt + creationMs] : []),
-    (pair.UnfitSince ?? 0) + replaceAfterMs,
-    ...[pair.Primary, pair.Secondary].map(
-      (id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs,
-    ),
-  ].filter((time) => time > now);
-  return { wakeAt: times.length > 0 ? Math.min(...times) : undefined };
+  const recovered = recover(pair, new Map(answers), now);
+  return recovered && withPair(view, volume, recovered, { Epoch: recovered.Epoch }, now);
 }
 
 /** Starts the conversion that labels ask for. Only the first volume of a group starts it, because an entry must not update a record twice. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
+import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { daemonPortsLabel } from '../../../../proto/objects/node-labels.ts';
-import { inventoryOfWire } from '../../../../proto/volumes/messages.ts';
 import { testTask } from '../host.ts';
 import {
   base64,

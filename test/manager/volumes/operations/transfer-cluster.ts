@@ -25,6 +25,7 @@ import type { OperationContext } from '../../../../manager/volumes/operations/op
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
 import { TransferRelay } from '../../../../manager/volumes/operations/transfer-relay.ts';
 import { conversionOf } from '../../../../manager/volumes/replication/conversion.ts';
+import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { runners } from '../../../../manager/volumes/runners.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../../proto/objects/objects.ts';
@@ -34,7 +35,7 @@ import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-serv
 import { transferProtocol } from '../../../../proto/rpc/link-version.ts';
 import { asShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog, untilAborted } from '../../../../proto/runtime/runtime.ts';
-import { inventoryOfWire, wireInventory } from '../../../../proto/volumes/messages.ts';
+import { wireInventory } from '../../../../proto/volumes/messages.ts';
 import { DirectoryEngine, runningContainer } from '../../../agent/volumes/transfer/directory-engine.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { StandInSsh, standInHost } from '../../../cli/client/stand-in-ssh.ts';

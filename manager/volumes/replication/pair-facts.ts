@@ -1,0 +1,103 @@
+/** Reads from the store what a pair depends on, and when that changes. Pure. */
+import { isDeepStrictEqual } from 'node:util';
+import { dataPathAddress } from '../../../proto/networks/nat.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
+import { membersOf, type Pair } from '../../../proto/objects/pair.ts';
+import type { StoreEvent } from '../../model/store-event.ts';
+import { isRecent } from '../../model/stored-time.ts';
+import type { View } from '../../model/view.ts';
+import { copyOn } from '../../model/volumes/copies.ts';
+import { mirrorOn, refusalOfMirrors, replicationOption } from '../../model/volumes/pairs.ts';
+import { growthWaitMs, type PairFacts, reconnectMs } from './next-pair.ts';
+import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
+
+/** An engine that restarts causes no failover. */
+const engineGraceMs = 20_000;
+/** A secondary that has not created or grown its mirror after this time counts as unfit. */
+const creationMs = 30_000;
+const reportFields: ReadonlySet<keyof ClusterNode> = new Set(['Volumes', 'Version', 'UpdatedAt']);
+
+export function mirrorNames({ Volumes = [] }: ClusterNode): string[] {
+  return Volumes.flatMap(({ Name, Mirror }) => (Mirror ? [Name] : []));
+}
+
+/** Returns the volumes whose pair or conversion may depend on the change of a node. */
+export function namesAffectedBy(view: View, event: Extract<StoreEvent, { kind: 'node' }>): string[] {
+  const { object, previous } = event;
+  const hasGotTools = previous && refusalOfMirrors(previous) && !refusalOfMirrors(object);
+  if (hasGotTools) return [...view.list('volume').map(({ Spec }) => Spec.Name), ...mirrorNames(object)];
+  const replicated = view.find('volume', 'copies', '2').map(({ Spec }) => Spec.Name);
+  const names = [...new Set([...replicated, ...mirrorNames(object)])];
+  const keys = Object.keys({ ...object, ...previous }) as (keyof ClusterNode)[];
+  const isReport = keys.every((key) => reportFields.has(key) || object[key] === previous?.[key]);
+  if (event.op !== 'update' || !isReport) return names;
+  // Mirrors report every second while they catch up.
+  return names.filter((name) => !isDeepStrictEqual(copyOn(object, name), copyOn(previous, name)));
+}
+
+export function pairFacts(view: View, volume: Volume, pair: Pair, now: number): PairFacts {
+  const node: PairFacts['node'] = (id) => {
+    const found = view.get('node', id);
+    const { EngineDownSince = now } = found?.Private ?? {};
+    const isUp =
+      found !== undefined && found.Status.State !== 'down' && isRecent(EngineDownSince, engineGraceMs, now);
+    return { isUp, status: mirrorOn(view, id, volume), address: found ? dataPathAddress(found) : '' };
+  };
+  const replaceAfterMs = replicationOption(view, volume, 'volume.replaceAfter');
+  const isOverdue = !isRecent(pair.UnfitSince ?? now, replaceAfterMs, now);
+  const { Operation: operation } = volume;
+  const wantsHandover = operation
+    ? operation.Kind === 'swap' &&
+      Boolean(operation.StopsUsers) &&
+      (operation as { Target?: NodeId }).Target === pair.Secondary
+    : isDrained(view, pair.Primary) || leadingVolume(view, volume).NodeID === pair.Secondary;
+  return {
+    pair,
+    node,
+    mayFailOver: refusalOfFailover(view, volume) === undefined,
+    wantsHandover,
+    spare: spareFor(view, volume, isOverdue || !view.get('node', pair.Secondary)),
+    now,
+  };
+}
+
+function isDrained(view: View, nodeId: NodeId | undefined): boolean {
+  return view.get('node', nodeId)?.Spec.Availability === 'drain';
+}
+
+/** Returns a change of the fields that don't affect the roles: the headroom, and since when the secondary has been unfit. */
+export function upkeepOf(
+  view: View,
+  volume: Volume,
+  { pair, node, now }: PairFacts,
+): Partial<Pair> | undefined {
+  const Headroom = replicationOption(view, volume, 'volume.headroom');
+  if (Headroom > pair.Headroom) return { Headroom };
+  if (!pair.Secondary || pair.Survivor) return undefined;
+  const { isUp, status } = node(pair.Secondary);
+  const isStuck = pair.State === 'outdated' && !isRecent(pair.ChangedAt, creationMs, now);
+  const isUnfit =
+    (isStuck && (!status || status.Error !== undefined)) ||
+    !isUp ||
+    status?.Disk === 'failed' ||
+    isDrained(view, pair.Secondary);
+  if (pair.UnfitSince === undefined) return isUnfit ? { UnfitSince: now } : undefined;
+  // A failing disk is attached again and again, so the time counts until the copy is in use.
+  const isFit = !isUnfit && (pair.State === 'current' || status?.Link === 'lagging');
+  return isFit ? { UnfitSince: undefined } : undefined;
+}
+
+/** Returns the next time at which the pair may change without an event. */
+export function nextDeadline(view: View, volume: Volume, now: number): number | undefined {
+  const { Pair: pair } = volume;
+  if (!pair) return undefined;
+  const times = [
+    pair.ChangedAt + reconnectMs,
+    pair.ChangedAt + growthWaitMs,
+    ...(pair.State === 'outdated' ? [pair.ChangedAt + creationMs] : []),
+    (pair.UnfitSince ?? 0) + replicationOption(view, volume, 'volume.replaceAfter'),
+    ...membersOf(pair).map((id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs),
+  ].filter((time) => time > now);
+  return times.length > 0 ? Math.min(...times) : undefined;
+}
