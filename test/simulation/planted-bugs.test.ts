@@ -51,6 +51,8 @@ describe('simulation: planted bugs are found', () => {
     ...Object.fromEntries(
       Object.keys(plantsOfReplication).map((name) => [name, ['no-write-lost', 'one-writer']]),
     ),
+    'busy-handover': ['orderly-handover'],
+    'any-substitute': ['converges'],
   };
 
   it('every planted bug has a list of expected invariants', () => {

@@ -30,6 +30,8 @@ export interface MirrorsOptions extends Runtime, Pick<MirrorOptions, 'decide'> {
   readonly devices: MirrorDevices;
   readonly engine: Pick<Engine, 'volumes' | 'remove' | 'stop' | 'describe'>;
   readonly nodeId: () => string;
+  /** Replaces `withPair`, as `decide` replaces `nextStep`. */
+  readonly adopt?: typeof withPair | undefined;
 }
 
 export class Mirrors {
@@ -174,6 +176,7 @@ export class Mirrors {
 
   follow({ name, labels, marker, pair }: VolumeRequestOf<'follow-pair'>): Promise<void> {
     const self = this.#self();
+    const { adopt = withPair } = this.#options;
     return this.#inTurn(name, async () => {
       let mirror = this.#named(name);
       const own = mirror?.entry.marker;
@@ -198,7 +201,7 @@ export class Mirrors {
         mirror = undefined;
       }
       if (mirror)
-        return mirror.change((entry) => (isSame(entry.marker, marker) ? withPair(entry, pair, self) : entry));
+        return mirror.change((entry) => (isSame(entry.marker, marker) ? adopt(entry, pair, self) : entry));
       if (!isOutdated) return;
       const other = await this.#options.engine.volumes.inspect(name);
       if (other?.marker?.Generation === 0) await removeEngineVolume(this.#options.engine, name);

@@ -42,6 +42,7 @@ export type InvariantName =
   | 'current-data'
   | 'one-writer'
   | 'no-write-lost'
+  | 'orderly-handover'
   | 'manager-goes-on'
   | 'damage-refused'
   | 'everyone-answers'

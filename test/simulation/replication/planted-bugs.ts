@@ -1,5 +1,5 @@
 /** One bug for each check of the replication protocol, with the story that reveals it. */
-import { nextStep } from '../../../agent/volumes/mirrors/next-step.ts';
+import { nextStep, withPair } from '../../../agent/volumes/mirrors/next-step.ts';
 import { decisions } from '../../../manager/leader/leader.ts';
 import { nextPair, type PairFacts, recoveredPair } from '../../../manager/volumes/replication/next-pair.ts';
 import { pairReconciler } from '../../../manager/volumes/replication/pair-reconciler.ts';
@@ -107,6 +107,40 @@ export const plantsOfReplication: Readonly<Record<string, Plant>> = {
         : undefined)
     );
   }),
+  'connected-survivor': inLeader('a survivor need not have disconnected', 'failing-disconnect', (facts) =>
+    nextPair(withReports(facts, () => (facts.pair.Survivor ? { Link: 'off' } : {}))),
+  ),
+  'incomplete-survivor': inLeader(
+    'a survivor need not be complete after it has disconnected',
+    'unreported-disk',
+    (facts) => nextPair(withReports(facts, (status) => (facts.pair.Survivor ? trusted(status) : {}))),
+  ),
+  'busy-handover': inLeader('a handover does not wait until the primary has unmounted', 'drain', (facts) =>
+    nextPair(withReports(facts, () => (facts.pair.IsHandover ? { Role: 'idle' } : {}))),
+  ),
+  'any-substitute': inAgent(
+    'a primary without a disk uses a peer that is not current',
+    'diskless-while-behind',
+    (facts) => {
+      const { entry, device } = facts;
+      const isUsing = device?.isPrimary && device.disk === 'none' && device.peerDisk === 'up-to-date';
+      return isUsing &&
+        entry.pair?.State === 'behind' &&
+        entry.pair.Primary === facts.self &&
+        !entry.pair.Survivor
+        ? undefined
+        : nextStep(facts);
+    },
+  ),
+  'earlier-epochs': {
+    what: 'a node follows an earlier epoch',
+    story: 'late-order',
+    mirrors: (devices) => ({
+      devices,
+      adopt: (entry, pair, self) =>
+        entry.pair?.Epoch === pair.Epoch ? entry : withPair({ ...entry, pair: undefined }, pair, self),
+    }),
+  },
   'living-writers': {
     what: 'an old primary ends its waiting writes without killing their processes',
     story: 'isolated-primary',

@@ -1,5 +1,5 @@
 /**
- * Runs a database with replicated volumes in a simulated cluster, and checks `no-write-lost` and `one-writer`. The checks look only at containers and
+ * Runs a database with replicated volumes in a simulated cluster, and checks `no-write-lost`, `one-writer` and `orderly-handover`. The checks look only at containers and
  * at the model of DRBD. No user helps: after the faults, the database must run on two equal copies again.
  */
 
@@ -55,6 +55,12 @@ export class Replication {
     for (const machine of cluster.machines) {
       const host = new DrbdHost(machine.name, this.#world);
       const kill = (id: string) => {
+        const devices = [...host.devices.values()];
+        if (isRunning(machine, id) && devices.every((one) => one.isMounted && host.hasEqualPeer(one)))
+          cluster.invariants.violate(
+            'orderly-handover',
+            `${machine.name} kills a container whose copies are equal`,
+          );
         this.#killed.add(id);
         if (isRunning(machine, id)) machine.engine.exit(id, 137);
       };

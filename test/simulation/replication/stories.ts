@@ -63,6 +63,15 @@ export class Stage {
     });
   }
 
+  /** Lets a step fail until the machine boots, or the faults end. */
+  fail(machine: Machine, failing: DeviceStep): void {
+    let hasBooted = false;
+    this.#replication.hostOf(machine).onStep = (step) => {
+      hasBooted ||= step === 'attach';
+      if (step === failing && !hasBooted && !this.tools.isOver()) throw new Error(`DRBD fails to ${step}`);
+    };
+  }
+
   disk(machine: Machine, isFailing: boolean): void {
     this.#cluster.trace.note(`${machine.name}: the disk of the volumes ${isFailing ? 'fails' : 'works'}`);
     this.#replication.hostOf(machine).isDiskFailing = isFailing;
@@ -118,6 +127,31 @@ export class Stage {
       .catch(() => {});
   }
 
+  /** Returns a function that sends the machine the present pairs, as a deposed leader may do much later. */
+  async orders(machine: Machine): Promise<() => Promise<unknown>> {
+    const cluster = this.#cluster;
+    await this.until(() => cluster.leader() !== undefined);
+    const volumes = cluster.leader()!.manager.store.list('volume');
+    return () =>
+      Promise.allSettled(
+        volumes.map(({ ID, Generation, Spec, Pair: pair }) => {
+          const order = { name: Spec.Name, labels: Spec.Labels, marker: { ID, Generation }, pair };
+          const leader = cluster.leader();
+          return (
+            leader &&
+            cluster.ask(cluster.machine(leader.machine), async (manager) =>
+              manager.leading()?.volumeHosts.request(machine.nodeId!, 'follow-pair', order),
+            )
+          );
+        }),
+      );
+  }
+
+  get isCurrent(): boolean {
+    const volumes = this.#cluster.leader()?.manager.store.list('volume');
+    return volumes?.every(({ Pair }) => Pair?.State === 'current') === true;
+  }
+
   /** Copies the disk of a manager other than `avoided`. The returned function replaces all managers with that copy. */
   async backUp(...avoided: Machine[]): Promise<() => Promise<void>> {
     const cluster = this.#cluster;
@@ -162,6 +196,19 @@ const missedWrites =
     await stage.wait(12_000);
   };
 
+/** The secondary's disk misses writes while no agent reports that. Then both machines lose their power, and only the secondary returns. */
+async function unreportedDisk(stage: Stage, primary: Machine, secondary: Machine): Promise<void> {
+  secondary.killAgent(() => false);
+  stage.disk(secondary, true);
+  await stage.writes();
+  stage.tools.powerOff(primary);
+  stage.tools.powerOff(secondary);
+  stage.disk(secondary, false);
+  await stage.wait(3_000);
+  stage.tools.powerOn(secondary);
+  await stage.wait(9_000);
+}
+
 export const stories: Readonly<Record<string, Story>> = {
   async 'isolated-primary'(stage, primary, secondary) {
     stage.cut(primary);
@@ -180,15 +227,7 @@ export const stories: Readonly<Record<string, Story>> = {
   async 'unreported-disk'(stage, primary, secondary) {
     primary.killAgent(() => false);
     await stage.wait(1_500);
-    secondary.killAgent(() => false);
-    stage.disk(secondary, true);
-    await stage.writes();
-    stage.tools.powerOff(primary);
-    stage.tools.powerOff(secondary);
-    stage.disk(secondary, false);
-    await stage.wait(3_000);
-    stage.tools.powerOn(secondary);
-    await stage.wait(9_000);
+    await unreportedDisk(stage, primary, secondary);
   },
   'stale-secondary': missedWrites(false),
   'stale-primary': missedWrites(true),
@@ -245,6 +284,42 @@ export const stories: Readonly<Record<string, Story>> = {
     await restore();
     stage.tools.powerOn(primary);
     await stage.wait(4_000);
+  },
+  async 'late-order'(stage, primary, secondary) {
+    stage.cut(secondary);
+    await stage.wait(4_000);
+    await stage.writes();
+    const send = await stage.orders(primary);
+    stage.heal();
+    await stage.until(() => stage.isCurrent);
+    await send();
+    await stage.wait(1);
+    stage.cut(primary);
+    await stage.takeover(secondary);
+  },
+  async drain(stage, primary, secondary) {
+    stage.availability(primary, 'drain');
+    await stage.takeover(secondary);
+    stage.availability(primary, 'active');
+    await stage.wait(2_000);
+  },
+  async 'diskless-while-behind'(stage, primary, secondary) {
+    stage.cut(primary, [secondary]);
+    await stage.wait(4_000);
+    await stage.writes();
+    stage.heal();
+    await stage.until(() => stage.linkOf(primary) === 'source');
+    stage.managers(false);
+    secondary.killAgent(() => false);
+    await stage.until(() => stage.linkOf(primary) === 'established');
+    await stage.detach(primary);
+    await stage.wait(2_000);
+  },
+  async 'failing-disconnect'(stage, primary, secondary) {
+    stage.fail(secondary, 'disconnect');
+    primary.killAgent(() => false);
+    await stage.wait(9_000);
+    await unreportedDisk(stage, primary, secondary);
   },
   async random(stage, ...members) {
     const { random, powerOff, powerOn } = stage.tools;
