@@ -5,7 +5,8 @@ export const gossipPort = 7946;
 
 /** The WireGuard ports, indexed by key slot. */
 export const wireguardPorts = [51840, 51841] as const;
-/** The WireGuard port of replicated volumes. */
+/** The WireGuard interface and port of replicated volumes. Encrypted networks have other interfaces, whose addresses change with their keys. */
+export const mirrorTunnel = 'shdrbd0';
 export const mirrorTunnelPort = 51842;
 
 /**

@@ -1,12 +1,10 @@
 /** Writes DRBD's configuration and the scripts of the steps, and reads DRBD's state. Pure. */
 import { createHash } from 'node:crypto';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { mirrorTunnelPort } from '../../../proto/options/ports.ts';
+import { mirrorTunnelPort, mirrorTunnel as tunnel } from '../../../proto/options/ports.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DeviceState, DeviceStep, DiskState, MirrorEntry } from './devices.ts';
 
-/** The WireGuard interface that carries the replication. It is not an interface of encrypted networks, whose addresses change with their keys. */
-export const tunnel = 'shdrbd0';
 /** The prefix of addresses inside the tunnel. It lies in fd00::/8, the range for locally assigned addresses. */
 const prefix = 'fd73:686f:616d';
 /** Peers connect to one port, which a rule redirects to the other. firewalld accepts redirected connections, so it needs no rule. */

@@ -4,6 +4,7 @@ import { readFile, rm, statfs } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { NodeId } from '../../../proto/objects/ids.ts';
+import { mirrorTunnel } from '../../../proto/options/ports.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { writeJsonFile } from '../../../proto/runtime/json-file.ts';
@@ -20,7 +21,6 @@ import {
   resourceOf,
   scriptHead,
   scriptOf,
-  tunnel,
 } from './drbd-text.ts';
 
 const drbdMajor = 147;
@@ -67,7 +67,7 @@ export class Drbd implements MirrorDevices {
 
   async look(entry: MirrorEntry): Promise<DeviceState | undefined> {
     if (!existsSync('/proc/drbd')) return undefined;
-    const script = `drbdsetup events2 --now --statistics "$1"; echo "key $(wg show ${tunnel} public-key 2>/dev/null)"`;
+    const script = `drbdsetup events2 --now --statistics "$1"; echo "key $(wg show ${mirrorTunnel} public-key 2>/dev/null)"`;
     const events = await this.#shell(script, [resourceOf(entry)]);
     const device = parseDevice(events);
     if (!device) return undefined;

@@ -2,7 +2,7 @@
 import type { Problem, Remedy } from '../../../proto/api/problems.ts';
 import { mirrorText } from '../../../proto/api/volumes.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
-import { mirrorTunnelPort } from '../../../proto/options/ports.ts';
+import { mirrorTunnel, mirrorTunnelPort } from '../../../proto/options/ports.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
@@ -100,7 +100,7 @@ function ofPair(view: View, volume: Volume): Finding | undefined {
     ...(lagging.State === 'connecting'
       ? [
           {
-            Text: `if this lasts, let ${mirrorTunnelPort}/udp pass between ${primary!.Node} and ${secondary.Node}`,
+            Text: `if this lasts, let ${mirrorTunnelPort}/udp pass between ${primary!.Node} and ${secondary.Node}. An nftables input chain that drops by default also needs the rule 'iifname "${mirrorTunnel}" accept'`,
           },
         ]
       : []),
