@@ -1,6 +1,7 @@
 /** Drains one node, reboots its host, and waits until the node and its services are back. In: the node's id. Out: requests, and progress on standard error. */
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import { type NodeSpec, nodeDrainLabel, nodeName } from '../../../proto/objects/node.ts';
 import {
   bootIdOf,
@@ -15,11 +16,14 @@ import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { shortList } from '../../../proto/syntax/wording.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
+import { isSwappedByDrain, volumesWith } from '../volume/volume-notes.ts';
 import {
+  awaitedCopies,
   awaitedMoves,
   awaitedReturn,
   awaitedServices,
   awaitedStops,
+  isProtectedWith,
   type Scene,
   servicesOnNode,
 } from './plan.ts';
@@ -78,9 +82,11 @@ export class HostReboot {
     const refusal = rebootRefusal(before.node, before.nodes, this.#options.force);
     if (refusal) throw new ShoalError('failed-precondition', refusal);
     const isOwnHost = bootIdOf(before.node) === this.#options.ownBootId;
+    const volumes = await volumesWith(this.#options.client());
+    const replicated = volumes.filter((volume) => isProtectedWith(volume, before.node.ID));
     try {
       this.#options.signal.throwIfAborted();
-      await this.#drain();
+      await this.#drain(replicated);
       printNote(
         `${name}: rebooting${isOwnHost ? ' this machine. The cluster ends the drain when it is back' : ''}`,
       );
@@ -91,20 +97,32 @@ export class HostReboot {
       throw new ShoalError('failed-precondition', `${name}: ${messageOf(error)}\n${await this.#giveUp()}`);
     }
     printNote(`${name}: back; waiting for its services`);
-    await this.#waitFor('its services', (now) => awaitedServices(before, now), steadyMs).catch((error) => {
+    const awaited = async (now: Scene) => [
+      ...awaitedServices(before, now),
+      ...awaitedCopies(await this.#reread(replicated)),
+    ];
+    await this.#waitFor('its services', awaited, steadyMs).catch((error) => {
       const state = `${name} has rebooted. "shoal doctor" shows what its services lack.`;
       throw new ShoalError('failed-precondition', `${name}: ${messageOf(error)}\n${state}`);
     });
   }
 
   /** Tasks that no other node can run stop last, because the tasks that move may need them in order to start. */
-  async #drain(): Promise<void> {
-    const whileDrained = (awaited: (now: Scene) => string[]) => (now: Scene) => {
+  async #drain(replicated: readonly ListedVolume[]): Promise<void> {
+    const isPrimary = ({ NodeID }: ListedVolume) => NodeID === this.#before.node.ID;
+    const swapped: ListedVolume[] = [];
+    for (const volume of replicated.filter(isPrimary))
+      if (await isSwappedByDrain(this.#options.client(), volume)) swapped.push(volume);
+    const whileDrained = (awaited: (now: Scene) => string[] | Promise<string[]>) => (now: Scene) => {
       if (pendingReboot(now.node.Spec)) return awaited(now);
       throw new ShoalError('conflict', 'another command has changed the node’s availability');
     };
     printNote(`${this.#name}: draining`);
     await this.#changeSpec(specForReboot);
+    const swaps = async () =>
+      (await this.#reread(swapped)).filter(isPrimary).map(({ Name }) => `volume ${Name}`);
+    if (swapped.length > 0)
+      await this.#waitFor('its replicated volumes to swap their roles', whileDrained(swaps));
     const moves = whileDrained((now) => awaitedMoves(this.#before, now));
     const left = servicesOnNode(await this.#waitFor('its tasks to move', moves, steadyMs));
     if (left.length === 0) return;
@@ -115,6 +133,13 @@ export class HostReboot {
       Labels: { ...Spec.Labels, [nodeDrainLabel]: 'at-once' },
     }));
     await this.#waitFor('its tasks to stop', whileDrained(awaitedStops));
+  }
+
+  /** Returns the present state of those volumes that still exist. */
+  async #reread(volumes: readonly ListedVolume[]): Promise<ListedVolume[]> {
+    if (volumes.length === 0) return [];
+    const all = await this.#options.client().getWithin<ListedVolume[]>(readTimeoutMs, '/swarm/volumes', {});
+    return all.filter(({ ID }) => volumes.some((one) => one.ID === ID));
   }
 
   /** The response may be lost with the host. The request can be repeated, because it applies only to the boot in the node's label. */

@@ -1,5 +1,6 @@
 /** Decides the order of reboots, the warnings before them, and what each step waits for. In: nodes, services and tasks. Out: lines for users. Pure. */
 import type { ListedNode, ServiceStatus } from '../../../proto/api/docker.ts';
+import { copiesText, type ListedVolume } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import type { Service, Task, TaskSpec } from '../../../proto/objects/objects.ts';
@@ -105,6 +106,21 @@ export function awaitedReturn(before: Scene, { node }: Scene): string[] {
 export function awaitedServices(before: Scene, now: Scene): string[] {
   if (now.node.Spec.Availability !== 'active') return awaitedMoves(before, now);
   return lackingServices(before, now).map((service) => serviceLine(now, service));
+}
+
+type CopiedVolume = Pick<ListedVolume, 'ID' | 'Name' | 'NodeID' | 'Mirrors'>;
+
+/** Whether the volume has two current copies, of which one is on the node. */
+export function isProtectedWith({ Mirrors = [] }: CopiedVolume, nodeId: string): boolean {
+  const current = Mirrors.filter(({ State }) => State === 'current');
+  return current.length === 2 && current.some(({ NodeID }) => NodeID === nodeId);
+}
+
+/** Returns a line for each volume that lacks a current copy. Until then, the next drain could not swap its roles. */
+export function awaitedCopies(volumes: readonly CopiedVolume[]): string[] {
+  return volumes
+    .filter((volume) => volume.Mirrors && !isProtectedWith(volume, volume.NodeID))
+    .map((volume) => `volume ${volume.Name}: ${copiesText(volume)}`);
 }
 
 /** Compares with the state before the drain, so that a service which was already broken doesn't hold up the reboots. */

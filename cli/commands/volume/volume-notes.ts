@@ -22,7 +22,7 @@ import { print, printNote } from '../../output/output.ts';
 import { copyLines } from '../../output/volume-text.ts';
 import { getVolume, getVolumes, volumePath } from './volume-requests.ts';
 
-function volumesWith(client: ApiClient, ...filters: string[]): Promise<ListedVolume[]> {
+export function volumesWith(client: ApiClient, ...filters: string[]): Promise<ListedVolume[]> {
   return getVolumes(client, { filters: filterQuery(filters) }).catch(() => []);
 }
 
@@ -33,11 +33,24 @@ interface BoundUser extends ListedVolumeUser {
   readonly staysOnDrain: boolean;
 }
 
+function movePlanOf(client: ApiClient, name: string): Promise<MovePlan | undefined> {
+  return client.post<MovePlan>(`${volumePath(name)}/move/plan`, {}).catch(() => undefined);
+}
+
+export async function isSwappedByDrain(
+  client: ApiClient,
+  { Name, Mirrors = [] }: ListedVolume,
+): Promise<boolean> {
+  const [, secondary] = Mirrors;
+  if (secondary?.State !== 'current') return false;
+  const plan = await movePlanOf(client, Name);
+  return !plan?.Stays && !plan?.Targets.find(({ ID }) => ID === secondary.NodeID)?.Refusal;
+}
+
 async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[]> {
-  // A drain swaps the roles of a volume with two current copies.
-  const staying = (await volumesWith(client, `node=${nodeId}`)).filter(
-    ({ Mirrors }) => Mirrors?.[1]?.State !== 'current',
-  );
+  const staying: ListedVolume[] = [];
+  for (const volume of await volumesWith(client, `node=${nodeId}`))
+    if (!(await isSwappedByDrain(client, volume))) staying.push(volume);
   const uses = staying.flatMap((volume) =>
     volume.Users.filter(({ IsBound }) => IsBound).map((user) => ({ user, volume })),
   );
@@ -79,7 +92,7 @@ export async function warnOfWaitingServices(
 async function waysToLeave(client: ApiClient, users: readonly BoundUser[]): Promise<Set<string>> {
   const ways = new Set<string>();
   for (const { Name, Node } of new Set(users.map(({ volumes }) => volumes[0]!))) {
-    const plan = await client.post<MovePlan>(`${volumePath(Name)}/move/plan`, {}).catch(() => undefined);
+    const plan = await movePlanOf(client, Name);
     const { Volumes = [] } = plan?.Stays ?? {};
     const [first, ...others] = Volumes.filter(isDirectoryName);
     const named = others.map((other) => ` --with ${other}`).join('');

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import {
+  awaitedCopies,
   awaitedMoves,
   awaitedReturn,
   awaitedServices,
@@ -176,6 +177,22 @@ describe('the plan of a reboot', () => {
     ];
     for (const node of notBack) assert.equal(awaitedReturn(before, scene([node], [])).length, 1);
     assert.deepEqual(awaitedReturn(before, scene([booted], [])), []);
+  });
+
+  it('waits after the reboot until a second copy has caught up', () => {
+    const primary = { NodeID: 'b', Node: 'b', Role: 'primary', State: 'current' } as const;
+    const awaitedWith = (State: 'current' | 'catching-up') =>
+      awaitedCopies([
+        {
+          ID: 'v',
+          Name: 'db',
+          NodeID: 'b',
+          Mirrors: [primary, { NodeID: 'a', Node: 'a', Role: 'secondary', State }],
+        },
+      ]);
+    assert.deepEqual(awaitedWith('catching-up'), ['volume db: b, a (catching up)']);
+    assert.deepEqual(awaitedWith('current'), []);
+    assert.deepEqual(awaitedCopies([{ ID: 'v', Name: 'db', NodeID: 'b' }]), []);
   });
 
   it('waits after the reboot only for the tasks that ran before and can run again', () => {
