@@ -2,8 +2,20 @@
 import assert from 'node:assert/strict';
 import type { Problem } from '../../../proto/api/problems.ts';
 import { clientOf } from '../cluster.ts';
-import { type LabHost, waitFor } from '../lab.ts';
+import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 import { dataVolume, installDrbd, patienceMs, Shop, shopMissing } from './shop.ts';
+
+const stopShoald =
+  'pkill -f "[d]ist/cli/shoald"; while pgrep -f "[d]ist/cli/shoald" >/dev/null; do sleep 0.2; done';
+/** These hosts have no systemd. This stands in for it until the power is cut, and records DRBD's state before and after the daemon's end. */
+const serviceManager = `mkdir -p /var/bin; cd /var/bin
+  printf '#!/bin/sh\\necho N 6\\n' >runlevel
+  cat >systemctl <<'END'
+#!/bin/sh
+(drbdsetup events2 --now >/run/before; ${stopShoald}; drbdsetup events2 --now >/run/ending; mv /run/ending /run/after) >/dev/null 2>&1 &
+END
+  chmod +x runlevel systemctl`;
+const asService = ['setsid', '-f', 'sh', '-c', 'SYSTEMD_EXEC_PID=$$ PATH=/var/bin:$PATH exec "$@"', 'sh'];
 
 describe('lab: operations on a replicated volume', function () {
   this.timeout(600_000);
@@ -16,10 +28,7 @@ describe('lab: operations on a replicated volume', function () {
   const addRow = () => shop.sql(`insert into rows values (${++rows}) on conflict do nothing`);
   const requireRows = async () => assert.equal(await shop.sql('select count(*) from rows'), String(rows));
   const restartShoald = async (host: LabHost, meanwhile?: () => Promise<unknown>) => {
-    await sh(
-      host,
-      'pkill -f "[d]ist/cli/shoald"; while pgrep -f "[d]ist/cli/shoald" >/dev/null; do sleep 0.2; done',
-    );
+    await sh(host, stopShoald);
     await meanwhile?.();
     await host.startShoald();
   };
@@ -125,6 +134,57 @@ describe('lab: operations on a replicated volume', function () {
     await requireRows();
   });
 
+  it('warns of a drain when a constraint forbids the swap', async () => {
+    const [first = '', second = ''] = await names();
+    const constrain = (flag: string) =>
+      shoal('service', 'update', flag, `node.hostname!=${second}`, 'shop_db');
+    await constrain('--constraint-add');
+    const { stderr } = await shop.manager.shoal('node', 'update', '--availability', 'drain', first);
+    assert.match(stderr, /shop_db stops in about 10 s and does not run while node h\d is drained/);
+    await shoal('node', 'update', '--availability', 'active', first);
+    await constrain('--constraint-rm');
+  });
+
+  for (const [how, roleAtShutdown] of [
+    ['node reboot', /role:Secondary suspended/],
+    ['a shutdown', /role:Primary suspended/],
+  ] as const) {
+    it(`continues on the secondary after ${how}, and keeps unflushed files`, async () => {
+      await shop.bothCurrent();
+      const [primary, secondary] = await shop.roles();
+      await sh(primary, `${stopShoald}; ${serviceManager}`);
+      await primary.startShoald({ environment: asService });
+      await shop.bothCurrent();
+      const { Generation } = await shop.volume();
+      await shop.inDatabase('sh', '-c', `echo ${how} > $PGDATA/unflushed`);
+      shop.away.add(primary);
+      const boot = async () => {
+        const after = await waitFor('the daemon to end', patienceMs, () => sh(primary, 'cat /run/after'));
+        assert.match(await sh(primary, 'cat /run/before'), roleAtShutdown);
+        assert.equal(after, 'exists -');
+        await shop.powerOff(primary);
+        assert.equal(await shop.inDatabase('sh', '-c', 'cat $PGDATA/unflushed'), how);
+        await shop.powerOn(primary);
+      };
+      const reboot = async () => {
+        if (how !== 'node reboot') return void (await sh(primary, '/var/bin/systemctl reboot'));
+        await shoal('node', 'reboot', '--yes', primary.name);
+        assert.equal(
+          (await shop.volume()).Mirrors?.[1]?.State,
+          'current',
+          'the next host may be rebooted now',
+        );
+      };
+      await Promise.all([reboot(), boot()]);
+      await shop.bothCurrent();
+      assert.deepEqual(
+        [await names(), (await shop.volume()).Generation],
+        [[secondary.name, primary.name], Generation],
+      );
+      await requireRows();
+    });
+  }
+
   it('backs up, restores, exports and imports, and has two copies afterwards', async () => {
     await shop.manager.shoalWithInput('RESTIC_PASSWORD=lab', 'secret', 'create', 'backup', '-');
     await shoal('swarm', 'update', '--backup-target', '/var/repository', '--backup-secret', 'backup');
@@ -196,10 +256,49 @@ describe('lab: operations on a replicated volume', function () {
     await waitFor('one copy', patienceMs, async () => (await shop.volume()).Copies.length === 1);
   });
 
-  it('converts a volume when a deploy asks for it, and removes both copies with the volume', async () => {
+  it('converts a volume when a deploy asks for it', async () => {
     await shop.deploy('--volume-copies', '2', 'db');
     await shop.bothCurrent();
     await requireRows();
+  });
+
+  for (const hasOtherCopy of [true, false]) {
+    it(`keeps the data with the manual's steps for a damaged mirrors.json, ${hasOtherCopy ? 'with' : 'without'} another current copy`, async () => {
+      const [primary, secondary] = await shop.roles();
+      if (!hasOtherCopy) await shop.powerOff(secondary);
+      await addRow();
+      const list = `${primary.dataDir}/mirrors.json`;
+      await sh(primary, `${stopShoald}; echo damaged >${list}`);
+      const format = `{{.Name}} {{.Label "shoal.volume.mirror"}}`;
+      const ids = await sh(
+        primary,
+        `docker volume ls --filter label=shoal.volume.mirror --format '${format}'`,
+      );
+      const folder = `${await sh(primary, 'docker info -f {{.DockerRootDir}}')}/shoal-mirrors/${/^shop_db (.*)/m.exec(ids)![1]}`;
+      await sh(primary, `mv ${list} /var; sync -f /var`);
+      await shop.powerOff(primary);
+      await shop.powerOn(primary);
+      if (!hasOtherCopy) {
+        await waitFor(
+          'the data to be missed',
+          patienceMs,
+          async () => (await shop.volume()).State === 'replaced',
+        );
+        await sh(
+          primary,
+          `cd /var; cp ${folder}/data copy && mount -o loop copy /mnt
+          docker ps -aq --filter volume=${dataVolume} | xargs -r docker rm; docker volume rm ${dataVolume}
+          node ${repositoryRoot}/dist/cli/shoal.js -H unix://${primary.shoalSocket} volume import --force ${dataVolume} /mnt/_data`,
+        );
+        await shop.powerOn(secondary);
+      }
+      await requireRows();
+      await shop.bothCurrent();
+      await sh(primary, `rm -r ${folder}`);
+    });
+  }
+
+  it('removes both copies with the volume', async () => {
     await shop.compose('down', '-v', '--yes');
     for (const host of shop.lab.hosts)
       assert.doesNotMatch(
