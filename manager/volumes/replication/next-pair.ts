@@ -10,6 +10,8 @@ import { isRecent } from '../../model/stored-time.ts';
 
 /** Mirrors that can't connect get a new term only this often. */
 export const reconnectMs = 3_000;
+/** Mirrors that still look for each other after this time get a new term, because DRBD's handshake has no time limit. */
+export const handshakeMs = 30_000;
 /** Catching up is interrupted for growth only after this time, so that it makes progress even if the growth fails. */
 export const growthWaitMs = 5_000;
 
@@ -90,8 +92,9 @@ function behind(facts: PairFacts, primary: Member, secondary: Member): Update {
   const hasMoved =
     JSON.stringify(endsOf(facts.pair, primary, secondary)) !== JSON.stringify(facts.pair.Link?.Ends);
   const isOver = first.Link === 'off' || second?.Link === 'off' || hasMoved;
-  const mayRetry = !isRecent(facts.pair.ChangedAt, reconnectMs, facts.now);
-  return isOver && mayRetry ? newTerm(facts, primary, secondary) : undefined;
+  const isWaiting = first.Link === 'connecting' || second?.Link === 'connecting';
+  const mayRetry = !isRecent(facts.pair.ChangedAt, isOver ? reconnectMs : handshakeMs, facts.now);
+  return (isOver || isWaiting) && mayRetry ? newTerm(facts, primary, secondary) : undefined;
 }
 
 function outdated(facts: PairFacts, primary: Member, secondary: Member): Update {

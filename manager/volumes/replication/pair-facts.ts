@@ -9,7 +9,7 @@ import { isRecent } from '../../model/stored-time.ts';
 import type { View } from '../../model/view.ts';
 import { copyOn } from '../../model/volumes/copies.ts';
 import { mirrorOn, refusalOfMirrors, replicationOption } from '../../model/volumes/pairs.ts';
-import { growthWaitMs, type PairFacts, reconnectMs } from './next-pair.ts';
+import { growthWaitMs, handshakeMs, type PairFacts, reconnectMs } from './next-pair.ts';
 import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
 
 /** An engine that restarts causes no failover. */
@@ -95,6 +95,7 @@ export function nextDeadline(view: View, volume: Volume, now: number): number | 
   const times = [
     pair.ChangedAt + reconnectMs,
     pair.ChangedAt + growthWaitMs,
+    ...(pair.State === 'behind' ? [pair.ChangedAt + handshakeMs] : []),
     ...(pair.State === 'outdated' ? [pair.ChangedAt + creationMs] : []),
     (pair.UnfitSince ?? 0) + replicationOption(view, volume, 'volume.replaceAfter'),
     ...membersOf(pair).map((id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs),

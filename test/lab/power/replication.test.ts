@@ -37,6 +37,14 @@ describe('lab: a replicated volume under faults', function () {
     await shop.writesSucceed();
   });
 
+  afterEach(async function () {
+    if (!this.currentTest?.isFailed()) return;
+    for (const host of shop.lab.hosts.filter((one) => !shop.away.has(one))) {
+      const script = `drbdsetup events2 --now; dmesg | grep drbd | tail -60; grep copy ${host.logPath} | tail -20`;
+      console.log(`${host.name}:\n${(await host.exec('sh', '-c', script)).stdout}`);
+    }
+  });
+
   after(() => shop?.down());
 
   for (const [at, name] of (count > 0 ? randomFaults() : usual).entries()) {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import {
   growthWaitMs,
+  handshakeMs,
   nextPair,
   type PairFacts,
   reconnectMs,
@@ -114,6 +115,8 @@ describe('the next change of a pair', () => {
   const equal = { Link: 'equal' } as const;
   const small = { DeviceBytes: 50 };
   table('when the secondary catches up', { pair: { State: 'behind' } }, [
+    ['waits for a handshake', { second: { Link: 'connecting' }, now: handshakeMs - 1 }, waits],
+    ['repeats a handshake that does not end', { second: { Link: 'connecting' }, now: handshakeMs }, newTerm],
     ['waits while data is copied', { second: { Disk: 'partial' } }, waits],
     ['becomes current when both agree', { first: equal }, { State: 'current', AddedIn: undefined }],
     ['waits until the secondary is proven', { first: equal, second: { Disk: 'unproven' } }, waits],
