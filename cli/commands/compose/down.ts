@@ -159,6 +159,8 @@ async function removeVolume(
     const goesWithVolume = copy === only || copy.NodeID === NodeID || copy.Status === 'secondary';
     if (isRecorded && (goesWithVolume || copy.IsNodeDown)) continue;
     const { Warnings } = await removeCopy(client, Name, copy.NodeID, true).catch((error: unknown) => {
+      // The leader may have turned an outdated copy into an old copy since it was listed.
+      if (isShoalError(error, 'not-found')) return { Warnings: [] };
       if (!isShoalError(error, 'not-supported')) throw error;
       return { Warnings: [error.message] };
     });
