@@ -148,7 +148,9 @@ export class Mirror {
           if (this.#failure?.step !== step) this.update();
         });
       }
-      if (!step) this.#failure = undefined;
+      // A failed connection is tried again only in the next term.
+      const awaitsTerm = this.#failure?.step === 'connect' && entry.pair?.State === 'behind';
+      if (!step && !awaitsTerm) this.#failure = undefined;
       const status = statusOf({ ...facts, wantedBytes: Math.max(entry.bytes, this.#neededBytes) });
       this.status = { ...status, Inquiry: inquiry, Error: this.#failure?.message };
       // DRBD has no events for the progress of catching up, or for a resize by the peer.
