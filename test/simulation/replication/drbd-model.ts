@@ -132,7 +132,10 @@ export class DrbdHost {
       run: async (step, entry, self) => {
         this.onStep(step);
         const waits = ['mount', 'unmount', 'grow-file-system'].includes(step);
-        while (waits && this.devices.get(entry.id)?.isFrozen) await delay(process, 100);
+        // Like the kernel, an unmount also waits for the writes that the peer has not confirmed.
+        const isBusy = (device?: Device) =>
+          device?.isFrozen || (step === 'unmount' && Boolean(device?.pending.length));
+        while (waits && isBusy(this.devices.get(entry.id))) await delay(process, 100);
         await later(() => this.#run(step, entry, self));
       },
       kill: (ids) => later(() => ids.forEach(kill)),
