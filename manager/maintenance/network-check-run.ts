@@ -87,11 +87,11 @@ export class NetworkCheckRun {
     await this.#findGoneTasks(second);
     return [...second].flatMap(([probe, result]) => {
       const { task } = probe.source;
-      if (result.error && this.#isAlive(task)) this.#probeErrors.set(task.NodeID as NodeId, result.error);
       const earlier = failuresOf(probe, first.get(probe) ?? {}, this.#isAlive);
-      return failuresOf(probe, result, this.#isAlive).filter(({ Kind, To }) =>
-        earlier.some((one) => one.Kind === Kind && one.To === To),
-      );
+      const later = failuresOf(probe, result, this.#isAlive);
+      const error = later.length > 0 ? first.get(probe)?.error : result.error;
+      if (error && this.#isAlive(task)) this.#probeErrors.set(task.NodeID as NodeId, error);
+      return later.filter(({ Kind, To }) => earlier.some((one) => one.Kind === Kind && one.To === To));
     });
   }
 

@@ -102,6 +102,8 @@ describe('lab: diagnosis of firewalls', function () {
   it('doctor prints the missing rules when an nftables input chain drops vxlan, DNS queries and tunnelled packets', async () => {
     const rules = 'iif lo accept; ct state established,related accept; tcp dport 2377 accept;';
     await withDroppingChain('input', `${rules} udp dport { 51840, 51841 } accept;`, async () => {
+      // A query that happens to get the source port of an earlier one would pass as established. Without entries, the command fails.
+      await onH2('conntrack -D -p udp --dport 53 || true');
       const { stdout, code } = await trace('web.h2', 'web:80');
       assert.match(
         stdout,

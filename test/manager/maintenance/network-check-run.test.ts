@@ -52,7 +52,11 @@ describe('the check of connections between tasks', () => {
       async (ids, work) => void (await Promise.all(ids.map(work))),
     );
     const failed = await bed.clock.runFor(run.run(bed.store.list('node')), 10_000);
-    return failed.map(({ Kind, From, To }) => `${Kind} ${From} ${To}`);
+    const { ProbeError } = run.resultOf(asId<NodeId>('n1'));
+    return [
+      ...failed.map(({ Kind, From, To }) => `${Kind} ${From} ${To}`),
+      ...(ProbeError ? [ProbeError] : []),
+    ];
   }
 
   const silent = { lookup: 'timeout', connections: ['timeout'] };
@@ -61,6 +65,16 @@ describe('the check of connections between tasks', () => {
     assert.deepEqual(await failuresWhen(clusterOf(2), () => silent), ['dns n1 n1', 'task n1 n2']);
     const later = { lookup: 'unknown', connections: ['refused'] };
     assert.deepEqual(await failuresWhen(clusterOf(2), (round) => (round === 1 ? silent : later)), []);
+  });
+
+  it('reports a network as untested when one probe could not be sent and the other has not succeeded', async () => {
+    const unsent = { error: 'out of memory' };
+    const working = { lookup: 'answered', connections: ['refused'] };
+    const reported = (...results: NetworkProbeResult[]) =>
+      failuresWhen(clusterOf(2), (round) => results[round - 1]!);
+    assert.deepEqual(await reported(unsent, silent), ['out of memory']);
+    assert.deepEqual(await reported(silent, unsent), ['out of memory']);
+    assert.deepEqual(await reported(unsent, working), []);
   });
 
   it('does not report a task that was stopped during the check', async () => {
