@@ -1,9 +1,11 @@
 /** Tests how `compose up` and `down -v` handle data under other names and on other nodes, with two daemons and simulated containers. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
-import { TestDaemon, waitFor } from '../clusters/daemon.ts';
-import { needsCompose } from './plugin.ts';
+import { programs, TestDaemon, waitFor } from '../clusters/daemon.ts';
+import { composeFolder, needsCompose } from './plugin.ts';
 import { ProjectFolder, shoalCompose } from './project-folder.ts';
 
 describe('shoal compose: renamed and removed data', function () {
@@ -116,20 +118,48 @@ describe('shoal compose: renamed and removed data', function () {
     assert.match(await compose('scripts', 'up --dry-run'), /is sent with the deploy as 1 read-only file/);
   });
 
-  it('removes all copies of a volume with down -v, and never reuses the copies on a node that was down', async () => {
-    write('copies', 'db', ['data:/data'], { data: {} });
-    const copies = async () =>
-      JSON.parse(await shoal('volume inspect copies_data'))[0].Copies.map(
-        ({ Node, Status }: Record<string, string>) => `${Node} ${Status}`,
-      );
+  const copiesOf = async (project: string) =>
+    JSON.parse(await shoal(`volume inspect ${project}_data`))[0].Copies.map(
+      ({ Node, Status }: Record<string, string>) => `${Node} ${Status}`,
+    );
+
+  /** Starts a project whose volume is on w1 and has an earlier copy on m1. */
+  async function upWithOtherCopy(project: string): Promise<void> {
+    write(project, 'db', ['data:/data'], { data: {} });
     const runOn = async (node: string) => {
-      await shoal(`volume assign copies_data ${node} --empty`);
-      await compose('copies', 'up -d');
-      await waitFor(`the copy on ${node}`, 60_000, async () => (await copies())[0] === `${node} current`);
+      await shoal(`volume assign ${project}_data ${node} --empty`);
+      await compose(project, 'up -d');
+      await waitFor(
+        `the copy on ${node}`,
+        60_000,
+        async () => (await copiesOf(project))[0] === `${node} current`,
+      );
     };
     await runOn('m1');
-    await compose('copies', 'down');
+    await compose(project, 'down');
     await runOn('w1');
+  }
+
+  it('continues down -v when a listed copy is removed before the user confirms', async () => {
+    await upWithOtherCopy('gone');
+    const line = `${process.execPath} ${programs}/shoal.js -H unix://${manager.socket} compose down -v`;
+    const env = { PATH: `${composeFolder}:${process.env.PATH}` };
+    const terminal = spawn('script', ['-qec', line, '/dev/null'], {
+      cwd: join(root.path, 'gone'),
+      env,
+      timeout: 120_000,
+    });
+    let output = '';
+    terminal.stdout.on('data', (text) => (output += text));
+    await waitFor('the question', 60_000, async () => /on m1, .*\[y\/N\]/s.test(output));
+    await shoal('volume rm --force --node m1 gone_data');
+    terminal.stdin.write('y\n');
+    assert.equal((await once(terminal, 'close'))[0], 0, output);
+    assert.doesNotMatch(await shoal('volume ls'), /gone_data/);
+  });
+
+  it('removes all copies of a volume with down -v, and never reuses the copies on a node that was down', async () => {
+    await upWithOtherCopy('copies');
     await worker.end('SIGKILL');
     await waitFor('w1 to be down', 90_000, async () =>
       /Down/.test(await shoal('node ls --format {{.Status}}')),
@@ -138,7 +168,7 @@ describe('shoal compose: renamed and removed data', function () {
       await compose('copies', 'down -v --yes'),
       /on w1, .*; on m1, .*stays on node w1, and is not used again/s,
     );
-    assert.deepEqual(await copies(), ['w1 removed']);
+    assert.deepEqual(await copiesOf('copies'), ['w1 removed']);
     await shoal('service create -q --name again --mount source=copies_data,target=/data db');
     assert.equal(await shoal('service ps again --format {{.Node}}'), 'm1');
   });
