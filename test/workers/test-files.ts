@@ -139,7 +139,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
     repeatedBecause: 'it downloads packages from npm and Debian',
   },
   'lab/power/power-cuts': { seconds: 200, isCampaign: true, needsKernel: true },
-  'lab/power/replicated-operations': { seconds: 800, isCampaign: true, needsKernel: true },
+  'lab/power/replicated-operations': { seconds: 850, isCampaign: true, needsKernel: true },
   'lab/power/replicated-restore': { seconds: 200, isCampaign: true, needsKernel: true },
   'lab/power/replication': { seconds: 170, needsKernel: true },
   'lab/routes/many-replacements': { seconds: 116, isCampaign: true },

@@ -119,6 +119,23 @@ describe('lab: operations on a replicated volume', function () {
     assert.equal(await shop.differingKibibytes(), 0);
   });
 
+  it('names the port while the copies can’t connect, and starts over when a connection is never made', async () => {
+    const [, secondary] = await shop.roles();
+    const chain = 'type filter hook input priority 0; udp dport 51842 drop;';
+    await secondary.exec('nft', `add table inet host; add chain inet host input { ${chain} }`);
+    const { Advice } = await problem('replication', /other copy is on h\d \(connecting/);
+    assert.match(JSON.stringify(Advice), /let 51842\/udp pass/);
+    await addRow();
+    await waitFor('DRBD to look for its peer', patienceMs, async () =>
+      /connection:Connecting/.test(await sh(secondary, 'drbdsetup events2 --now')),
+    );
+    // Only the next term adds the peer again.
+    await sh(secondary, 'for key in $(wg show shdrbd0 peers); do wg set shdrbd0 peer $key remove; done');
+    await secondary.exec('nft', 'delete table inet host');
+    await shop.bothCurrent();
+    assert.equal(await shop.differingKibibytes(), 0);
+  });
+
   it('swaps the roles for a move and a drain, and keeps unflushed files', async () => {
     const [first = '', second = ''] = await names();
     const { Generation } = await shop.volume();
