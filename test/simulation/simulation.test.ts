@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
-import { stories } from './replication/stories.ts';
+import { stories, storiesWithUser } from './replication/stories.ts';
 import { type RunReport, runSeed } from './run.ts';
 
 /**
@@ -86,7 +86,7 @@ describe('simulation', () => {
     const from = seedOfCode('replicated');
     // Seed 1 of each story shows that the planted bugs, and not the stories, cause the violations.
     const runs = [
-      ...Object.keys(stories).map((story) => ({ seed: 1, story })),
+      ...Object.keys({ ...stories, ...storiesWithUser }).map((story) => ({ seed: 1, story })),
       ...[0, 1, 2, 3].map((at) => ({ seed: from + at })),
     ];
     for (const run of runs) {

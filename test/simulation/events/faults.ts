@@ -11,7 +11,7 @@ import type { Machine } from '../cluster/machine.ts';
 import { calm, type Weather } from '../effects/network.ts';
 import { type SeededRandom, seededRandom } from '../effects/random.ts';
 import type { Replication } from '../replication/replication.ts';
-import { Stage, stories } from '../replication/stories.ts';
+import { Stage, stories, storiesWithUser } from '../replication/stories.ts';
 import { type FaultTools, overloadFaults } from './overload.ts';
 
 type Fault = (machine: Machine) => void;
@@ -97,7 +97,7 @@ export class Faults {
       powerOn: (one: Machine) => this.#bringUp(one),
     };
     const stage = new Stage({ ...this.#tools(), ...power, isOver: () => this.#isOver }, replication);
-    await stories[name]!(stage, ...replication.members());
+    await (stories[name] ?? storiesWithUser[name]!)(stage, ...replication.members());
   }
 
   #soon(): void {

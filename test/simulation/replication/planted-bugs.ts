@@ -132,6 +132,11 @@ export const plantsOfReplication: Readonly<Record<string, Plant>> = {
         : nextStep(facts);
     },
   ),
+  'forced-half': inAgent(
+    'a half-filled copy that a user has chosen is used',
+    'half-filled-assigned',
+    (facts) => nextStep({ ...facts, entry: { ...facts.entry, wasPaired: false } }),
+  ),
   'earlier-epochs': {
     what: 'a node follows an earlier epoch',
     story: 'late-order',

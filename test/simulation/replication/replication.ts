@@ -1,6 +1,6 @@
 /**
  * Runs a database with replicated volumes in a simulated cluster, and checks `no-write-lost`, `one-writer` and `orderly-handover`. The checks look only at containers and
- * at the model of DRBD. No user helps: after the faults, the database must run on two equal copies again.
+ * at the model of DRBD. No user helps after the faults: the database must run on two equal copies again.
  */
 
 import { namedVolumesOf } from '../../../agent/engine/simulated/simulated-requests.ts';

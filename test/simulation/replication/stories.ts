@@ -3,6 +3,8 @@
  * has a story: one of these sequences, with random gaps.
  */
 import type { DeviceStep } from '../../../agent/volumes/mirrors/devices.ts';
+import { assignmentChanges } from '../../../manager/api/extensions/volumes/assignment.ts';
+import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
@@ -52,8 +54,10 @@ export class Stage {
     await this.until(() => count() > before + 4);
   }
 
+  /** Returns the state of the first volume's link. */
   linkOf(machine: Machine): string | undefined {
-    return [...this.#replication.hostOf(machine).devices.values()][0]?.link;
+    const devices = [...this.#replication.hostOf(machine).devices.values()];
+    return devices.find(({ name }) => name === this.#replication.names[0])?.link;
   }
 
   onStep(machine: Machine, wanted: DeviceStep): Promise<void> {
@@ -145,6 +149,29 @@ export class Stage {
           );
         }),
       );
+  }
+
+  /** Repeats `shoal volume assign` for the first volume until it is accepted. */
+  async assign(machine: Machine): Promise<void> {
+    const cluster = this.#cluster;
+    const attempt = async () =>
+      cluster.ask(cluster.machine(cluster.leader()!.machine), async (manager) => {
+        const { ID, Spec } = volumeNamed(manager.store, this.#replication.names[0]!)!;
+        const node = manager.store.get('node', machine.nodeId)!;
+        const order = { name: Spec.Name, node, isEmpty: false, newId: ID, now: cluster.clock.now() };
+        await manager.propose(assignmentChanges(manager.store, order));
+        return true;
+      });
+    while (!(await attempt().catch(() => false))) await this.wait(300);
+    cluster.trace.note(`${machine.name}: is assigned the volume`);
+  }
+
+  /** Does what `shoal volume rm --node` does for the first volume. */
+  async removeCopy({ nodeId }: Machine): Promise<void> {
+    const cluster = this.#cluster;
+    await cluster.ask(cluster.machine(cluster.leader()!.machine), async (manager) =>
+      manager.leading()?.volumeHosts.request(nodeId!, 'remove', { name: this.#replication.names[0]! }),
+    );
   }
 
   get isCurrent(): boolean {
@@ -344,5 +371,27 @@ export const stories: Readonly<Record<string, Story>> = {
       actions[random.integer(actions.length)]!(members[random.integer(2)]!);
       await stage.wait([20, 300, 2_000, 5_000][random.integer(4)]!);
     }
+  },
+};
+
+/** These stories run only on request, without other faults, because a user's choice of a complete but outdated copy loses writes. */
+export const storiesWithUser: Readonly<Record<string, Story>> = {
+  /** The last report of the secondary is from before its resynchronization, so the assignment is accepted. */
+  async 'half-filled-assigned'(stage, primary, secondary) {
+    stage.cut(primary, [secondary]);
+    await stage.wait(4_000);
+    await stage.writes();
+    stage.heal();
+    await stage.until(() => stage.linkOf(secondary) === 'connecting');
+    secondary.killAgent(() => false);
+    await stage.until(() => stage.linkOf(secondary) === 'target');
+    stage.tools.powerOff(primary);
+    await stage.assign(secondary);
+    stage.tools.cluster.startAgent(secondary);
+    await stage.wait(5_000);
+    stage.tools.powerOn(primary);
+    await stage.assign(primary);
+    await stage.writes();
+    await stage.removeCopy(secondary);
   },
 };
