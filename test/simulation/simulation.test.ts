@@ -12,37 +12,37 @@ import { type RunReport, runSeed } from './run.ts';
  * repeating a run.
  */
 const campaigns = [
-  { what: 'seeds', fixed: 80, more: 20, flag: '', options: {} },
-  { what: 'seeds of whole clusters', fixed: 6, more: 2, flag: ' --whole', options: { whole: true } },
+  { what: 'seeds', fixed: 400, more: 100, flag: '', options: {} },
+  { what: 'seeds of whole clusters', fixed: 30, more: 10, flag: ' --whole', options: { whole: true } },
   {
     what: 'seeds of services that stop on isolation',
-    fixed: 4,
-    more: 1,
+    fixed: 20,
+    more: 5,
     flag: ' --guarded',
     options: { guarded: true },
   },
   {
     what: 'seeds of jobs, schedules and scaling',
-    fixed: 3,
-    more: 1,
+    fixed: 12,
+    more: 4,
     flag: ' --varied',
     options: { varied: true },
   },
   {
     what: 'seeds of overload and wrong clocks',
-    fixed: 3,
-    more: 1,
+    fixed: 15,
+    more: 5,
     flag: ' --overload',
     options: { overload: true },
   },
   {
     what: 'seeds of services with volumes',
-    fixed: 3,
-    more: 1,
+    fixed: 15,
+    more: 5,
     flag: ' --volumes',
     options: { volumes: true },
   },
-  { what: 'seeds of scarce resources', fixed: 2, more: 1, flag: ' --scarce', options: { scarce: true } },
+  { what: 'seeds of scarce resources', fixed: 6, more: 2, flag: ' --scarce', options: { scarce: true } },
 ] as const;
 
 /** Derives the first seed from the code, so that each change is tested with new seeds while results stay reproducible. */

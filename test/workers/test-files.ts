@@ -66,7 +66,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'proto/backup/upkeep': { seconds: 22 },
   'simulation/planted-bugs': { seconds: 52, isLong: true },
   'simulation/rollout/rollout': { seconds: 14, isLong: true },
-  'simulation/simulation': { seconds: 57, isLong: true },
+  'simulation/simulation': { seconds: 170, isLong: true },
 
   'conformance/clients/clients': { seconds: 121, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 6 },

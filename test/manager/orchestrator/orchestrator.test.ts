@@ -210,7 +210,7 @@ describe('manager/orchestrator', () => {
 
   it('keeps its invariants under any sequence of task events, node events, user requests and leader changes', () => {
     fc.assert(fc.property(plan, runThrough), {
-      numRuns: Number(process.env.SHOAL_RUNS ?? 200),
+      numRuns: Number(process.env.SHOAL_RUNS ?? 500),
       seed: Number(process.env.SHOAL_SEED ?? 1),
     });
   }).timeout(0);
