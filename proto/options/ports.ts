@@ -8,6 +8,9 @@ export const wireguardPorts = [51840, 51841] as const;
 /** The WireGuard interface and port of replicated volumes. Encrypted networks have other interfaces, whose addresses change with their keys. */
 export const mirrorTunnel = 'shdrbd0';
 export const mirrorTunnelPort = 51842;
+/** Inside that tunnel, DRBD connects to one port, which a rule redirects to the other. firewalld accepts redirected connections, so it needs no rule. */
+export const mirrorDialedPort = 24377;
+export const mirrorListeningPort = 24378;
 
 /**
  * The port of the node's DNS server. A rule sends queries for port 53 there, so that port 53 of the host stays free. It is
@@ -32,4 +35,8 @@ export const usualHostPorts: readonly number[] = [
   gossipPort,
   ...wireguardPorts,
   mirrorTunnelPort,
+  mirrorDialedPort,
+  mirrorListeningPort,
+  dnsServerPort,
+  addressProbePort,
 ];
