@@ -188,19 +188,20 @@ describe('data of earlier versions', () => {
   }
 });
 
-describe('data of 0.3.0, with objects of every kind', () => {
-  const { objects, audit } = oldContents('0.3.0');
+function everyKindTests(version: string, featureVersion: number): void {
+  const { objects, audit } = oldContents(version);
   const listed = (store: Store, kinds: readonly string[]) =>
     Object.fromEntries(kinds.map((kind) => [kind, store.list(kind as Kind)]));
 
   it('the backup contains every object and can be restored', async () => {
-    const { facts, state } = await openOldBackup('0.3.0');
+    const { facts, state } = await openOldBackup(version);
     const store = new Store();
     store.restore(facts.index, state);
     assert.deepEqual(listed(store, Object.keys(objects)), objects);
     assert.deepEqual(store.auditRecords(), audit);
-    for (const kind of kinds.filter((one) => tables[one].since <= 2)) assert.ok(store.count(kind) > 0, kind);
-    assert.deepEqual((await verifyOldBackup('0.3.0')).faults, []);
+    for (const kind of kinds.filter((one) => tables[one].since <= featureVersion))
+      assert.ok(store.count(kind) > 0, kind);
+    assert.deepEqual((await verifyOldBackup(version)).faults, []);
   });
 
   it('every object is read from the snapshot and the log, and is preserved in the new format', async () => {
@@ -221,7 +222,7 @@ describe('data of 0.3.0, with objects of every kind', () => {
       );
     };
     const bed = new Bed();
-    placeOldFormat(bed.disk, '0.3.0');
+    placeOldFormat(bed.disk, version);
     const old = await bed.disk.list();
     checkAll(await bed.start({ kind: 'restart' }, options));
     await bed.untilUpgraded();
@@ -231,4 +232,7 @@ describe('data of 0.3.0, with objects of every kind', () => {
     checkAll(await bed.start({ kind: 'restart' }, options));
     bed.kill();
   });
-});
+}
+
+describe('data of 0.3.0, with objects of every kind', () => everyKindTests('0.3.0', 2));
+describe('data of 0.4.0, with objects of every kind', () => everyKindTests('0.4.0', 3));
