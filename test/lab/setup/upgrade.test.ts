@@ -98,7 +98,7 @@ describe('lab: shoal setup --upgrade', function () {
   it('refuses to go back to the previous release', async () => {
     assert.match(
       await setup(`--upgrade --package ${previous}`),
-      /setup does not go back to 0\.3\.0.*\nstatus 1$/,
+      new RegExp(`setup does not go back to ${previousVersion}.*\nstatus 1$`),
     );
   });
 

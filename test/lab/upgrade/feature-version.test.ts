@@ -1,6 +1,7 @@
 /**
- * Tests the feature version with real daemons of the previous release, which run on loopback with simulated engines. The tests check what upgrades and
- * backups preserve, and which errors older daemons get afterwards. Each test continues from the previous test's state.
+ * Tests the feature version with real daemons of 0.3.0, the last release with the previous feature version. They run on loopback with simulated engines.
+ * The tests check what upgrades and backups preserve, and which errors older daemons get afterwards.
+ * Each test continues from the previous test's state.
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -15,7 +16,7 @@ import {
   TestDaemon,
   waitFor,
 } from '../../cli/clusters/daemon.ts';
-import { buildPreviousRelease } from './previous-release.ts';
+import { buildRelease } from './previous-release.ts';
 
 const boundMs = 60_000;
 
@@ -111,7 +112,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'shoal-previous-'));
-    previous = join(await buildPreviousRelease(), 'dist', 'cli');
+    previous = join(await buildRelease('0.3.0'), 'dist', 'cli');
     [m1, m2, m3, worker] = await Promise.all([
       start('m1', previous),
       start('m2', previous),

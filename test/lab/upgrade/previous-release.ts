@@ -1,4 +1,4 @@
-/** Builds the previous release from the repository's history. */
+/** Builds earlier releases from the repository's history. */
 import { execFile } from 'node:child_process';
 import {
   existsSync,
@@ -16,20 +16,23 @@ import { repositoryRoot } from '../lab.ts';
 
 const run = promisify(execFile);
 
-const previousRelease = 'dd2471a953afa5a076721615c0b6d27c6e2d5f9b';
-export const previousVersion = '0.3.0';
+const commits = {
+  '0.3.0': 'dd2471a953afa5a076721615c0b6d27c6e2d5f9b',
+  '0.4.0': '74e05280f0e810480e27ba1d2f2a8f9bf1f85958',
+};
+export const previousVersion = '0.4.0';
 
 /**
- * Returns the path of the previous release, which is built once and then cached in node_modules/.cache. Rejects with instructions
+ * Returns the path of an earlier release, which is built once and then cached in node_modules/.cache. Rejects with instructions
  * when the git history lacks the release.
  */
-export async function buildPreviousRelease(): Promise<string> {
-  const kept = join(repositoryRoot, 'node_modules', '.cache', `shoal-${previousRelease}`);
+export async function buildRelease(version: keyof typeof commits): Promise<string> {
+  const kept = join(repositoryRoot, 'node_modules', '.cache', `shoal-${commits[version]}`);
   if (existsSync(kept)) return kept;
   mkdirSync(dirname(kept), { recursive: true });
   const folder = mkdtempSync(`${kept}-`);
   try {
-    await buildIn(folder);
+    await buildIn(folder, commits[version]);
     // Another test may have built it meanwhile.
     if (!existsSync(kept)) renameSync(folder, kept);
     return kept;
@@ -38,10 +41,10 @@ export async function buildPreviousRelease(): Promise<string> {
   }
 }
 
-async function buildIn(folder: string): Promise<void> {
-  await haveCommit(previousRelease);
+async function buildIn(folder: string, commit: string): Promise<void> {
+  await haveCommit(commit);
   const archive = join(folder, 'source.tar');
-  await git('archive', '--output', archive, previousRelease);
+  await git('archive', '--output', archive, commit);
   await run('tar', ['-xf', archive, '-C', folder, '--anchored', '--exclude=test']);
   if (hasPackagesOf(folder)) {
     symlinkSync(realpathSync(join(repositoryRoot, 'node_modules')), join(folder, 'node_modules'));
@@ -72,7 +75,7 @@ async function haveCommit(commit: string): Promise<void> {
     ? 'run "git fetch --unshallow" here'
     : 'run this test in a clone, not in an exported folder';
   throw new Error(
-    `this clone lacks commit ${commit}, the previous release, and its origin does not give it: ${how}`,
+    `this clone lacks commit ${commit}, an earlier release, and its origin does not give it: ${how}`,
   );
 }
 
@@ -90,7 +93,7 @@ function hasPackagesOf(folder: string): boolean {
 
 /** Returns the path of the previous release's Debian package, which that release's own code builds. */
 export async function buildPreviousPackage(): Promise<string> {
-  const cwd = await buildPreviousRelease();
+  const cwd = await buildRelease(previousVersion);
   const path = join(
     cwd,
     'dist/packages',

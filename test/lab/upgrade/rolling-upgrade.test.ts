@@ -5,6 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import { daemonVersionLabel } from '../../../proto/objects/node-labels.ts';
 import type { Cluster, Config } from '../../../proto/objects/objects.ts';
@@ -25,7 +26,7 @@ import {
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
 import { create, runInContainer, waitForRunning } from '../requests.ts';
-import { buildPreviousRelease, previousVersion } from './previous-release.ts';
+import { buildRelease, previousVersion } from './previous-release.ts';
 
 const replicas = 10;
 const requestsPerSecond = 40;
@@ -61,7 +62,7 @@ describe('lab: an upgrade from the previous release', function () {
   before(async function () {
     const missing = labMissing();
     if (missing) return this.skip();
-    previous = await buildPreviousRelease();
+    previous = await buildRelease(previousVersion);
     lab = await Lab.up(5, 'shoal-lab-upgrade');
     await lab.setName('outside.test', '192.0.2.80');
     await lab.script('image', 'glibc-client:lab', await realImage('glibc-client'));
@@ -250,12 +251,15 @@ describe('lab: an upgrade from the previous release', function () {
       // When the previous release writes the cluster object, it must keep the fields that this release has stored.
       await sendSnapshots(returned);
       await install(repositoryRoot, returned);
-      assert.equal(await featureVersionAt(returned), 2);
       await install(repositoryRoot, last);
-      await waitFor('feature version 3', boundMs, async () => (await featureVersionAt(last)) === 3);
+      await waitFor(
+        'the latest feature version',
+        boundMs,
+        async () => (await featureVersionAt(last)) === latestFeatureVersion,
+      );
       await createUser(last, 'after');
       for (const host of managers) assert.deepEqual(await usersAt(host), ['before', 'during', 'after']);
-      // A worker of the previous release gets its secret from managers with the new feature version.
+      // A worker of the previous release gets its secret from managers of this release.
       await last.shoal('service', 'update', '--force', '--update-parallelism', '0', 'late');
       for (const host of lab.hosts) {
         const container = await containerOf(host, 'late');
