@@ -22,6 +22,7 @@ import { wireGenericResource, wireTlsInfo } from '../proto/rpc/wire-values.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import { type Timer, within } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
+import { kernelFaultLabel, kernelFaultLabelValue } from '../proto/volumes/drbd-kernel.ts';
 import type { AgentOptions } from './agent-options.ts';
 import type { NodeForTasks } from './engine/container-spec.ts';
 import { describeFullDisk } from './engine/disk-fullness.ts';
@@ -119,13 +120,16 @@ export class NodeDescriber {
 
   #labels(): Record<string, string> {
     const { dataPathAddress, dataPlane, dataPlaneMissing, networkCauses, proxy, mirrors } = this.#options;
+    const hasDrbdTools = mirrors?.devices.hasTools();
+    const kernelFault = hasDrbdTools ? mirrors?.devices.kernelFault() : undefined;
     const own = {
       // Set this label even before the engine has answered, because managers also use it to recognize Shoal agents.
       [engineIdLabel]: this.#engine?.engineId ?? '',
       [capabilitiesLabel]: [
         ...agentCapabilities,
-        ...(mirrors?.devices.hasTools() ? [drbdCapability] : []),
+        ...(hasDrbdTools && !kernelFault ? [drbdCapability] : []),
       ].join(','),
+      [kernelFaultLabel]: kernelFault && kernelFaultLabelValue(kernelFault),
       [daemonVersionLabel]: packageVersion(),
       [daemonPortsLabel]: this.#options.daemonPorts?.join(',') || undefined,
       [bootIdLabel]: this.#options.rebootableHost?.bootId,

@@ -47,6 +47,8 @@ const engineLabels = {
   'shoal.dataplane.encryption.missing': "why the node can't encrypt networks",
   'shoal.dataplane.limits': 'which features of networks the node lacks, and why',
   'shoal.dataplane.missing': 'why the node has no overlay networks',
+  'shoal.drbd.kernel-fault':
+    "why the node's kernel can't keep copies of replicated volumes, with its release and distribution",
   'shoal.engine.disk': "the engine's directory whose disk is filling up, and how full it is",
   'shoal.engine.id': 'the ID of the container engine',
   'shoal.engine.unavailable': "why the engine doesn't respond",

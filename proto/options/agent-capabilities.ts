@@ -55,7 +55,7 @@ export const agentCapabilities = [
   'entry-address',
   'mirrors',
 ] as const;
-/** An agent lists this capability only while its host has the programs that mirrors need. */
+/** An agent lists this capability only while its host has the programs that mirrors need, and its kernel has or can load their modules. */
 export const drbdCapability = 'drbd';
 export type AgentCapability = (typeof agentCapabilities)[number] | typeof drbdCapability;
 

@@ -3,6 +3,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Pair } from '../../../proto/objects/pair.ts';
 import type { Labels } from '../../../proto/objects/service-spec.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import type { FaultyKernel } from '../../../proto/volumes/drbd-kernel.ts';
 
 /** What the node stores about a mirror. It is on the disk before the node acts on it. */
 export interface MirrorEntry {
@@ -77,6 +78,8 @@ export type DeviceStep =
 export interface MirrorDevices {
   /** Whether DRBD's and WireGuard's programs are installed. */
   hasTools(): boolean;
+  /** Says why the running kernel can't have mirrors. It loads no module. */
+  kernelFault(): FaultyKernel | undefined;
   /** Returns the stored entries. It is synchronous, because the managers take a report without them for a loss. */
   load(): MirrorEntry[];
   save(entries: readonly MirrorEntry[]): Promise<void>;

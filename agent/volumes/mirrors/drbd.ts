@@ -22,6 +22,7 @@ import {
   scriptHead,
   scriptOf,
 } from './drbd-text.ts';
+import { runningKernelFault } from './kernel-modules.ts';
 
 const drbdMajor = 147;
 const sectorBytes = 512;
@@ -47,6 +48,10 @@ export class Drbd implements MirrorDevices {
   hasTools(): boolean {
     // The kernel calls drbdadm at this path.
     return ['/sbin/drbdadm', '/usr/bin/wg', '/sbin/mkfs.ext4'].every(existsSync);
+  }
+
+  kernelFault() {
+    return runningKernelFault();
   }
 
   load(): MirrorEntry[] {

@@ -122,6 +122,7 @@ export class DrbdHost {
     };
     return {
       hasTools: () => true,
+      kernelFault: () => undefined,
       load: () => [...this.#entries],
       save: (entries) =>
         later(() => {
