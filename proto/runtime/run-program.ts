@@ -1,5 +1,6 @@
 /** Runs a program until it exits. The program and its children never outlive this process, even when this process is killed. */
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
 import { messageOf, ShoalError } from './errors.ts';
@@ -50,6 +51,11 @@ export async function runProgram(
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
     detached: true,
   });
+  if (child.pid === undefined) {
+    // Without free file descriptors, the child doesn't even have its streams.
+    const [cause] = await once(child, 'error');
+    throw new ShoalError('internal', `${command[0]} can't be started: ${messageOf(cause)}`, { cause });
+  }
   const killGroup = () => void child.stdio[3]?.destroy();
   let killTimer: Timer | undefined;
   /** Some file systems keep even a killed process waiting while their server hangs. */
@@ -69,15 +75,13 @@ export async function runProgram(
     stderr = (stderr + text).slice(-stderrLength);
   });
   if (onErrorLine && child.stderr) createInterface({ input: child.stderr }).on('line', onErrorLine);
-  if (child.pid !== undefined) onStart?.(child.pid);
+  onStart?.(child.pid);
   child.stdio[3]?.on('error', () => {});
   child.once('exit', killGroup);
   const status = await new Promise<number>((resolve, reject) => {
     abandon = () => reject(signal?.reason);
     child.once('close', (code, name) => resolve(code ?? 128 + constants.signals[name!]));
-    child.on('error', (cause) =>
-      reject(new ShoalError('internal', `${command[0]} can't be started: ${messageOf(cause)}`, { cause })),
-    );
+    child.on('error', reject);
   }).finally(() => {
     killTimer?.cancel();
     signal?.removeEventListener('abort', interrupt);
