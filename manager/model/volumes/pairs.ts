@@ -6,6 +6,8 @@ import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/
 import { drbdCapability, hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { remedyLine } from '../../../proto/problems/remedies.ts';
+import { kernelFaultText, kernelRemedy, reportedKernelFault } from '../../../proto/volumes/drbd-kernel.ts';
 import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
@@ -38,6 +40,9 @@ export function refusalOfMirrors(node: ClusterNode): string | undefined {
   const { Labels } = node.Description.Engine;
   if (!hasCapability(Labels, 'mirrors')) return `node ${nodeName(node)} needs shoald 0.4.0 or newer`;
   if (hasCapability(Labels, drbdCapability)) return undefined;
+  const kernel = reportedKernelFault(Labels);
+  if (kernel)
+    return `on node ${nodeName(node)}, ${kernelFaultText(kernel)} (${remedyLine(kernelRemedy(kernel))})`;
   return `node ${nodeName(node)} needs "apt-get install drbd-utils wireguard-tools e2fsprogs", and shoald must run as root on its host`;
 }
 

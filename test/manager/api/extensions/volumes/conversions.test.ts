@@ -55,6 +55,16 @@ describe('API: converting a volume', () => {
   const labelled = (Labels: object) => () => cluster.create('db', ['data'], { Labels });
   const rows: [string, drbd: string[], prepare: () => unknown, RegExp][] = [
     ['an owner without DRBD', ['h2'], () => {}, /node h1 needs "apt-get install drbd-utils/],
+    [
+      'an owner whose kernel has no DRBD',
+      ['h2'],
+      () => {
+        const Description = structuredClone(cluster.node('h1').Description);
+        Description.Engine.Labels['shoal.drbd.kernel-fault'] = 'no-drbd,6.8.0-1021-aws,ubuntu,24.04';
+        cluster.changeNode('h1', { Description });
+      },
+      /on node h1, kernel 6.8.0-1021-aws has no DRBD \(.* linux-modules-extra-aws\)/,
+    ],
     ['a lack of other nodes with DRBD', ['h1'], () => {}, /no other node can have .*node h2 needs "apt-get/],
     [
       'a too low feature version',
