@@ -6,6 +6,8 @@ import { build, type Metafile, type Plugin } from 'esbuild';
 /** The programs that users start, and the folder in which cli/bundled-program.ts looks for their bundles. */
 export const mainPrograms = ['dist/cli/shoal-program.js', 'dist/cli/shoald-program.js'];
 export const bundleFolder = 'dist/cli/bundle';
+/** The shell programs that modules read from their own folder in `dist`. */
+export const shellPrograms = ['agent/volumes/mirrors/drbd.sh'];
 
 export interface BundleOptions {
   /** The folder whose `dist` has the compiled modules. The bundles are written to `target` in the same layout. */

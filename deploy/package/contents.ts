@@ -19,7 +19,7 @@ import { scripts, shells } from '../../cli/completion/shell-scripts.ts';
 import { makeProgram as makeDaemon } from '../../cli/daemon/daemon-flags.ts';
 import { fileOf, packFiles } from '../../cli/setup/package/archives.ts';
 import { releaseArchive } from '../../cli/setup/package/release.ts';
-import { bundle, bundleFolder, bundlePage, mainPrograms } from './bundling.ts';
+import { bundle, bundleFolder, bundlePage, mainPrograms, shellPrograms } from './bundling.ts';
 import { collectLicences } from './licences.ts';
 import { manualPages } from './manual.ts';
 
@@ -54,6 +54,7 @@ const copied = [
   'dist/cli/bundled-program.js',
   'dist/cli/shoal.js',
   'dist/cli/shoald.js',
+  ...shellPrograms.map((path) => `dist/${path}`),
 ];
 const executable = new Set(['deploy/run-daemon', 'deploy/shoald', 'dist/cli/shoal.js', 'dist/cli/shoald.js']);
 

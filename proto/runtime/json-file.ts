@@ -1,4 +1,5 @@
 /** Reads and writes all stored JSON files. Each caller must state what happens when its file is damaged. */
+import { readFileSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { type ReplaceOptions, replaceFile } from './durable-file.ts';
@@ -20,10 +21,23 @@ export async function readJsonFile<T>(
   try {
     return parse(await readFile(path, 'utf8'));
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-    if (isShoalError(cause, 'not-supported')) throw cause;
-    throw new ShoalError('corrupted', `${path} is damaged (${messageOf(cause)}): ${remedy}`, { cause });
+    return missingOrThrow(path, remedy, cause);
   }
+}
+
+/** Like `readJsonFile`, for a part that must have its file before it does anything else. */
+export function readJsonFileSync<T>(path: string, remedy: string, parse: Parse<T>): T | undefined {
+  try {
+    return parse(readFileSync(path, 'utf8'));
+  } catch (cause) {
+    return missingOrThrow(path, remedy, cause);
+  }
+}
+
+function missingOrThrow(path: string, remedy: string, cause: unknown): undefined {
+  if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+  if (isShoalError(cause, 'not-supported')) throw cause;
+  throw new ShoalError('corrupted', `${path} is damaged (${messageOf(cause)}): ${remedy}`, { cause });
 }
 
 /**

@@ -54,6 +54,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/streams': ['usage-meter'],
   'agent/tasks': ['secret-files'],
   'agent/volumes': ['host-directories', 'host-paths', 'load', 'paused-copy', 'volume-directory'],
+  'agent/volumes/mirrors': ['drbd'],
   cli: ['run-daemon', 'secrecy', 'terminal', 'usage-error'],
   'cli/completion': ['shells'],
   'cli/compose': ['commands', 'env-file', 'lost-node', 'renamed', 'translation'],

@@ -46,6 +46,8 @@ export interface DeviceState {
   readonly isMounted: boolean;
   /** The node's public WireGuard key. */
   readonly key: string;
+  /** A risk that doesn't keep the mirror from working. */
+  readonly warning?: string | undefined;
 }
 
 export interface FileSystemUse {
@@ -75,6 +77,10 @@ export type DeviceStep =
   | 'grow-file-system'
   | 'delete';
 
+/**
+ * `look`, `run` and `kill` reject at a time limit. The step may still take effect afterwards. Until that is ruled out, `look` and `run` reject for
+ * its mirror. Only `mount`, `unmount` and `grow-file-system`, which wait for a frozen device, hold up no more than each other, `demote`, `down` and `delete`.
+ */
 export interface MirrorDevices {
   /** Whether DRBD's and WireGuard's programs are installed. */
   hasTools(): boolean;
@@ -90,8 +96,8 @@ export interface MirrorDevices {
   run(step: DeviceStep, entry: MirrorEntry, self: NodeId): Promise<void>;
   /** Sends SIGKILL to every process of the containers, without waiting. The engine would signal only their first processes. */
   kill(containerIds: readonly string[]): Promise<void>;
-  /** Calls `onChange` when the state of any device may have changed. Returns a function that stops watching. */
-  watch(onChange: () => void): () => void;
+  /** Calls `onChange` with a mirror's id when its device may have changed. Returns a function that stops watching. */
+  watch(onChange: (id: string) => void): () => void;
 }
 
 /** Returns the directory that tasks mount. It exists only while the file system is mounted, so no container can start without the data. */

@@ -1,19 +1,81 @@
-/** Writes DRBD's configuration and the scripts of the steps, and reads DRBD's state. Pure. */
+/** Writes DRBD's settings and the variables of drbd.sh, sets the time limits of its steps, and reads DRBD's state. Pure. */
 import { createHash } from 'node:crypto';
+import { join } from 'node:path';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { mirrorTunnelPort, mirrorTunnel as tunnel } from '../../../proto/options/ports.ts';
+import {
+  mirrorDialedPort,
+  mirrorListeningPort,
+  mirrorTunnel,
+  mirrorTunnelPort,
+} from '../../../proto/options/ports.ts';
+import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DeviceState, DeviceStep, DiskState, MirrorEntry } from './devices.ts';
 
+export type ScriptStep = DeviceStep | 'look' | 'kill' | 'check-reservation';
+
+export const drbdMajor = 147;
 /** The prefix of addresses inside the tunnel. It lies in fd00::/8, the range for locally assigned addresses. */
 const prefix = 'fd73:686f:616d';
-/** Peers connect to one port, which a rule redirects to the other. firewalld accepts redirected connections, so it needs no rule. */
-const [dialedPort, listeningPort] = [24377, 24378];
 /** Minors are taken from this number on, far from those that administrators choose. */
 const firstMinor = 100_000;
 const minors = 900_000;
 /** The space that stays free on the host's disk, for the engine and the Raft log. */
 const spareBytes = 256 * 2 ** 20;
+const bytesPerInode = 8192;
+/** The metadata needs one bit for 4 KiB of data, besides its header and activity log. Its sparse file never has to grow for volumes below 16 TiB. */
+const metadata = { dataBytesPerByte: 8 * 4096, headerBytes: 2 ** 20, fileBytes: 512 * 2 ** 20 };
+
+/** DRBD's options for a copy that catches up. */
+const diskTuning = {
+  // The rate at the start, from which DRBD adjusts it.
+  'resync-rate': '50M',
+  // DRBD plans one second ahead, which is many round trips in a LAN.
+  'c-plan-ahead': 10,
+  // This much data is in flight: enough to fill a fast link, and little enough not to hold up the application's writes for long.
+  'c-fill-target': '8M',
+  // Catching up yields to a busy application only down to this rate, so that the volume is protected again in a known time.
+  'c-min-rate': '20M',
+  // The limit leaves room on a link of 10 Gbit/s.
+  'c-max-rate': '400M',
+};
+
+/** DRBD's options for the connection. Writes wait until a lost peer is noticed, so these times are short. */
+const netTuning = {
+  // An idle peer is asked every 2 s.
+  'ping-int': 2,
+  // The peer has 1.5 s to answer a ping or a write. DRBD requires that `timeout` is shorter than `ping-int` and `connect-int`.
+  'ping-timeout': 15,
+  timeout: 15,
+  // A connection is tried every 2 s, because the two nodes don't get their permission at the same time.
+  'connect-int': 2,
+  // A peer that answers pings may take 20 times `timeout` for a write, so that a slow disk doesn't count as lost.
+  'ko-count': 20,
+  // These pages (31 MiB) for received data must hold more than `c-fill-target`.
+  'max-buffers': 8000,
+};
+
+/** Most steps take less than a second, so this limit is not reached on a host that is only busy. */
+const quickLimitMs = 30_000;
+/** These steps format, allocate, replay a journal or write a cache, which takes longer for a large volume. */
+const slowSteps: ReadonlySet<ScriptStep> = new Set([
+  'create',
+  'attach',
+  'mount',
+  'unmount',
+  'grow-file',
+  'grow-device',
+  'grow-file-system',
+  'delete',
+]);
+const slowLimit = { baseMs: 120_000, perGibibyteMs: 1_000 };
+const longestLimitMs = 24 * 3_600_000;
+
+/** The limit doubles after each timeout, so that a step that is only slow ends in a later attempt. */
+export function timeLimitMs(step: ScriptStep, bytes: number, timeouts: number): number {
+  const slowLimitMs = slowLimit.baseMs + Math.floor(bytes / 2 ** 30) * slowLimit.perGibibyteMs;
+  return backoffMs(timeouts, slowSteps.has(step) ? slowLimitMs : quickLimitMs, longestLimitMs);
+}
 
 function digestOf(text: string): Buffer {
   return createHash('sha256').update(text).digest();
@@ -27,6 +89,11 @@ export function resourceOf({ id }: MirrorEntry): string {
   return `shoal-${id}`;
 }
 
+/** Returns the mirror that a line of `drbdsetup events2` is about. */
+export function mirrorIdIn(event: string): string | undefined {
+  return / name:shoal-(\S+)/.exec(event)?.[1];
+}
+
 /** Each node has a range of addresses in the tunnel, and one address in it for each pair. So all pairs use the same ports. */
 function addressOf(nodeId: string, pairId?: string): string {
   const groups = (text: string, count: number) =>
@@ -37,150 +104,61 @@ function addressOf(nodeId: string, pairId?: string): string {
 }
 
 /**
- * Returns the resource's configuration for the host `hostname`, with its files on the loop devices `loops`.
+ * Returns the resource's configuration without its devices. `_this_host` matches any host name, also when the kernel calls drbdadm after a rename.
  *
  * The kernel freezes a primary that loses its peer, and asks the handler whether that peer is outdated. The handler says so only while the file
  * `alone` exists. The shared secret protects nothing from strangers, which the tunnel does. It keeps a mirror from meeting a peer of another term.
  */
-export function configOf(
-  entry: MirrorEntry,
-  self: NodeId,
-  hostname: string,
-  loops: readonly string[],
-): string {
-  const { pair, folder, id } = entry;
-  const peer = pair?.Link?.Ends.find(({ NodeID }) => NodeID !== self)?.NodeID ?? 'none';
-  return `global { usage-count no; disable-ip-verification; }
-resource ${resourceOf(entry)} {
-  device minor ${minorOf(entry)};
-  disk ${loops[0]};
-  meta-disk ${loops[1]};
-  disk {
-    fencing resource-and-stonith; on-io-error detach;
-    resync-rate 50M; c-plan-ahead 10; c-fill-target 8M; c-min-rate 20M; c-max-rate 400M;
-  }
+function settingsOf({ pair, folder, id }: MirrorEntry, self: NodeId, peer = 'none'): string {
+  const options = (values: object) => Object.entries(values).map(([name, value]) => `${name} ${value};`);
+  return `  disk { fencing resource-and-stonith; on-io-error detach; ${options(diskTuning).join(' ')} }
   net {
-    protocol C; ping-int 2; ping-timeout 15; timeout 15; connect-int 2; ko-count 20; max-buffers 8000;
+    protocol C; ${options(netTuning).join(' ')}
     verify-alg crc32c; cram-hmac-alg sha256; shared-secret "${pair?.ID}-${pair?.Link?.Term}";
   }
   handlers { fence-peer "test -e '${folder}/alone' && exit 4; exit 1"; }
-  on "${hostname}" { address ipv6 [${addressOf(self, pair?.ID ?? id)}]:${listeningPort}; }
-  on "peer.invalid" { address ipv6 [${addressOf(peer, pair?.ID ?? id)}]:${dialedPort}; }
-}
-`;
+  on "_this_host" { address ipv6 [${addressOf(self, pair?.ID ?? id)}]:${mirrorListeningPort}; }
+  on "peer.invalid" { address ipv6 [${addressOf(peer, pair?.ID ?? id)}]:${mirrorDialedPort}; }`;
 }
 
-/** Reserves the space first, so that a failure leaves the file as it was. The metadata needs one bit for 4 KiB. */
-const reserve = `
-  touch data meta
-  lacking=$((BYTES - $(stat -c '%b * %B' data) + ${spareBytes})); free=$(($(stat -f -c '%a * %S' .)))
-  [ $lacking -le $free ] || fail "the disk of $PWD has $((free >> 20)) MiB free, and $((lacking >> 20)) MiB are needed: free some space"
-  fallocate -n -l $BYTES data; fallocate -n -l $((BYTES / 32768 + 1048576)) meta
-  truncate -s '>'$BYTES data; truncate -s 512M meta; sync data meta . ..`;
-
-/** Prints the loop devices of the data and the metadata. Without discards, fstrim can't give the reserved space back. */
-export const loopScript = `
-  for file in data meta; do
-    loop=$(losetup -n -O NAME -j $file | head -1)
-    if [ -z "$loop" ]; then
-      loop=$(losetup -f --show $file); losetup --direct-io=on $loop 2>/dev/null || true
-      echo 0 >/sys/block/\${loop#/dev/}/queue/discard_max_bytes || true
-    fi
-    echo $loop
-  done`;
-
-export const moduleScript = `
-  [ -e /proc/drbd ] || modprobe drbd 2>/dev/null ||
-    fail 'the kernel has no DRBD. On Ubuntu, install linux-modules-extra-'"$(uname -r)"'; on Debian, install linux-image-amd64 instead of the cloud kernel'
-  grep -q '^version: 8.4' /proc/drbd || fail 'the kernel has another DRBD than 8.4, which is part of Linux: unload it, or use another node'`;
-
-/** The private key exists only in the kernel. Both nodes send keepalives from the port that they send to, which stateful firewalls accept as replies. */
-const tunnelScript = `
-  (flock 9
-  [ -e /sys/class/net/${tunnel} ] || ip link add ${tunnel} type wireguard || fail 'the kernel has no WireGuard, which encrypts the replication'
-  [ "$(wg show ${tunnel} public-key)" != '(none)' ] || wg genkey | wg set ${tunnel} listen-port ${mirrorTunnelPort} private-key /dev/stdin
-  ip link set ${tunnel} up) 9<..`;
-
-const firewallRule = `INPUT -i ${tunnel} -p tcp --dport ${listeningPort} -j ACCEPT`;
-
-/** The rules are added again for each connection, because a restart of the host's firewall may have removed them. */
-const connectScript = `
-  rm -f alone
-  (flock 9
-  nft -f - <<END
-table ip6 shoal_mirrors
-delete table ip6 shoal_mirrors
-table ip6 shoal_mirrors {
-  chain shoal_guard { type filter hook prerouting priority -300; ip6 daddr ${prefix}::/48 iifname != "${tunnel}" drop; }
-  chain shoal_redirect { type nat hook prerouting priority -110; iifname "${tunnel}" tcp dport ${dialedPort} dnat to :${listeningPort}; }
-}
-END
-  ip6tables -w -C ${firewallRule} 2>/dev/null || ip6tables -w -I ${firewallRule} || true
-  ip address replace $ADDRESS/48 dev ${tunnel} nodad preferred_lft 0
-  wg set ${tunnel} peer $PEER_KEY endpoint $ENDPOINT allowed-ips $PEER_RANGE/80 persistent-keepalive 10
-  for key in $(wg show ${tunnel} allowed-ips | sed -n 's/\\s(none)$//p'); do wg set ${tunnel} peer $key remove; done) 9<..
-  adm connect $DISCARD`;
-
-/** The scripts run in the mirror's folder. */
-const scripts: Readonly<Record<DeviceStep, string>> = {
-  create: `rm -f data meta; ${reserve}
-    [ -z "$FORMAT" ] || mkfs.ext4 -q -F -m 0 -b 4096 -i 8192 -E nodiscard data
-    drbdmeta --force $MINOR v08 meta flex-external create-md >/dev/null; ${reserve}`,
-  attach: `${tunnelScript}; adm new-resource; drbdadm -c config new-minor $RESOURCE/0; adm attach`,
-  connect: connectScript,
-  // DRBD doesn't wait until its peer has flushed a write, so the peer flushes before it says that it has all writes.
-  disconnect: 'adm disconnect --force; sync data',
-  promote: 'adm primary',
-  'promote-alone': 'touch alone; adm primary $FORCE; rm alone',
-  resume: 'adm resume-io',
-  mount: `mkdir -p mount; mount -t ext4 -o noatime $DEVICE mount
-    [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown $OWNER mount/_data; sync -f mount; }`,
-  // Removing the mount point also unmounts it in containers that mount a directory above it.
-  unmount: `for try in 1 2 3 4 5 6 7 8 9 10; do grep -q " 147:$MINOR /_data" /proc/self/mountinfo || break; sleep 0.2; done
-    umount -A $DEVICE; rmdir mount`,
-  abort: 'drbdsetup disconnect --force $RESOURCE 2>/dev/null || true; adm detach --force; adm resume-io',
-  demote: 'rmdir mount 2>/dev/null || true; adm secondary',
-  // A graceful disconnect would let the primary continue without the managers.
-  down: `adm disconnect --force 2>/dev/null || true; drbdsetup down $RESOURCE
-    for file in data meta; do losetup -n -O NAME -j $file | xargs -r losetup -d; done`,
-  'grow-file': `${reserve}; losetup -c $(losetup -n -O NAME -j data)`,
-  'grow-device': 'adm resize $RESIZE',
-  'grow-file-system': 'resize2fs $DEVICE',
-  delete: `for file in data meta; do losetup -n -O NAME -j $file | xargs -r losetup -d; done
-    rm -f data meta config alone /var/lib/drbd/drbd-minor-$MINOR.*; rmdir mount 2>/dev/null || true
-    ip address del $ADDRESS/48 dev ${tunnel} 2>/dev/null || true
-    cd ..; rmdir "$OLDPWD"; rmdir "$PWD" 2>/dev/null || exit 0
-    set +e; ip link del ${tunnel}; nft delete table ip6 shoal_mirrors; ip6tables -w -D ${firewallRule}; exit 0`,
-};
-
-/** Defines what all scripts use. */
-export const scriptHead = `
-  fail() { echo "$1" >&2; exit 1; }
-  adm() { verb=$1; shift; drbdadm -c "$FOLDER/config" -- "$@" $verb $RESOURCE; }
-  mkdir -p -m 700 "$FOLDER"; cd "$FOLDER"`;
-
-export function scriptOf(step: DeviceStep): string {
-  return scripts[step];
+/** Returns the variables of drbd.sh that are the same for all mirrors. */
+export function variablesOfHost(root: string): Record<string, string> {
+  return {
+    LC_ALL: 'C',
+    LOCKS: join(root, 'run/shoal-mirrors'),
+    PROC_DRBD: join(root, 'proc/drbd'),
+    MAJOR: String(drbdMajor),
+    SPARE_BYTES: String(spareBytes),
+    BYTES_PER_INODE: String(bytesPerInode),
+    META_BYTES: String(metadata.fileBytes),
+    TUNNEL: mirrorTunnel,
+    TUNNEL_PORT: String(mirrorTunnelPort),
+    DIALED_PORT: String(mirrorDialedPort),
+    LISTENING_PORT: String(mirrorListeningPort),
+    PREFIX: prefix,
+  };
 }
 
-export function environmentOf(entry: MirrorEntry, self: NodeId): Record<string, string> {
+/** Returns the variables of drbd.sh for a mirror. */
+export function variablesOfMirror(entry: MirrorEntry, self: NodeId): Record<string, string> {
   const { pair, folder, bytes, owner, toCreate } = entry;
   const peer = pair?.Link?.Ends.find(({ NodeID }) => NodeID !== self);
   return {
-    LC_ALL: 'C',
     FOLDER: folder,
     RESOURCE: resourceOf(entry),
     MINOR: String(minorOf(entry)),
     DEVICE: `/dev/drbd${minorOf(entry)}`,
+    SETTINGS: settingsOf(entry, self, peer?.NodeID),
     BYTES: String(bytes),
+    USED_META_BYTES: String(Math.floor(bytes / metadata.dataBytesPerByte) + metadata.headerBytes),
     OWNER: owner,
     FORMAT: toCreate === 'formatted' ? 'yes' : '',
     // A mirror without a pair is new, or a user has chosen it.
-    FORCE: pair ? '' : '--force',
+    FORCE: pair ? '' : 'yes',
     // The new space is zeroed on both nodes, so connected mirrors need not copy it.
     RESIZE: !pair || pair.State === 'outdated' ? '--assume-peer-has-space' : '--assume-clean',
     // DRBD heeds this only if both mirrors have changed. The secondary's changes were then never acknowledged.
-    DISCARD: pair?.Secondary === self ? '--discard-my-data' : '',
+    DISCARD: pair?.Secondary === self ? 'yes' : '',
     ADDRESS: addressOf(self, pair?.ID ?? entry.id),
     ...(peer && {
       PEER_KEY: peer.Key,
@@ -188,6 +166,16 @@ export function environmentOf(entry: MirrorEntry, self: NodeId): Record<string, 
       ENDPOINT: joinHostPort(peer.Address, mirrorTunnelPort),
     }),
   };
+}
+
+export function reservationWarning(fileSystem: string): string {
+  const risk = `its space is not reserved, because ${fileSystem} needs new space for each overwrite. The copy fails when that disk is full`;
+  // Only files that release 0.4.0 has created on btrfs lack the attribute that prevents this.
+  const remedy =
+    fileSystem === 'btrfs'
+      ? 'convert the volume to one copy and back to two, which creates files that btrfs overwrites in place'
+      : "keep space free there, or put Docker's data on ext4 or XFS";
+  return `${risk}: ${remedy}`;
 }
 
 const diskStates: Readonly<Record<string, DiskState>> = {

@@ -1,48 +1,49 @@
-/** The adapter for mirrors on this host: files, loop devices, DRBD, ext4 and the WireGuard tunnel. The scripts are in drbd-text.ts. */
+/** The adapter for mirrors on this host: files, loop devices, DRBD, ext4 and the WireGuard tunnel. It runs the steps of drbd.sh, each with a time limit. */
 import { existsSync, readFileSync } from 'node:fs';
-import { readFile, rm, statfs } from 'node:fs/promises';
-import { hostname } from 'node:os';
+import { readFile, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import { mirrorTunnel } from '../../../proto/options/ports.ts';
-import { replaceFile } from '../../../proto/runtime/durable-file.ts';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { writeJsonFile } from '../../../proto/runtime/json-file.ts';
+import { remedyLine } from '../../../proto/problems/remedies.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
-import { type Clock, delay } from '../../../proto/runtime/runtime.ts';
+import { type Clock, delay, withTimeout } from '../../../proto/runtime/runtime.ts';
+import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { type FaultyKernel, kernelFaultText, kernelRemedy } from '../../../proto/volumes/drbd-kernel.ts';
 import type { DeviceState, DeviceStep, FileSystemUse, MirrorDevices, MirrorEntry } from './devices.ts';
 import {
-  configOf,
-  environmentOf,
-  loopScript,
+  drbdMajor,
   minorOf,
-  moduleScript,
+  mirrorIdIn,
   parseDevice,
+  reservationWarning,
   resourceOf,
-  scriptHead,
-  scriptOf,
+  type ScriptStep,
+  timeLimitMs,
+  variablesOfHost,
+  variablesOfMirror,
 } from './drbd-text.ts';
 import { runningKernelFault } from './kernel-modules.ts';
+import { readMirrorFile, writeMirrorFile } from './mirror-file.ts';
 
-const drbdMajor = 147;
 const sectorBytes = 512;
 const watchAgainMs = 1_000;
-/** The configuration is written before these steps. It has the loop devices, the term and the host's name, which the kernel's handler needs too. */
-const configuredSteps: ReadonlySet<DeviceStep> = new Set(['attach', 'connect', 'promote-alone']);
-
-/** A container's cgroup has its id in the path. The second round finds processes that were being forked. */
-const killScript = `for round in 1 2; do for id; do
-  for file in $(grep -ls "$id" /proc/[0-9]*/cgroup); do pid=\${file#/proc/}; kill -9 \${pid%/*} 2>/dev/null || true; done
-done; done`;
 
 export class Drbd implements MirrorDevices {
+  readonly #dataDir: string;
   readonly #clock: Clock;
-  /** Like the markers of volumes, this file is kept when the node leaves its cluster. */
-  readonly #file: string;
+  readonly #root: string;
+  /** The script is read only once, because an upgrade replaces its file while this process runs. */
+  #script: string | undefined;
+  /** How often each step has reached its limit since it last succeeded. The key has the volume's name, because a failed creation starts with a new id. */
+  readonly #timeouts = new Map<string, number>();
+  /** The results of `check-reservation`, by id. */
+  readonly #warnings = new Map<string, string | undefined>();
 
-  constructor(dataDir: string, clock: Clock) {
+  /** `root` is the directory with the host's /proc, /sys, /run and /lib/modules. */
+  constructor(dataDir: string, clock: Clock, root = '/') {
+    this.#dataDir = dataDir;
     this.#clock = clock;
-    this.#file = join(dataDir, 'mirrors.json');
+    this.#root = root;
   }
 
   hasTools(): boolean {
@@ -50,42 +51,34 @@ export class Drbd implements MirrorDevices {
     return ['/sbin/drbdadm', '/usr/bin/wg', '/sbin/mkfs.ext4'].every(existsSync);
   }
 
-  kernelFault() {
-    return runningKernelFault();
+  kernelFault(): FaultyKernel | undefined {
+    return runningKernelFault(this.#root);
   }
 
   load(): MirrorEntry[] {
-    try {
-      return existsSync(this.#file) ? JSON.parse(readFileSync(this.#file, 'utf8')) : [];
-    } catch (cause) {
-      throw new ShoalError(
-        'corrupted',
-        `${this.#file} is damaged (${messageOf(cause)}): the copies that it listed are not affected. Follow the steps at the end of docs/replicated-volumes.md`,
-        { cause },
-      );
-    }
+    return readMirrorFile(this.#dataDir);
   }
 
   save(entries: readonly MirrorEntry[]): Promise<void> {
-    return entries.length > 0 ? writeJsonFile(this.#file, entries) : rm(this.#file, { force: true });
+    return writeMirrorFile(this.#dataDir, entries);
   }
 
   async look(entry: MirrorEntry): Promise<DeviceState | undefined> {
-    if (!existsSync('/proc/drbd')) return undefined;
-    const script = `drbdsetup events2 --now --statistics "$1"; echo "key $(wg show ${mirrorTunnel} public-key 2>/dev/null)"`;
-    const events = await this.#shell(script, [resourceOf(entry)]);
+    if (!this.#isLoaded()) return undefined;
+    const events = await this.#run('look', entry, { RESOURCE: resourceOf(entry) });
     const device = parseDevice(events);
     if (!device) return undefined;
+    if (!this.#warnings.has(entry.id)) void this.#checkReservation(entry);
     const [sectors, mounts] = await Promise.all([
-      readFile(`/sys/block/drbd${minorOf(entry)}/size`, 'utf8').catch(() => '0'),
+      readFile(join(this.#root, `sys/block/drbd${minorOf(entry)}/size`), 'utf8').catch(() => '0'),
       readFile('/proc/self/mountinfo', 'utf8'),
     ]);
-    const isMounted = mounts.includes(` ${drbdMajor}:${minorOf(entry)} `);
     return {
       ...device,
       bytes: Number(sectors) * sectorBytes,
-      isMounted,
+      isMounted: mounts.includes(` ${drbdMajor}:${minorOf(entry)} `),
       key: /^key (.*)/m.exec(events)?.[1] ?? '',
+      warning: this.#warnings.get(entry.id),
     };
   }
 
@@ -95,55 +88,73 @@ export class Drbd implements MirrorDevices {
   }
 
   async run(step: DeviceStep, entry: MirrorEntry, self: NodeId): Promise<void> {
-    const inFolder = (script: string) =>
-      this.#shell(`${scriptHead}\n${script}`, [], environmentOf(entry, self));
-    if (step === 'create' || step === 'attach') await inFolder(moduleScript);
-    if (configuredSteps.has(step)) {
-      const loops = (await inFolder(loopScript)).trim().split('\n');
-      // The file needs no flush, because `attach` writes it again after a reboot.
-      await replaceFile(join(entry.folder, 'config'), configOf(entry, self, hostname(), loops), {
-        flush: false,
-      });
-    }
-    await inFolder(scriptOf(step));
+    await this.#run(step, entry, variablesOfMirror(entry, self));
+    if (step === 'delete') this.#warnings.delete(entry.id);
   }
 
   async kill(containerIds: readonly string[]): Promise<void> {
-    if (containerIds.length > 0) await this.#shell(killScript, containerIds);
+    if (containerIds.length > 0) await this.#run('kill', { name: '', bytes: 0 }, {}, containerIds);
   }
 
-  watch(onChange: () => void): () => void {
+  watch(onChange: (id: string) => void): () => void {
     const stopped = new AbortController();
     const { signal } = stopped;
+    let unfinished = '';
+    const onOutput = (text: string) => {
+      const lines = (unfinished + text).split('\n');
+      unfinished = lines.pop()!;
+      for (const id of new Set(lines.map(mirrorIdIn))) if (id) onChange(id);
+    };
     const watch = async () => {
-      // The program fails until the first mirror has loaded the module.
+      // The program fails until the first mirror has loaded the module. It begins by listing all devices, so no change is missed.
       for (; !signal.aborted; await delay(this.#clock, watchAgainMs)) {
-        const options = { clock: this.#clock, signal, onOutput: onChange };
-        if (existsSync('/proc/drbd')) await runProgram(['drbdsetup', 'events2'], options).catch(() => {});
+        const options = { clock: this.#clock, signal, onOutput };
+        unfinished = '';
+        if (this.#isLoaded()) await runProgram(['drbdsetup', 'events2'], options).catch(() => {});
       }
     };
     void watch();
     return () => stopped.abort();
   }
 
-  async #shell(
-    script: string,
-    args: readonly string[],
-    environment: Record<string, string> = {},
+  #isLoaded(): boolean {
+    return existsSync(join(this.#root, 'proc/drbd'));
+  }
+
+  /** A look doesn't wait for this check, because it reads the folder's disk, which may hang. */
+  async #checkReservation(entry: MirrorEntry): Promise<void> {
+    this.#warnings.set(entry.id, undefined);
+    const fileSystem = await this.#run('check-reservation', entry, { FOLDER: entry.folder }).catch(() => '');
+    if (fileSystem) this.#warnings.set(entry.id, reservationWarning(fileSystem.trim()));
+  }
+
+  async #run(
+    step: ScriptStep,
+    { name, bytes }: Pick<MirrorEntry, 'name' | 'bytes'>,
+    variables: Record<string, string>,
+    args: readonly string[] = [],
   ): Promise<string> {
-    const options = { clock: this.#clock, environment };
-    const command = ['sh', '-ec', `PATH=$PATH:/usr/sbin:/sbin\n${script} `, 'sh', ...args];
-    const { status, stdout, stderr } = await runProgram(command, options, 'drbd-utils').catch(
-      (cause: unknown) => {
-        const message =
-          'a program is missing: install the packages drbd-utils, wireguard-tools, nftables and e2fsprogs';
-        throw new ShoalError('failed-precondition', message, { cause });
-      },
-    );
-    if (status === 0) return stdout;
-    throw new ShoalError(
-      'failed-precondition',
-      stderr.split('\n').slice(-3).join('; ') || `exit status ${status}`,
-    );
+    this.#script ??= readFileSync(new URL('./drbd.sh', import.meta.url), 'utf8');
+    const command = ['sh', '-c', this.#script, 'drbd.sh', step, ...args];
+    const options = { clock: this.#clock, environment: { ...variablesOfHost(this.#root), ...variables } };
+    const key = `${name} ${step}`;
+    const timeouts = this.#timeouts.get(key) ?? 0;
+    const limitMs = timeLimitMs(step, bytes, timeouts);
+    const late = `it did not end within ${formatDurationMs(limitMs)}: run "dmesg" on the host to see why`;
+    const { status, stdout, stderr } = await withTimeout(options, limitMs, late, (signal) =>
+      runProgram(command, { ...options, signal }),
+    ).catch((error: unknown) => {
+      if (isShoalError(error, 'timeout')) this.#timeouts.set(key, timeouts + 1);
+      throw error;
+    });
+    if (status !== 0) throw new ShoalError('failed-precondition', this.#reasonOf(status, stderr));
+    this.#timeouts.delete(key);
+    return stdout;
+  }
+
+  #reasonOf(status: number, stderr: string): string {
+    const kernel = this.kernelFault();
+    if (kernel) return `${kernelFaultText(kernel)}; ${remedyLine(kernelRemedy(kernel))}`;
+    return stderr.split('\n').slice(-3).join('; ') || `exit status ${status}`;
   }
 }

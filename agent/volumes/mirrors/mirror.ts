@@ -2,9 +2,9 @@
 import pLimit from 'p-limit';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { MirrorStatus } from '../../../proto/objects/pair.ts';
-import { messageOf } from '../../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
-import type { DeviceStep, MirrorDevices, MirrorEntry } from './devices.ts';
+import type { DeviceState, DeviceStep, MirrorDevices, MirrorEntry } from './devices.ts';
 import { type MirrorFacts, mayServe, neededSize, nextStep, type Step, statusOf } from './next-step.ts';
 
 const tickMs = 1_000;
@@ -12,8 +12,12 @@ const tickMs = 1_000;
 const lookEveryMs = 30_000;
 /** A disk that fails again and again is attached only this often. */
 const reattachMs = 10_000;
+/** A write of the entry that takes longer is reported. It is never abandoned, because the node acts only on what is stored. */
+const slowSaveMs = 30_000;
 /** These steps wait while the device is frozen. They run in the background, so that other steps can end that state. */
 const blockingSteps: ReadonlySet<Step> = new Set(['mount', 'unmount', 'evict', 'grow-file-system']);
+
+type Activity = Step | 'look' | 'save';
 
 export interface MirrorOptions extends ClockAndLog {
   readonly devices: MirrorDevices;
@@ -40,7 +44,9 @@ export class Mirror {
   #isStopped = false;
   #isQueued = false;
   #blocking: Promise<void> | undefined;
-  #failure: { readonly step: Step | 'look'; readonly message: string } | undefined;
+  #failure: { readonly step: Activity; readonly message: string } | undefined;
+  /** The pair's epoch when `disconnect` last succeeded. */
+  #disconnectedIn: number | undefined;
   #neededBytes = 0;
   #fileSystemBytes = 0;
   #attachedAtMs = Number.NEGATIVE_INFINITY;
@@ -55,6 +61,11 @@ export class Mirror {
   /** Whether containers can use the data now. */
   get isUsable(): boolean {
     return this.status?.Role === 'serving' && !this.#isEnding && mayServe(this.entry, this.#options.self());
+  }
+
+  /** Names the step that has failed or hangs. */
+  get error(): string | undefined {
+    return this.#failure?.message;
   }
 
   /** Whether `end` has finished its work. */
@@ -79,6 +90,16 @@ export class Mirror {
     this.update();
   }
 
+  /** Deletes the files of a mirror that has ended, and stops it. */
+  delete(): Promise<void> {
+    return this.#turn(async () => {
+      await this.#options.devices.run('delete', this.entry, this.#options.self()).catch((cause: unknown) => {
+        throw new ShoalError('failed-precondition', failureText('delete', cause), { cause });
+      });
+      this.stop();
+    });
+  }
+
   async change(next: (entry: MirrorEntry) => MirrorEntry): Promise<void> {
     await this.#turn(() => this.#store(next(this.entry)));
     this.update();
@@ -95,7 +116,11 @@ export class Mirror {
 
   async #store(entry: MirrorEntry): Promise<void> {
     if (entry === this.entry) return;
-    await this.#options.store(entry);
+    const { clock, store } = this.#options;
+    const timer = clock.after(slowSaveMs, () =>
+      this.#onFailure('save', "the disk of shoald's data directory does not answer"),
+    );
+    await store(entry).finally(() => timer.cancel());
     this.entry = entry;
   }
 
@@ -116,11 +141,11 @@ export class Mirror {
 
   /** Runs each step at most once. What is left is tried again at the next tick. */
   async #converge(): Promise<void> {
-    const { clock, devices, self, onStatus, decide = nextStep } = this.#options;
+    const { clock, self, onStatus, decide = nextStep } = this.#options;
     const { inquiry } = this;
     for (const done = new Set<Step>(); !this.#isStopped; ) {
       const { entry } = this;
-      const [isEnding, device] = [this.#isEnding, await devices.look(entry)];
+      const [isEnding, device] = [this.#isEnding, await this.#look()];
       // Both mirrors of a pair have the size that the leader has chosen.
       const wantedBytes = entry.pair?.Bytes ?? Math.max(entry.bytes, this.#neededBytes);
       const facts = {
@@ -152,12 +177,27 @@ export class Mirror {
       const awaitsTerm = this.#failure?.step === 'connect' && entry.pair?.State === 'behind';
       if (!step && !awaitsTerm) this.#failure = undefined;
       const status = statusOf({ ...facts, wantedBytes: Math.max(entry.bytes, this.#neededBytes) });
-      this.status = { ...status, Inquiry: inquiry, Error: this.#failure?.message };
+      const warning = device?.warning && { Warning: device.warning };
+      this.status = { ...status, ...warning, Inquiry: inquiry, Error: this.error };
       // DRBD has no events for the progress of catching up, or for a resize by the peer.
       const isChanging = status.Percent !== undefined || (device?.isMounted && device.bytes < entry.bytes);
       this.#lookAtMs = step || isChanging ? 0 : clock.monotonicMs() + lookEveryMs;
       return onStatus();
     }
+  }
+
+  /**
+   * A survivor's link counts as off only once `disconnect` has succeeded, because that step also flushes the disk. The link is off earlier if the flush
+   * has failed or was interrupted, or if DRBD has ended the connection by itself.
+   */
+  async #look(): Promise<DeviceState | undefined> {
+    const { pair } = this.entry;
+    const device = await this.#options.devices.look(this.entry);
+    if (this.#failure?.step === 'look' || this.#failure?.step === 'save') this.#failure = undefined;
+    const mustFlush = pair?.Survivor === this.#options.self() && this.#disconnectedIn !== pair.Epoch;
+    return mustFlush && device?.link === 'off' && device.disk !== 'none'
+      ? { ...device, link: 'connecting' }
+      : device;
   }
 
   #mayRun(step: Step): boolean {
@@ -171,8 +211,9 @@ export class Mirror {
     this.#options.log.info({ volume: this.entry.name, step }, 'the copy of a replicated volume has changed');
   }
 
-  #onFailure(step: Step | 'look', error: unknown): void {
-    const message = messageOf(error);
+  /** Reports the failure at once with the last status, because the next look may fail too. */
+  #onFailure(step: Activity, error: unknown): void {
+    const message = failureText(step, error);
     if (message !== this.#failure?.message)
       this.#options.log.warn(
         { volume: this.entry.name, step, reason: message },
@@ -180,6 +221,8 @@ export class Mirror {
       );
     this.#failure = { step, message };
     this.#lookAtMs = 0;
+    this.status &&= { ...this.status, Error: message };
+    this.#options.onStatus();
   }
 
   async #run(step: Step, { entry, device, self, wantedBytes }: MirrorFacts): Promise<void> {
@@ -199,6 +242,10 @@ export class Mirror {
       case 'connect':
         await this.#store({ ...entry, term: entry.pair?.Link?.Term });
         return run(step);
+      case 'disconnect':
+        await run(step);
+        this.#disconnectedIn = entry.pair?.Epoch;
+        return;
       case 'unmount': {
         const [user] = await runningContainers(entry.name);
         if (user) throw new Error(`container ${user.name} still uses the volume: stop it`);
@@ -221,4 +268,8 @@ export class Mirror {
         return run(step);
     }
   }
+}
+
+function failureText(step: Activity, error: unknown): string {
+  return `step ${step} failed: ${messageOf(error)}`;
 }

@@ -4,7 +4,7 @@
  */
 import pLimit from 'p-limit';
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
-import { type MirrorStatus, membersOf } from '../../../proto/objects/pair.ts';
+import { type MirrorStatus, membersOf, type Pair } from '../../../proto/objects/pair.ts';
 import type { Labels } from '../../../proto/objects/service-spec.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -18,6 +18,7 @@ import { removeEngineVolume } from '../../engine/volume-removal.ts';
 import { dataDirectoryOf, type MirrorDevices, type MirrorEntry } from './devices.ts';
 import { Mirror, type MirrorOptions } from './mirror.ts';
 import { firstSize, mayServe, withPair } from './next-step.ts';
+import { isSameData, pairResponse } from './pair-response.ts';
 
 /** The label of the engine's volume that points to a mirror. Its value is the mirror's id. */
 const pointerLabel = 'shoal.volume.mirror';
@@ -117,7 +118,7 @@ export class Mirrors {
     if (status && (!status.Pair || status.Pair.ID === entry.pair?.ID)) return status;
     const unknown = { Disk: 'unproven', Link: 'connecting', Role: 'changing' } as const;
     const Pair = entry.pair && { ...entry.pair, Epoch: 0 };
-    return { ...unknown, Pair, Bytes: 0, DeviceBytes: 0, WantedBytes: 0 };
+    return { ...unknown, Pair, Bytes: 0, DeviceBytes: 0, WantedBytes: 0, Error: mirror.error };
   }
 
   /** Creates a mirror with an empty file system, unless the name has a mirror. Resolves when it is mounted. */
@@ -125,9 +126,9 @@ export class Mirrors {
     return this.#inTurn(name, async () => {
       const fields = { name, labels, marker, bytes: firstSize(needs), headroom: needs.headroom };
       const mirror = this.#named(name) ?? (await this.#add({ ...fields, toCreate: 'formatted' }));
-      while (!mirror.isUsable && !mirror.status?.Error) await delay(this.#options.clock, pollMs);
+      while (!mirror.isUsable && !mirror.error) await delay(this.#options.clock, pollMs);
       if (mirror.isUsable) return this.#point(mirror.entry);
-      const reason = mirror.status?.Error;
+      const reason = mirror.error;
       if (!mirror.entry.marker?.Generation) await this.#delete(mirror);
       throw new ShoalError('failed-precondition', `a replicated volume can't be created: ${reason}`);
     });
@@ -144,13 +145,13 @@ export class Mirrors {
         ? 'its copy on this node is incomplete'
         : 'its copies are being compared';
     const reason = isPrimary ? ofPrimary : 'this node does not have its primary copy';
-    return `waiting for volume ${name}: ${mirror.status?.Error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
+    return `waiting for volume ${name}: ${mirror.error ?? reason}. See "shoal volume inspect --pretty ${name}"`;
   }
 
   /** A new marker makes the data another generation, which belongs to no pair yet. */
   async writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean> {
     const mirror = this.#named(name);
-    await mirror?.change((entry) => (isSame(entry.marker, marker) ? entry : unpaired(entry, { marker })));
+    await mirror?.change((entry) => (isSameData(entry.marker, marker) ? entry : unpaired(entry, { marker })));
     return mirror !== undefined;
   }
 
@@ -174,51 +175,46 @@ export class Mirrors {
     });
   }
 
-  follow({ name, labels, marker, pair }: VolumeRequestOf<'follow-pair'>): Promise<void> {
+  follow(request: VolumeRequestOf<'follow-pair'>): Promise<void> {
+    const { name, marker, pair } = request;
+    const { adopt = withPair, log } = this.#options;
     const self = this.#self();
-    const { adopt = withPair } = this.#options;
     return this.#inTurn(name, async () => {
-      let mirror = this.#named(name);
-      const own = mirror?.entry.marker;
-      // Generation 0 means that no task has used the volume.
-      if (mirror && !isSame(own, marker) && own?.Generation !== 0) {
-        if (own?.ID === marker.ID && own.Generation < marker.Generation)
-          await mirror.change((entry) => (entry.isReleased ? entry : { ...entry, isReleased: true }));
-        return;
+      const mirror = this.#named(name);
+      const { action, reason } = pairResponse(request, mirror?.entry, self);
+      log[action === 'replace' ? 'info' : 'debug'](
+        { volume: name, action, reason },
+        'following the record of a replicated volume',
+      );
+      switch (action) {
+        case 'release':
+          return mirror?.change((entry) => (entry.isReleased ? entry : { ...entry, isReleased: true }));
+        case 'answer':
+          if (mirror) mirror.inquiry = pair?.Inquiry;
+          return mirror?.update();
+        case 'adopt':
+          // The marker may have changed while this change waited for its turn.
+          return mirror?.change((entry) =>
+            isSameData(entry.marker, marker) ? adopt(entry, pair!, self) : entry,
+          );
+        case 'replace':
+          await this.#delete(mirror!);
+          return this.#addSecondary(request, pair!);
+        case 'create':
+          return this.#addSecondary(request, pair!);
       }
-      if (!pair) return;
-      if (pair.Inquiry !== undefined) {
-        if (mirror) mirror.inquiry = pair.Inquiry;
-        return mirror?.update();
-      }
-      const isOutdated = pair.Secondary === self && pair.State === 'outdated';
-      const stored = mirror?.entry;
-      const isLeftOver =
-        stored?.pair?.ID === pair.ID && stored.pair.Epoch < pair.Epoch && stored.addedIn !== pair.AddedIn;
-      // The copy may be too old for DRBD to relate it to the primary's.
-      if (mirror && isOutdated && (own?.Generation === 0 || (isLeftOver && pair.AddedIn !== undefined))) {
-        await this.#delete(mirror);
-        mirror = undefined;
-      }
-      if (mirror)
-        return mirror.change((entry) => (isSame(entry.marker, marker) ? adopt(entry, pair, self) : entry));
-      if (!isOutdated) return;
-      const other = await this.#options.engine.volumes.inspect(name);
-      if (other?.marker?.Generation === 0) await removeEngineVolume(this.#options.engine, name);
-      else if (other && !(pointerLabel in other.labels))
-        throw new ShoalError('already-exists', `the engine has another volume ${name}`);
-      const sizes = { bytes: pair.Bytes, headroom: pair.Headroom };
-      mirror = await this.#add({
-        name,
-        labels,
-        marker,
-        pair,
-        ...sizes,
-        toCreate: 'blank',
-        addedIn: pair.AddedIn,
-      });
-      await this.#point(mirror.entry);
     });
+  }
+
+  async #addSecondary({ name, labels, marker }: VolumeRequestOf<'follow-pair'>, pair: Pair): Promise<void> {
+    const { engine } = this.#options;
+    const other = await engine.volumes.inspect(name);
+    if (other?.marker?.Generation === 0) await removeEngineVolume(engine, name);
+    else if (other && !(pointerLabel in other.labels))
+      throw new ShoalError('already-exists', `the engine has another volume ${name}`);
+    const ofPair = { pair, bytes: pair.Bytes, headroom: pair.Headroom, addedIn: pair.AddedIn };
+    const mirror = await this.#add({ name, labels, marker, ...ofPair, toCreate: 'blank' });
+    await this.#point(mirror.entry);
   }
 
   #self(): NodeId {
@@ -248,8 +244,8 @@ export class Mirrors {
 
   #start(mirror: Mirror): void {
     mirror.start();
-    this.#stopWatching ??= this.#options.devices.watch(() => {
-      for (const one of this.#mirrors) one.update();
+    this.#stopWatching ??= this.#options.devices.watch((id) => {
+      for (const one of this.#mirrors) if (one.entry.id === id) one.update();
     });
   }
 
@@ -273,16 +269,15 @@ export class Mirrors {
   }
 
   async #delete(mirror: Mirror): Promise<void> {
-    const { engine, devices, clock } = this.#options;
+    const { engine, clock } = this.#options;
     const { name, id } = mirror.entry;
     await removeEngineVolume(engine, name);
     mirror.end();
     for (const endMs = clock.monotonicMs() + endTimeoutMs; !mirror.hasEnded; await delay(clock, pollMs)) {
       if (clock.monotonicMs() > endMs)
-        throw new ShoalError('unavailable', `volume ${name} is still in use: ${mirror.status?.Error}`);
+        throw new ShoalError('unavailable', `volume ${name} is still in use: ${mirror.error}`);
     }
-    await devices.run('delete', mirror.entry, this.#self());
-    mirror.stop();
+    await mirror.delete();
     await this.#store(id, undefined);
     this.#mirrors.delete(mirror);
     if (this.#mirrors.size === 0) this.stop();
@@ -320,10 +315,6 @@ export class Mirrors {
       this.#stored = entries;
     });
   }
-}
-
-function isSame(one: VolumeMarker | undefined, other: VolumeMarker | undefined): boolean {
-  return one?.ID === other?.ID && one?.Generation === other?.Generation;
 }
 
 function unpaired(entry: MirrorEntry, fields: Partial<MirrorEntry>): MirrorEntry {

@@ -6,6 +6,7 @@
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { managersFile, refuseNewerTaskStore, storedManagers } from '../../../agent/tasks/task-store.ts';
+import { refuseNewerMirrorFile } from '../../../agent/volumes/mirrors/mirror-file.ts';
 import { openDisk } from '../../../manager/raft/log/file-disk.ts';
 import { keyFileState } from '../../../manager/raft/log/key-file.ts';
 import { segmentMagic } from '../../../manager/raft/log/segment.ts';
@@ -36,6 +37,7 @@ export async function refuseNewerState(dataDir: string): Promise<void> {
     refuseNewerFormat(path, formatOfMagic(firstBytes(path, magic.length), magic));
   }
   await refuseNewerTaskStore(agent);
+  refuseNewerMirrorFile(dataDir);
 }
 
 /** Throws when the key file of the Raft log is damaged. It needs no unlock key. */

@@ -32,6 +32,7 @@ interface Disk {
 
 export interface Device extends Mutable<DeviceState> {
   readonly host: DrbdHost;
+  readonly id: string;
   readonly name: string;
   readonly data: Disk;
   peer?: Device | undefined;
@@ -97,7 +98,7 @@ export class DrbdHost {
   readonly #disks = new Map<string, Disk>();
   #entries: readonly MirrorEntry[] = [];
   #boots = 0;
-  #onChange: () => void = () => {};
+  #onChange: (id: string) => void = () => {};
 
   constructor(name: string, world: DrbdWorld) {
     this.name = name;
@@ -141,7 +142,7 @@ export class DrbdHost {
       },
       kill: (ids) => later(() => ids.forEach(kill)),
       watch: (onChange) => {
-        this.#onChange = () => process.run(onChange);
+        this.#onChange = (id) => process.run(() => onChange(id));
         return () => {
           this.#onChange = () => {};
         };
@@ -176,9 +177,9 @@ export class DrbdHost {
       this.#change(step, device, entry);
       // DRBD has no event for a resize.
       if (step === 'grow-device') return;
-      device.peer?.host.changed();
+      device.peer?.host.changed(device.peer);
     }
-    this.changed();
+    this.changed(entry);
   }
 
   #attach({ id, name }: MirrorEntry): void {
@@ -195,6 +196,7 @@ export class DrbdHost {
     this.devices.set(id, {
       ...idle,
       host: this,
+      id,
       name,
       data,
       disk,
@@ -243,8 +245,8 @@ export class DrbdHost {
     }
   }
 
-  changed(): void {
-    this.#onChange();
+  changed({ id }: { id: string }): void {
+    this.#onChange(id);
   }
 
   /** Returns the data that a process on this host reads, or undefined when reads fail. */
@@ -288,9 +290,9 @@ export class DrbdHost {
       if (device.peer?.peer === device) {
         device.peer.peerDisk = 'none';
         if (device.peer.disk === 'up-to-date') startGeneration(device.peer);
-        device.peer.host.changed();
+        device.peer.host.changed(device.peer);
       }
-      this.changed();
+      this.changed(device);
     }
   }
 
@@ -322,7 +324,7 @@ export class DrbdHost {
     this.#world.note(
       `${this.name}: ${device.name}: the peer is lost${device.isFrozen ? ', and writes wait' : ''}`,
     );
-    this.changed();
+    this.changed(device);
   }
 
   /** Lets connections begin, time out and finish their resynchronization. */
@@ -363,7 +365,7 @@ export class DrbdHost {
     }
     Object.assign(device, { link: 'established', disk: 'up-to-date', peerDisk: 'up-to-date' });
     this.#world.note(`${this.name}: ${device.name}: the resynchronization has ended`);
-    this.changed();
+    this.changed(device);
   }
 
   #connect(device: Device): void {
@@ -408,7 +410,7 @@ export class DrbdHost {
     }
     for (const [one, other] of ends) {
       if (!isRefused) one.peerDisk = other.disk;
-      one.host.changed();
+      one.host.changed(one);
     }
     this.#world.note(
       `${this.name} and ${peer.host.name}: ${device.name}: ${isRefused ? 'refused' : `connected, ${device.link}`}`,

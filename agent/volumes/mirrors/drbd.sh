@@ -1,0 +1,259 @@
+#!/bin/sh
+# Runs one step of a mirror: drbd.sh STEP [ARGUMENT...]. devices.ts lists the steps, and drbd-text.ts sets the variables in capitals.
+# It must work with the coreutils of GNU and of uutils. The `sync FILE` of uutils waits for all file systems, also for a frozen volume.
+set -eu
+PATH=$PATH:/usr/sbin:/sbin
+step=$1
+shift
+
+fail() { echo "$1" >&2; exit 1; }
+trap '[ $? != 127 ] || fail "install the packages drbd-utils, wireguard-tools, nftables and e2fsprogs"' EXIT
+
+# lock DESCRIPTOR NAME [SECONDS]: all programs of the step inherit the lock. A program that hangs in the kernel keeps it although it was killed, and
+# although shoald has restarted. So nothing looks at the mirror or changes it while that program may still have an effect, and no others pile up.
+# The locks are not in the mirror's folder, because a node must be able to report that the folder's disk has failed.
+lock() {
+  [ -d "$LOCKS" ] || { mkdir -p "$LOCKS"; chmod 700 "$LOCKS"; }
+  eval "exec $1>>\"\$LOCKS/$2\""
+  flock -w "${3:-1}" "$1" || fail "step $(cat "$LOCKS/$2") still hangs in the kernel: run \"dmesg\" on the host to see why, or reboot the host"
+  echo "$step" >"$LOCKS/$2" || true
+}
+lock_device() { lock 7 "$RESOURCE"; }
+# Steps on the file system wait while the device is frozen. They have their own lock, so that other steps can end that state.
+lock_file_system() { lock 8 "$RESOURCE.mount"; }
+
+enter_folder() {
+  [ -d "$FOLDER" ] || (umask 077; mkdir -p "$FOLDER")
+  cd "$FOLDER"
+}
+
+# adm COMMAND [OPTION...]
+adm() {
+  # Release 0.4.0 wrote the host's name, which may have changed since. The addresses must stay, because they identify the connection.
+  grep -q _this_host config || sed -i '0,/^  on "[^"]*"/s//  on "_this_host"/' config || true
+  command=$1
+  shift
+  drbdadm -c "$FOLDER/config" -- "$@" "$command" "$RESOURCE"
+}
+
+load_module() {
+  [ -e "$PROC_DRBD" ] || modprobe drbd
+  grep -q '^version: 8.4' "$PROC_DRBD" || fail 'the kernel has another DRBD than 8.4'
+}
+
+# Reserves the space first, so that a failure leaves the file as it was.
+reserve_space() {
+  lacking=$((BYTES - $(stat -c '%b * %B' data) + SPARE_BYTES))
+  free=$(($(stat -f -c '%a * %S' .)))
+  [ "$lacking" -le "$free" ] || fail "the disk of $PWD has $((free >> 20)) MiB free, and $((lacking >> 20)) MiB are needed: free some space"
+  fallocate -n -l "$BYTES" data
+  fallocate -n -l "$USED_META_BYTES" meta
+  truncate -s ">$BYTES" data
+  truncate -s "$META_BYTES" meta
+  sync -d data meta . ..
+}
+
+# Prints the file's loop device. Without discards, fstrim can't give the reserved space back.
+loop_device_for() {
+  loop=$(losetup -n -O NAME -j "$1" | head -1)
+  if [ -z "$loop" ]; then
+    loop=$(losetup -f --show "$1") || return
+    losetup --direct-io=on "$loop" 2>/dev/null || true
+    echo 0 >"/sys/block/${loop#/dev/}/queue/discard_max_bytes" || true
+  fi
+  echo "$loop"
+}
+
+remove_loop_devices() {
+  for file in data meta; do losetup -n -O NAME -j "$file" | xargs -r losetup -d; done
+}
+
+# The kernel's handlers read this file too. It needs no flush, because `attach` writes it again after a reboot.
+write_config() {
+  data_loop=$(loop_device_for data)
+  meta_loop=$(loop_device_for meta)
+  printf 'global { usage-count no; disable-ip-verification; }\nresource %s {\n  device minor %s;\n  disk %s;\n  meta-disk %s;\n%s\n}\n' \
+    "$RESOURCE" "$MINOR" "$data_loop" "$meta_loop" "$SETTINGS" >config.new
+  mv config.new config
+}
+
+# The private key exists only in the kernel.
+create_tunnel() (
+  flock 9
+  [ -e "/sys/class/net/$TUNNEL" ] || ip link add "$TUNNEL" type wireguard
+  [ "$(wg show "$TUNNEL" public-key)" != '(none)' ] || wg genkey | wg set "$TUNNEL" listen-port "$TUNNEL_PORT" private-key /dev/stdin
+  ip link set "$TUNNEL" up
+) 9<..
+
+# ufw with IPV6=no drops all IPv6, also replies and outgoing packets.
+for_each_firewall_rule() {
+  "$@" INPUT -i "$TUNNEL" -p tcp --dport "$LISTENING_PORT" -j ACCEPT
+  "$@" INPUT -i "$TUNNEL" -p tcp --sport "$DIALED_PORT" -m conntrack --ctstate ESTABLISHED -j ACCEPT
+  "$@" OUTPUT -o "$TUNNEL" -p tcp -j ACCEPT
+}
+add_firewall_rule() { ip6tables -w -C "$@" 2>/dev/null || ip6tables -w -I "$@" || true; }
+
+# The rules are added again for each connection, because a restart of the host's firewall may have removed them.
+# Both nodes send keepalives from the port that they send to, which stateful firewalls accept as replies.
+open_tunnel_to_peer() (
+  flock 9
+  nft -f - <<END
+table ip6 shoal_mirrors
+delete table ip6 shoal_mirrors
+table ip6 shoal_mirrors {
+  chain shoal_guard { type filter hook prerouting priority -300; ip6 daddr $PREFIX::/48 iifname != "$TUNNEL" drop; }
+  chain shoal_redirect { type nat hook prerouting priority -110; iifname "$TUNNEL" tcp dport $DIALED_PORT dnat to :$LISTENING_PORT; }
+}
+END
+  for_each_firewall_rule add_firewall_rule
+  ip address replace "$ADDRESS/48" dev "$TUNNEL" nodad preferred_lft 0
+  wg set "$TUNNEL" peer "$PEER_KEY" endpoint "$ENDPOINT" allowed-ips "$PEER_RANGE/80" persistent-keepalive 10
+  for key in $(wg show "$TUNNEL" allowed-ips | sed -n 's/\s(none)$//p'); do wg set "$TUNNEL" peer "$key" remove; done
+) 9<..
+
+remove_tunnel() {
+  ip link del "$TUNNEL"
+  nft delete table ip6 shoal_mirrors
+  for_each_firewall_rule ip6tables -w -D
+}
+
+create_data_directory() {
+  [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
+}
+
+step_create() {
+  load_module
+  rm -f data meta
+  touch data meta
+  # Otherwise btrfs needs new space for each overwrite. The attribute takes effect only on an empty file.
+  chattr +C data meta 2>/dev/null || true
+  reserve_space
+  # No blocks are kept for root, and the inodes suffice for many small files. mkfs may still punch holes, so the space is reserved again.
+  [ -z "$FORMAT" ] || mkfs.ext4 -q -F -m 0 -b 4096 -i "$BYTES_PER_INODE" -E nodiscard data
+  drbdmeta --force "$MINOR" v08 meta flex-external create-md >/dev/null
+  reserve_space
+}
+
+step_attach() {
+  load_module
+  write_config
+  create_tunnel
+  adm new-resource
+  drbdadm -c config new-minor "$RESOURCE/0"
+  adm attach
+}
+
+step_connect() {
+  # A `promote-alone` that failed or was killed leaves this file, which would let the primary continue when it loses this peer.
+  rm -f alone
+  write_config
+  open_tunnel_to_peer
+  adm connect ${DISCARD:+--discard-my-data}
+}
+
+# DRBD doesn't wait until its peer has flushed a write, so the peer flushes before it says that it has all writes.
+step_disconnect() {
+  adm disconnect --force || [ "$(drbdsetup cstate "$MINOR")" = StandAlone ]
+  sync -d data
+}
+
+step_promote() { adm primary; }
+
+step_promote_alone() {
+  write_config
+  touch alone
+  adm primary ${FORCE:+--force}
+  rm alone
+}
+
+step_resume() { adm resume-io; }
+
+step_mount() {
+  mkdir -p mount
+  mount -t ext4 -o noatime "$DEVICE" mount
+  create_data_directory
+}
+
+step_unmount() {
+  # The engine removes its bind mount shortly after the last container has stopped.
+  for _ in 1 2 3 4 5 6 7 8 9 10; do
+    grep -q " $MAJOR:$MINOR /_data" /proc/self/mountinfo || break
+    sleep 0.2
+  done
+  umount -A "$DEVICE"
+  # Removing the mount point also unmounts it in containers that mount a directory above it.
+  rmdir mount
+}
+
+step_abort() {
+  drbdsetup disconnect --force "$RESOURCE" 2>/dev/null || true
+  adm detach --force
+  adm resume-io
+}
+
+step_demote() {
+  rmdir mount 2>/dev/null || true
+  adm secondary
+}
+
+step_down() {
+  # A graceful disconnect would let the primary continue without the managers.
+  adm disconnect --force 2>/dev/null || true
+  drbdsetup down "$RESOURCE"
+  remove_loop_devices
+}
+
+step_grow_file() {
+  reserve_space
+  losetup -c "$(losetup -n -O NAME -j data)"
+}
+
+step_grow_device() { adm resize "$RESIZE"; }
+
+step_grow_file_system() {
+  # The first `mount` may have been killed after the kernel had mounted the file system.
+  create_data_directory
+  resize2fs "$DEVICE"
+}
+
+step_delete() {
+  remove_loop_devices
+  rm -f data meta config config.new alone "/var/lib/drbd/drbd-minor-$MINOR".*
+  rmdir mount 2>/dev/null || true
+  ip address del "$ADDRESS/48" dev "$TUNNEL" 2>/dev/null || true
+  cd ..
+  rmdir "$FOLDER"
+  rm -f "$LOCKS/$RESOURCE"*
+  if rmdir "$PWD" 2>/dev/null; then remove_tunnel || true; fi
+}
+
+step_look() {
+  drbdsetup events2 --now --statistics "$RESOURCE"
+  echo "key $(wg show "$TUNNEL" public-key 2>/dev/null)"
+}
+
+# Prints the name of the folder's file system if it needs new space to overwrite the data. Not every `stat` knows these names.
+step_check_reservation() {
+  case $(stat -f -c %t "$FOLDER") in
+    9123683e) lsattr "$FOLDER/data" | grep -q '^[^ ]*C' || echo btrfs ;;
+    2fc12fc1) echo ZFS ;;
+    ca451a4e) echo bcachefs ;;
+  esac
+}
+
+# A container's cgroup has its id in the path. The second round finds processes that were being forked.
+step_kill() {
+  for id in "$@" "$@"; do
+    grep -ls "$id" /proc/[0-9]*/cgroup | cut -d / -f 3 | while read -r pid; do kill -9 "$pid" 2>/dev/null || true; done
+  done
+}
+
+case $step in
+  check-reservation) ;;
+  kill) lock 7 kill 10 ;;
+  look) lock_device ;;
+  mount | unmount | grow-file-system) lock_file_system; enter_folder ;;
+  demote | down | delete) lock_device; lock_file_system; enter_folder ;;
+  *) lock_device; enter_folder ;;
+esac
+"step_$(echo "$step" | tr - _)" "$@"

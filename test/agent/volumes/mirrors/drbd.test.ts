@@ -1,0 +1,287 @@
+/**
+ * Runs the steps of drbd.sh with real processes, file systems and firewalls, and with the real drbdadm, which only prints its commands. Scripts stand in
+ * for the programs that need DRBD or WireGuard in the kernel. The tests in lab/power have those.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { DeviceStep, MirrorEntry } from '../../../../agent/volumes/mirrors/devices.ts';
+import { Drbd } from '../../../../agent/volumes/mirrors/drbd.ts';
+import { minorOf, timeLimitMs } from '../../../../agent/volumes/mirrors/drbd-text.ts';
+import { refuseNewerState } from '../../../../cli/daemon/directory/stored-state.ts';
+import { writeFiles } from '../../../cli/compose/project-folder.ts';
+import { repositoryRoot } from '../../../lab/lab.ts';
+import { n2 } from '../../../manager/volumes/replication/pair-examples.ts';
+import { VirtualClock } from '../../../simulation/effects/clock.ts';
+import { waitFor } from '../../wait.ts';
+
+/** The files that the code of release 0.4.0 wrote, on a host with the name former-name. */
+const released = (name: string) =>
+  readFileSync(join(repositoryRoot, 'test/agent/volumes/mirrors/release-0.4.0', name), 'utf8');
+const releasedEntry: MirrorEntry = JSON.parse(released('mirrors.json.txt'))[0];
+const drbdadm = join(repositoryRoot, 'deploy/engine/drbd/lib/drbd/drbdadm-84');
+const patienceMs = 30_000;
+const path = process.env.PATH;
+
+let root: string;
+let clock: VirtualClock;
+let drbd: Drbd;
+let entry: MirrorEntry;
+let cleanups: string[];
+
+const sh = (script: string) =>
+  execFileSync('sh', ['-ec', `PATH=$PATH:/usr/sbin:/sbin; ${script}`], {
+    cwd: root,
+    encoding: 'utf8',
+    stdio: 'pipe',
+  });
+const run = (step: DeviceStep) => drbd.run(step, entry, n2);
+const calls = () => (existsSync(join(root, 'calls')) ? readFileSync(join(root, 'calls'), 'utf8') : '');
+
+function program(name: string, script = ''): void {
+  writeFileSync(join(root, 'bin', name), `#!/bin/sh\necho "${name} $*" >>${root}/calls\n${script}\n`, {
+    mode: 0o755,
+  });
+}
+
+function needRoot(test: Mocha.Context): void {
+  if (process.getuid?.() !== 0 || !existsSync('/dev/loop-control')) test.skip();
+}
+
+function mountDisk(mkfs: string): void {
+  sh(`truncate -s 420M image; ${mkfs} -q image; mkdir disk; mount -o loop image disk`);
+  cleanups.unshift('umount disk');
+}
+
+/** Lets time pass until the step has given up. */
+async function timedOut(step: Promise<unknown>): Promise<string> {
+  let message = '';
+  step.catch((error: Error) => (message = error.message));
+  await waitFor(() => message !== '' || (clock.fireNext() && false), patienceMs, 'the time limit');
+  return message;
+}
+
+describe('the steps of a mirror on the host', () => {
+  beforeEach(() => {
+    root = mkdtempSync(join(tmpdir(), 'shoal-drbd-'));
+    clock = new VirtualClock();
+    drbd = new Drbd(root, clock, root);
+    entry = { ...releasedEntry, folder: join(root, 'disk/mirrors/one'), bytes: 64 * 2 ** 20 };
+    cleanups = [];
+    writeFiles(root, { 'proc/drbd': 'version: 8.4.11\n', 'sys/module/wireguard/version': '1' });
+    mkdirSync(join(root, 'bin'));
+    process.env.PATH = `${root}/bin:${path}`;
+    for (const name of ['drbdadm', 'drbdmeta', 'wg', 'ip', 'nft', 'ip6tables']) program(name);
+    program('losetup', 'echo /dev/loop0');
+    program('drbdsetup', 'echo "exists resource name:$4 role:Secondary suspended:no"');
+  });
+
+  afterEach(() => {
+    process.env.PATH = path;
+    for (const script of cleanups) sh(script);
+    rmSync(root, { recursive: true });
+  });
+
+  it('end at their limit, which then doubles, and leave no process behind', async () => {
+    for (const [at, limit] of ['30s', '1m'].entries()) {
+      program('drbdadm', `echo started ${at} >>${root}/calls; sleep 600`);
+      const step = run('promote');
+      await waitFor(() => calls().includes(`started ${at}`), patienceMs);
+      assert.match(await timedOut(step), new RegExp(`^it did not end within ${limit}:`));
+      assert.equal((await drbd.look(entry))?.isPrimary, false);
+    }
+    assert.ok(timeLimitMs('create', 2 ** 40, 0) > 15 * 60_000);
+  });
+
+  it('have a limit for looking and killing too', async () => {
+    program('drbdsetup', 'sleep 600');
+    program('grep', 'sleep 600');
+    assert.match(await timedOut(drbd.look(entry)), /did not end within 30s/);
+    assert.match(await timedOut(drbd.kill(['no-such-container'])), /did not end within 30s/);
+  });
+
+  it('wait for a killed step that hangs in the kernel, also after a restart', async function () {
+    needRoot(this);
+    mountDisk('mkfs.ext4');
+    entry = { ...entry, folder: join(root, 'mirror') };
+    sh('fsfreeze -f disk');
+    cleanups.unshift('fsfreeze -u disk || true');
+    program('drbdadm', `echo $$ >${root}/pid; exec mkdir ${root}/disk/promoted`);
+    const step = run('promote-alone');
+    const isHung = () => sh('cat "/proc/$(cat pid)/stat" || true').includes('(mkdir) D');
+    await waitFor(isHung, patienceMs);
+    assert.match(await timedOut(step), /did not end/);
+    drbd = new Drbd(root, clock, root);
+    const before = calls();
+    for (const next of [() => drbd.look(entry), () => run('connect')])
+      await assert.rejects(next, /step promote-alone still hangs in the kernel/);
+    assert.equal(calls(), before);
+
+    sh('fsfreeze -u disk');
+    await waitFor(() => !isHung(), patienceMs);
+    assert.ok(existsSync(join(entry.folder, 'alone')));
+    program('drbdadm', '[ ! -e alone ]');
+    await run('connect');
+  });
+
+  it('can end a freeze for which the file system waits, but keep the device until then', async () => {
+    program('mount', 'sleep 600');
+    const mounting = run('mount');
+    await waitFor(() => calls().includes('mount -t ext4'), patienceMs);
+    await drbd.look(entry);
+    await run('resume');
+    await assert.rejects(run('demote'), /step mount still hangs/);
+    await timedOut(mounting);
+  });
+
+  it('flush only their own files, and flush again when the link is already off', async () => {
+    program('sync');
+    await run('create');
+    program('drbdadm', 'echo "no such connection" >&2; exit 10');
+    program('drbdsetup', 'echo Connected');
+    await assert.rejects(run('disconnect'), /no such connection/);
+    program('drbdsetup', 'echo StandAlone');
+    await run('disconnect');
+    assert.deepEqual(
+      new Set(calls().match(/^sync .*/gm)),
+      new Set(['sync -d data meta . ..', 'sync -d data']),
+    );
+  });
+
+  it('work under any host name, also with the configuration of release 0.4.0', async function () {
+    if (!existsSync(drbdadm)) this.skip();
+    program('drbdadm', `exec ${drbdadm} --dry-run "$@" >>${root}/calls`);
+    writeFiles(entry.folder, { config: released('config'), data: '' });
+    await run('disconnect');
+    assert.match(
+      calls(),
+      /drbdsetup\S* disconnect ipv6:\S+fd73:686f:616d:0480:\S+:24378 ipv6:\S+:24377 --force/,
+    );
+
+    const settings = () =>
+      sh(`${drbdadm} -c ${entry.folder}/config dump all | grep -v '^ *#'`).replace(
+        /loop1|\/\S+\/alone/g,
+        (old) => (old === 'loop1' ? 'loop0' : 'alone'),
+      );
+    const before = settings();
+    await run('attach');
+    assert.equal(settings(), before);
+    // This is how the kernel asks whether the peer is outdated.
+    const fence = () =>
+      spawnSync(drbdadm, ['-c', `${entry.folder}/config`, 'fence-peer', `minor-${minorOf(entry)}`]).status;
+    assert.equal(fence(), 1);
+    writeFiles(entry.folder, { alone: '' });
+    assert.equal(fence(), 4);
+  });
+
+  it('let the connection pass a firewall that drops all IPv6, and remove their rules', async function () {
+    needRoot(this);
+    const namespace = `shoal-drbd-${process.pid}`;
+    const ip = `env PATH=${path}:/usr/sbin:/sbin ip`;
+    const inside = (side: string) => `${ip} netns exec ${namespace}-${side}`;
+    for (const side of ['a', 'b']) {
+      sh(`${ip} netns add ${namespace}-${side}`);
+      cleanups.push(`${ip} netns del ${namespace}-${side}`);
+    }
+    sh(
+      `${ip} link add shdrbd0 netns ${namespace}-a address 02:00:00:00:00:0a type veth peer shdrbd0 netns ${namespace}-b address 02:00:00:00:00:0b`,
+    );
+    for (const [side, other] of [
+      ['a', 'b'],
+      ['b', 'a'],
+    ] as const) {
+      sh(`${inside(side)} sh -ec 'ip address add fd73:686f:616d::${side}/48 dev shdrbd0 nodad; ip link set shdrbd0 up
+        ip neighbour add fd73:686f:616d::${other} lladdr 02:00:00:00:00:0${other} dev shdrbd0; ip6tables -P INPUT DROP; ip6tables -P OUTPUT DROP'`);
+      for (const name of ['nft', 'ip6tables']) program(name, `exec ${inside(side)} ${name} "$@"`);
+      await run('connect');
+    }
+    const server = `require('net').createServer((c) => c.end('hello', process.exit)).listen(24378, () => console.log()); setTimeout(process.exit, ${patienceMs})`;
+    const client = `process.stdin.once('data', () => require('net').connect(24377, 'fd73:686f:616d::a').on('data', (text) => process.stdout.write(text, process.exit))).on('end', process.exit)`;
+    const node = (side: string, text: string) => `${inside(side)} ${process.execPath} -e "${text}"`;
+    assert.equal(sh(`{ ${node('a', server)}; sleep 1; } | ${node('b', client)}`), 'hello');
+    program('losetup');
+    await run('delete');
+    assert.doesNotMatch(sh(`${inside('b')} ip6tables -S`), /shdrbd0/);
+  });
+
+  it('reserve space on btrfs for overwrites, and warn about files that have none', async function () {
+    needRoot(this);
+    if (!/btrfs/.test(readFileSync('/proc/filesystems', 'utf8'))) this.skip();
+    mountDisk('mkfs.btrfs --mixed');
+    entry = { ...entry, toCreate: 'formatted' };
+    await run('create');
+    const overwrite = `dd if=/dev/urandom of=${entry.folder}/data bs=1M count=60 conv=notrunc,fsync oflag=direct`;
+    sh(
+      `${overwrite}; for size in 64M 8M 1M; do while fallocate -l $size "$(mktemp -p disk)"; do :; done || true; done; sync -f disk; ${overwrite}`,
+    );
+
+    const warningOf = async (one: MirrorEntry, checks: number) => {
+      await drbd.look(one);
+      await waitFor(() => calls().split('checked').length > checks, patienceMs);
+      await drbd.look(one);
+      return (await drbd.look(one))?.warning;
+    };
+    program('lsattr', `/usr/bin/lsattr "$@"; echo checked >>${root}/calls`);
+    assert.equal(await warningOf(entry, 1), undefined);
+    sh('rm disk/tmp.*; sync -f disk; mkdir disk/old; fallocate -l 1M disk/old/data');
+    assert.match(
+      (await warningOf({ ...entry, id: 'old', folder: join(root, 'disk/old') }, 2))!,
+      /not reserved, because btrfs/,
+    );
+    program('stat', `echo 2fc12fc1; echo checked >>${root}/calls`);
+    assert.match((await warningOf({ ...entry, id: 'zfs' }, 3))!, /not reserved, because ZFS/);
+  });
+
+  it('say why they fail', async () => {
+    program('drbdadm', 'no-such-program');
+    await assert.rejects(run('promote'), /no-such-program: .*not found; install the packages drbd-utils/);
+    await assert.rejects(drbd.kill(['x'.repeat(200_000)]), /E2BIG/);
+    writeFiles(root, {
+      'proc/drbd': 'version: 9.3.1 (compat 8.4)\n',
+      'proc/sys/kernel/osrelease': '7.9.0\n',
+    });
+    await assert.rejects(run('attach'), /kernel 7.9.0 has DRBD 9.*; boot the previous kernel/);
+  });
+
+  it('fail without a crash when the daemon has no file descriptors left', () => {
+    const text = `import { openSync } from 'node:fs'; import { runProgram } from '${repositoryRoot}/dist/proto/runtime/run-program.js';
+      const { stdout } = process; try { for (;;) openSync('/dev/null'); } catch {}
+      await runProgram(['true'], {}).catch((error) => stdout.write(error.message));`;
+    assert.match(
+      sh(`ulimit -n 100; ${process.execPath} --input-type=module -e "${text}"`),
+      /true can't be started: .*EMFILE/,
+    );
+  });
+
+  it('watch DRBD for the mirrors that change', async () => {
+    program(
+      'drbdsetup',
+      `printf 'exists -\\nchange device name:shoal-o'; sleep 0.1; printf 'ne minor:1\\nchange resource name:r0\\nchange connection name:shoal-two role:Unknown\\n'`,
+    );
+    const changed: string[] = [];
+    const stop = drbd.watch((id) => changed.push(id));
+    await waitFor(() => changed.length >= 2, patienceMs).finally(stop);
+    assert.deepEqual(changed, ['one', 'two']);
+  });
+
+  it('read the list of release 0.4.0, write one that it can read, and refuse newer or damaged lists', async () => {
+    assert.deepEqual(drbd.load(), []);
+    writeFiles(root, { 'mirrors.json': released('mirrors.json.txt') });
+    assert.deepEqual(drbd.load(), [releasedEntry]);
+    await drbd.save(drbd.load());
+    assert.deepEqual(JSON.parse(sh('cat mirrors.json')), [{ ...releasedEntry, format: 1 }]);
+    assert.deepEqual(drbd.load(), [releasedEntry]);
+    for (const newer of [[{ ...releasedEntry, format: 2 }], { format: 2 }]) {
+      writeFiles(root, { 'mirrors.json': JSON.stringify(newer) });
+      assert.throws(() => drbd.load(), { code: 'not-supported' });
+      await assert.rejects(refuseNewerState(root), /mirrors.json has format 2/);
+    }
+    for (const damaged of ['', '[{"id":', '{}', 'null', '[{}]']) {
+      writeFiles(root, { 'mirrors.json': damaged });
+      assert.throws(() => drbd.load(), /mirrors.json is damaged .*Follow the steps/);
+      await refuseNewerState(root);
+    }
+  });
+});
