@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds Shoal when npm installs it from a clone or a git URL.
-if [ "$npm_config_global" = true ] && [ ! -d node_modules ]; then
+if [ "${npm_config_global:-}" = true ] && [ ! -d node_modules ]; then
   echo 'With --global, npm does not install the tools that build Shoal. Run: npm install --global "$(npm pack --silent GIT-URL)"' >&2
   exit 1
 fi

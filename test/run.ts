@@ -8,7 +8,7 @@
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { kernelScript, ownKernelsMissing } from './lab/power/own-kernels.ts';
@@ -34,20 +34,20 @@ import {
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
-const commandStages: Readonly<Record<string, readonly [program: string, ...args: string[]]>> = {
-  lint: ['biome', 'check', '.'],
-  types: ['tsc', '-p', 'tsconfig.json', '--noEmit'],
-  'page-types': ['tsc', '-p', 'cli/dashboard/page'],
+type Command = readonly [program: string, ...args: string[]];
+
+const commandStages: Readonly<Record<string, readonly Command[]>> = {
+  lint: [['node_modules/.bin/biome', 'check', '.'], ['deploy/lint-shell.sh']],
+  types: [['node_modules/.bin/tsc', '-p', 'tsconfig.json', '--noEmit']],
+  'page-types': [['node_modules/.bin/tsc', '-p', 'cli/dashboard/page']],
 };
 
-function runCommand(stage: string): Report {
-  const [program, ...args] = commandStages[stage]!;
+function runCommands(stage: string): Report[] {
   console.log(`\n== ${stage}`);
-  const { status } = spawnSync(join(root, 'node_modules', '.bin', program), args, {
-    cwd: root,
-    stdio: 'inherit',
+  return commandStages[stage]!.map(([program, ...args]) => {
+    const { status } = spawnSync(join(root, program), args, { cwd: root, stdio: 'inherit' });
+    return reportOf(stage, basename(program), status === 0 ? undefined : 'see above');
   });
-  return reportOf(stage, program, status === 0 ? undefined : 'see above');
 }
 
 function testFiles(): string[] {
@@ -134,7 +134,7 @@ async function main(): Promise<void> {
   const before = traces();
   const reports = Object.keys(commandStages)
     .filter((stage) => selection.stages.length === 0 || selection.stages.includes(stage))
-    .map(runCommand);
+    .flatMap(runCommands);
   reports.push(await runFiles(pool, selection));
   removeFolder();
   const whole = merge([...reports, checkTraces(before)]);

@@ -49,6 +49,7 @@ TMP=                                           # scratch folder of this call, if
 trap '[[ -z $TMP ]] || rm -rf "$TMP"' EXIT
 
 SELF=$(readlink -f "$0")
+# shellcheck source=/dev/null
 [[ ${1:-} != __guest ]] || source "$LAB_ENV"   # the kernel's command line is too short for the variables
 LAB_NAME=${LAB_NAME:-shoal-lab}
 LAB_NET=${LAB_NET:-10.77.0}                    # .1 is the switch, .(10+i) is host hi
@@ -264,9 +265,11 @@ c_thaw()   { local h; for h; do need "$h" >/dev/null; thaw1 "$h"; done; }
 c_name() { lock; local name=${1:?usage: lab name NAME [ADDRESS...]} f=$LAB_DATA/sw/names address p; shift; p=$(need sw)
   { awk -v name="$name" '$2 != name' "$f"; for address; do echo "$address $name"; done; } >"$f.new"; mv "$f.new" "$f"
   nsenter -t "$p" -m -p sh -c 'kill -HUP "$(cat /run/resolver.pid)"'; }
+# shellcheck disable=SC2046 # Each host is an argument.
 c_allow() { local port=${1:?usage: lab allow PORT[/udp] [H...]} h; shift; (( $# )) || set -- $(live_hosts)
   [[ $port == */* ]] || port=$port/tcp
   for h; do echo "$port" >>"$LAB_DATA/$h/allowed-ports"; done; c_firewall "$@"; }
+# shellcheck disable=SC2046 # Each host is an argument.
 c_firewall() { lock; local h; (( $# )) || set -- $(live_hosts)
   for h; do in_net "$h" "$SELF" __firewall "$h"; done; }
 c_partition() { (( $# )) || die "usage: lab partition H..."
@@ -281,6 +284,7 @@ c_cut() { local one=; if [[ ${1:-} == --oneway ]]; then one=1; shift; fi; (( $# 
 # iptables makes the table that it is to flush: a host without a cut is let alone.
 heal_raw() { local cuts; cuts=$(in_net "$1" iptables -w -t raw -S PREROUTING)
   [[ $cuts != *-A* ]] || in_net "$1" iptables -w -t raw -F PREROUTING; }
+# shellcheck disable=SC2046 # Each host is an argument.
 c_heal() { lock; local h b; (( $# )) || { set -- $(live_hosts); }
   for h; do need "$h" >/dev/null; swip link set "p-$h" master br0; heal_raw "$h"; done
   for b in $(swip -br link show type bridge | awk '$1~/^br[1-9]/{print $1}'); do
