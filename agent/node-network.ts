@@ -59,7 +59,7 @@ export function createNodeNetwork(
     keepalived && new EntryAddress({ ...keepalived, kernel, dataDir, runDir, lacksRoutes, clock, log });
   const plane: DataPlane = new DataPlane({
     ...dataPlane,
-    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes, entry },
+    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes, entry, engine },
     managers: () => remotes.list().map(({ address }) => address),
     hasContainers: async (desired) =>
       (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,

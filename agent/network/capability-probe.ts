@@ -8,6 +8,7 @@ import { createServer, type Server } from 'node:net';
 import type { NetworkCause } from '../../proto/objects/node-labels.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { isNotInstalled, type Kernel } from './kernel/kernel.ts';
+import { canEndSockets } from './lost/end-connections.ts';
 import type { TcpTimeouts } from './nftables/conntrack-timeouts.ts';
 import type { RulesetOptions } from './nftables/ruleset.ts';
 
@@ -21,11 +22,11 @@ const publishedPort = [
 ];
 
 export type DataPlaneProbe =
-  /** `limits` lists the features that are missing or work differently on this host, with reasons. It is undefined when there are none. */
+  /** `limits` lists the features that are missing or work differently on this host, with reasons. */
   | {
       readonly kind: 'possible';
       readonly lock: Server;
-      readonly limits: string | undefined;
+      readonly limits: readonly NetworkLack[];
       readonly rules: KernelRules;
     }
   | ({ readonly kind: 'impossible' } & NetworkLack);
@@ -49,7 +50,7 @@ export async function probeDataPlane(kernel: Kernel): Promise<DataPlaneProbe> {
   const lack = await missingFeature(kernel);
   if (lack === undefined) {
     const rules = await probeKernelRules(kernel);
-    return { kind: 'possible', lock, limits: limitsOf(rules), rules };
+    return { kind: 'possible', lock, limits: limitsOf(rules, await canEndSockets(kernel)), rules };
   }
   lock.close();
   return { kind: 'impossible', ...lack };
@@ -133,20 +134,26 @@ async function tcpTimeoutsOf(kernel: Kernel): Promise<TcpTimeouts | undefined> {
   );
 }
 
-function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules): string | undefined {
-  const limits = [
-    // Without br_netfilter, replies between two ports of a bridge would bypass the rules, so connections must go through the
-    // host.
-    ...(lacksBridgeFilter
-      ? [
-          'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks behind a virtual address see the source node\'s address, not the client\'s',
-        ]
-      : []),
-    ...(tcpTimeouts === undefined
-      ? [
-          'nftables or the kernel does not support connection timeouts (they need nft 0.9.1 and CONFIG_NF_CONNTRACK_TIMEOUT): connections that get no answer are not sent to another task',
-        ]
-      : []),
-  ];
-  return limits.length === 0 ? undefined : limits.join('; ');
+function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules, endsSockets: boolean): NetworkLack[] {
+  const limits: NetworkLack[] = [];
+  // Without br_netfilter, replies between two ports of a bridge would bypass the rules, so connections must go through the host.
+  if (lacksBridgeFilter)
+    limits.push({
+      cause: 'br_netfilter',
+      reason:
+        'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks behind a virtual address see the source node\'s address, not the client\'s',
+    });
+  if (tcpTimeouts === undefined)
+    limits.push({
+      cause: 'ct-timeouts',
+      reason:
+        'nftables or the kernel does not support connection timeouts (they need nft 0.9.1 and CONFIG_NF_CONNTRACK_TIMEOUT): connections that get no answer are not sent to another task',
+    });
+  if (!endsSockets)
+    limits.push({
+      cause: 'socket-destroy',
+      reason:
+        'the kernel can\'t end connections ("ss -K" needs CONFIG_INET_DIAG_DESTROY): a program that waits for a task on a lost node keeps waiting after that task is replaced',
+    });
+  return limits;
 }

@@ -11,6 +11,7 @@ import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAn
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import type { LostAddress } from '../../proto/generated/shoal/v1/LostAddress.ts';
 import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -28,6 +29,8 @@ import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
 import { HostGuard } from './host/host-guard.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
+import { type ContainerFinder, endConnections } from './lost/end-connections.ts';
+import { LostConnections } from './lost/lost-connections.ts';
 import { NetworkReadiness, type Problem, whyNotReady } from './network-readiness.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
@@ -73,6 +76,8 @@ export interface DataPlaneOptions extends ReconcilerOptions {
   readonly dns?: DnsResponder;
   /** Whether any container on this node is attached to one of the networks. Such containers keep running when the agent stops. */
   readonly hasContainers?: (desired: DesiredDataPlane) => Promise<boolean>;
+  /** Finds the containers that may have connections to lost tasks. */
+  readonly engine?: ContainerFinder;
   /** The address requests for standalone containers, and the handler for the managers' responses. */
   readonly attachments?: Pick<AttachmentRequests, 'requests' | 'answered'>;
   /** The route server, which receives the same desired state as the data plane. */
@@ -81,6 +86,7 @@ export interface DataPlaneOptions extends ReconcilerOptions {
         restore(desired: DesiredDataPlane): Promise<void>;
         follow(desired: DesiredDataPlane): void;
         drained(): Promise<unknown> | undefined;
+        endSessions(addresses: readonly string[]): void;
       }
     | undefined;
   readonly entry?: { follow(setting: EndpointsUpdate['entry']): void } | undefined;
@@ -100,6 +106,7 @@ export class DataPlane {
   readonly #guard: HostGuard;
   readonly #addresses: PeerAddresses;
   readonly #tasks: TaskWatch;
+  readonly #lost: LostConnections;
   /** Resolves when the DNS server uses the newest state, or on a timeout. */
   #dnsUpdated: Promise<void> = Promise.resolve();
   /** The desired state as received from the managers, with the peers' addresses that answer. */
@@ -127,6 +134,7 @@ export class DataPlane {
       () => this.#guard.accept(this.#received),
       () => this.#onSilentTasks(),
     );
+    this.#lost = new LostConnections(options, (lost) => this.#endConnections(lost));
     this.#readiness = new NetworkReadiness(
       options.clock,
       (id) => this.#desired.networks.find((network) => network.id === id),
@@ -191,6 +199,7 @@ export class DataPlane {
     this.#guard.stop();
     this.#addresses.stop();
     this.#tasks.stop();
+    this.#lost.follow([]);
     this.#keyring?.stop();
     await this.#running;
     if ((await this.#options.hasContainers?.(this.#desired)) ?? true) this.#dns.stop();
@@ -227,6 +236,7 @@ export class DataPlane {
   connect(send: SendReport | undefined): void {
     this.#send = send;
     this.#tasks.setConnected(send !== undefined);
+    this.#lost.follow([]);
     this.#report();
   }
 
@@ -244,6 +254,22 @@ export class DataPlane {
     // If networks are refused, send the DNS server the whole state, because the update may contain the refused networks.
     const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
     this.#apply((haveNetworksChanged && hasRefusals) || this.#tasks.silent.size > 0 ? undefined : update);
+    if (update.lost) this.#lost.follow(update.lost.addresses ?? []);
+  }
+
+  async #endConnections(all: readonly LostAddress[]): Promise<void> {
+    const { kernel, engine, routes, log } = this.#options;
+    // Clients reconnect at once, so no rule and no name may still lead to the lost tasks.
+    await Promise.all([this.#updates.synced, this.#dnsUpdated]);
+    // The addresses of a refused network may belong to other machines.
+    const networks = this.#desired.networks.filter(({ id }) => all.some((one) => one.network_id === id));
+    const lost = all.filter(({ network_id }) => networks.some(({ id }) => id === network_id));
+    const addresses = lost.map(({ address = '' }) => address);
+    // Both proxies can end their connections without the kernel's help.
+    routes?.endSessions(addresses);
+    this.#rules.endProxied(lost);
+    const sockets = await endConnections(kernel, engine, networks, addresses);
+    if (sockets > 0) log.info({ sockets }, 'ended the connections of lost tasks');
   }
 
   #accepted(): DesiredDataPlane {

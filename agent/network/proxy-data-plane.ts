@@ -83,7 +83,8 @@ export class ProxyDataPlane {
   follow(update: EndpointsUpdate): void {
     this.#desired = withUpdate(this.#desired, update);
     this.#latency.received(this.#desired.revision, update.complete === true);
-    void this.#update.get();
+    // Clients reconnect at once, so the proxy must first have the new targets.
+    void this.#update.get().then(() => this.#proxy.endConnections(update.lost?.addresses ?? []));
   }
 
   /** Nothing to do: the engine's changes don't affect the proxy's targets. */

@@ -86,6 +86,10 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
   return { commands, disabled };
 }
 
+export function shutdownCommand(id: string): string {
+  return `shutdown sessions server ${id}`;
+}
+
 /** Command lines are limited to half of the buffer of 16 kB that a worker of 0.3.0 has. */
 const longestLine = 8_000;
 

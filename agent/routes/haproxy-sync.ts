@@ -15,6 +15,7 @@ import {
   parseBusyServers,
   parseServers,
   serverCommands,
+  shutdownCommand,
 } from './haproxy-commands.ts';
 import { configFiles, fingerprintOf, type ProxyPlan, planProxy } from './haproxy-config.ts';
 import { files, type HostSettings, liveMaps } from './haproxy-files.ts';
@@ -42,6 +43,8 @@ import { certificateProblem, type ServedState } from './served-state.ts';
 const inFlightMs = 2_000;
 const inFlightPollMs = 50;
 const cleanUpMs = 10_000;
+/** A task that waits for its node keeps its connections through this many clean-ups, which is as long as HAProxy's keepalive takes to give up. */
+const cleanUpsWithSessions = 4;
 
 export interface HaproxySyncOptions extends ClockAndLog {
   readonly haproxy: HaproxyOptions;
@@ -62,8 +65,8 @@ export class HaproxySync {
   readonly #refused = new Map<string, string>();
   /** Servers that were disabled since the last call of `awaitRequestsInProgress`. */
   #disabled: string[] = [];
-  /** Servers that were already disabled when `deleteUnusedServers` was last called. */
-  #unused: readonly string[] = [];
+  /** Disabled server → how many calls of `deleteUnusedServers` before the last one found it disabled. */
+  #unused: ReadonlyMap<string, number> = new Map();
   #cleanUpAtMs: number | undefined;
   /** The counters at the start of the reload that is in progress. */
   #frozenCounters: Counters | undefined;
@@ -166,21 +169,29 @@ export class HaproxySync {
 
   /**
    * Deletes the servers that were already disabled at the last call, because no request can be about to use them. HAProxy can't delete a server that has
-   * connections, so this closes the connections to tasks that no longer exist. Otherwise a request to a node that has lost power would hang for 15
-   * minutes. Resolves with whether any disabled servers may be left.
+   * connections, so this eventually closes those to tasks that are no longer endpoints. Otherwise a request to a task that waits for its node would hang
+   * for 15 minutes. Resolves with whether any disabled servers may be left.
    */
   async deleteUnusedServers(taskAddresses: ReadonlySet<string>): Promise<boolean> {
     const servers = parseServers(await this.#process.ask('show servers state'));
-    const before = new Set(this.#unused);
-    this.#unused = [...servers].flatMap(([id, { isEnabled }]) => (isEnabled ? [] : id));
-    const deletions = this.#unused
-      .filter((id) => before.has(id))
-      .flatMap((id) => [
-        ...(taskAddresses.has(addressOfServer(id)) ? [] : [`shutdown sessions server ${id}`]),
-        `del server ${id}`,
-      ]);
-    for (const { text } of inBatches(deletions.map((text) => ({ text })))) await this.#process.ask(text);
-    return this.#unused.length > 0;
+    const disabled = [...servers].flatMap(([id, { isEnabled }]) => (isEnabled ? [] : id));
+    this.#unused = new Map(disabled.map((id) => [id, (this.#unused.get(id) ?? -1) + 1]));
+    const deletions = [...this.#unused].flatMap(([id, cleanUps]) => {
+      const isOverdue = cleanUps >= cleanUpsWithSessions && !taskAddresses.has(addressOfServer(id));
+      return [...(isOverdue ? [shutdownCommand(id)] : []), ...(cleanUps > 0 ? [`del server ${id}`] : [])];
+    });
+    await this.#send(deletions);
+    return this.#unused.size > 0;
+  }
+
+  /** Closes the current worker's connections to `addresses`, and their clients' connections. */
+  async endSessions(addresses: ReadonlySet<string>): Promise<void> {
+    const servers = [...parseServers(await this.#process.ask('show servers state')).keys()];
+    await this.#send(servers.filter((id) => addresses.has(addressOfServer(id))).map(shutdownCommand));
+  }
+
+  async #send(commands: readonly string[]): Promise<void> {
+    for (const { text } of inBatches(commands.map((text) => ({ text })))) await this.#process.ask(text);
   }
 
   /** Returns the counters since HAProxy started. Each new worker counts from zero, so a file keeps earlier workers' totals. */

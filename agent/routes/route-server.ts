@@ -110,6 +110,13 @@ export class RouteServer {
     return this.#drained;
   }
 
+  /** Ends the requests and websockets of the lost tasks at `addresses`. */
+  endSessions(addresses: readonly string[]): void {
+    if (!this.#haproxy.isServing) return;
+    // The next check reports an HAProxy that doesn't respond.
+    void this.#steps.add(() => this.#haproxy.endSessions(new Set(addresses)).catch(() => {}));
+  }
+
   connect(send: ((report: RoutesReport) => void) | undefined): void {
     this.#connection = send && { send, receivedRevision: '', appliedRevision: '', lastReport: '' };
     this.#report();

@@ -44,10 +44,11 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
     // If another daemon owns the data plane, it also owns the published ports, so no proxy is started.
     return withoutDataPlane(probe, probe.cause !== 'other-daemon');
   }
-  const { limits, rules } = probe;
+  const { rules } = probe;
+  const limits = probe.limits.map(({ reason }) => reason).join('; ') || undefined;
   if (limits !== undefined) log.warn({ reason: limits }, 'this node’s overlay networks have limits');
   const encryption = await probeEncryption(kernel);
-  const cause = limits === undefined ? undefined : rules.lacksBridgeFilter ? 'br_netfilter' : 'ct-timeouts';
+  const cause = probe.limits[0]?.cause;
   const haproxy = { programs: pathsOf('haproxy'), httpPort, httpsPort, addresses: ['0.0.0.0', '::'] };
   const keepalived = { programs: pathsOf('keepalived'), isInContainer: process.env.container === 'docker' };
   const plane = { kernel, limits, rules, namesProgram, haproxy, keepalived };

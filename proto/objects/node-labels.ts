@@ -30,6 +30,7 @@ export type NetworkCause =
   | 'vxlan'
   | 'br_netfilter'
   | 'ct-timeouts'
+  | 'socket-destroy'
   | 'wireguard-tools'
   | 'wireguard';
 

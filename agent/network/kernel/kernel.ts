@@ -20,6 +20,7 @@ export type Tool =
   | 'wg'
   | 'wireguard-go'
   | 'conntrack'
+  | 'ss'
   | 'modprobe'
   | 'nsenter'
   | 'sh';

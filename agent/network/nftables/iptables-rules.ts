@@ -1,6 +1,6 @@
 /**
  * Builds the iptables rules that let our packets pass the rules of the engine and the host's firewall. Pure. In: the output of `iptables -S`. Out: the
- * `iptables-restore` lines that correct our two chains. Every reconciliation checks both chains: the engine and firewalls insert rules when they
+ * `iptables-restore` lines that correct our chains. Every reconciliation checks them: the engine and firewalls insert rules when they
  * restart, and a flush can leave only a DROP policy. We add no rules to a built-in chain that drops nothing, because iptables would leave a table
  * behind.
  */
@@ -11,6 +11,7 @@ import { tunnelPattern } from '../overlay/wireguard.ts';
 
 const forwardChain = 'SHOAL-FORWARD';
 const inputChain = 'SHOAL-INPUT';
+const outputChain = 'SHOAL-OUTPUT';
 /** The chain in which administrators restrict access to containers. */
 const userChain = 'DOCKER-USER';
 const userJump = `-A FORWARD -j ${userChain}`;
@@ -34,7 +35,11 @@ export function firewallCommands(
   family: 'ipv4' | 'ipv6',
 ): string[] {
   const lines = listing.split('\n').map((line) => line.trim());
-  const chains = [forwardChainOf(lines, desired), inputChainOf(desired, family)];
+  const chains = [
+    forwardChainOf(lines, desired),
+    inputChainOf(desired, family),
+    outputChainOf(desired, family),
+  ];
   const commands = chains.flatMap((chain) => chainCommands(lines, chain));
   return commands.length === 0 ? [] : ['*filter', ...commands, 'COMMIT'];
 }
@@ -71,12 +76,23 @@ function inputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv
     (protocol) =>
       `-i shoal+ -p ${protocol} -m ${protocol} --dport ${dnsServerPort} -m conntrack --ctstate DNAT -j ACCEPT`,
   );
-  const tunnelled = [`-i ${tunnelPattern.replace('*', '+')} -p udp -m udp --dport ${dataPathPort} -j ACCEPT`];
+  const tunnelled = [tunnelRule('-i', dataPathPort)];
   const isNeeded = family === 'ipv4' ? networks.length > 0 : networks.some(({ isEncrypted }) => isEncrypted);
   const probes = `-p udp -m udp --dport ${addressProbePort} -m conntrack --ctstate DNAT -j ACCEPT`;
   const hasProbes = peersWithChoice({ networks }).length > 0;
   const rules = family === 'ipv4' ? [...dns, ...(hasProbes ? [probes] : [])] : tunnelled;
   return { name: inputChain, parent: 'INPUT', position: 0, rules: isNeeded ? rules : [] };
+}
+
+/** Builds the chain that lets vxlan packets into a WireGuard tunnel. They are IPv6 packets, all of which ufw drops with IPV6=no. */
+function outputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv4' | 'ipv6'): OwnChain {
+  const isNeeded = family === 'ipv6' && networks.some(({ isEncrypted }) => isEncrypted);
+  const rules = isNeeded ? [tunnelRule('-o', dataPathPort)] : [];
+  return { name: outputChain, parent: 'OUTPUT', position: 0, rules };
+}
+
+function tunnelRule(direction: '-i' | '-o', port: number): string {
+  return `${direction} ${tunnelPattern.replace('*', '+')} -p udp -m udp --dport ${port} -j ACCEPT`;
 }
 
 /** The rules of `parent` without the jumps to our chain `name`. */

@@ -8,6 +8,7 @@
  */
 
 import pLimit from 'p-limit';
+import type { LostAddress } from '../../../proto/generated/shoal/v1/LostAddress.ts';
 import { dnsServerPort } from '../../../proto/options/ports.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, type HostPort, nameserversOf, portKey, portName } from '../desired-state.ts';
@@ -178,6 +179,11 @@ export class RuleSync {
   /** Resolves when the proxy no longer tries to connect to a target that was removed. */
   settled(): Promise<void> {
     return this.#proxy.settled();
+  }
+
+  /** Resets the proxy's connections to lost tasks. */
+  endProxied(lost: readonly LostAddress[]): void {
+    this.#proxy.endConnections(lost);
   }
 
   /** Returns `desired` without the ports that can't be used. */

@@ -6,6 +6,7 @@
  * retried for a while, because they may just be busy. A connection stays with its target until it closes.
  */
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
+import type { LostAddress } from '../../../proto/generated/shoal/v1/LostAddress.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { portKey } from '../desired-state.ts';
 import { type ClosedPorts, lacksAddress, openEach } from './port-reservations.ts';
@@ -40,7 +41,8 @@ export class TcpProxy {
   readonly #host: string;
   readonly #listeners = new Map<string, Listener>();
   readonly #attempts = new Set<Attempt>();
-  readonly #sockets = new Set<Socket>();
+  /** The open sockets. Those to a target have its task id. */
+  readonly #sockets = new Map<Socket, string | undefined>();
   #failed: ClosedPorts = new Map();
   #wanted: ReadonlyMap<string, ProxiedPort> = new Map();
   #passedOn = 0;
@@ -112,11 +114,18 @@ export class TcpProxy {
     });
   }
 
+  /** Resets both sides of the connections to lost tasks. */
+  endConnections(lost: readonly LostAddress[]): void {
+    const taskIds = new Set(lost.map(({ task_id }) => task_id));
+    for (const [socket, taskId] of this.#sockets)
+      if (taskId && taskIds.has(taskId)) socket.destroy(new Error('the task was lost with its node'));
+  }
+
   /** Ends all connections and closes all listeners. */
   stop(): void {
     for (const { server } of this.#listeners.values()) server.close();
     this.#listeners.clear();
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.keys()) socket.destroy();
   }
 
   #listen(port: ProxiedPort, host: string): Promise<Listener> {
@@ -166,7 +175,7 @@ export class TcpProxy {
       if (upstream === 'refused') refusing.add(target.taskId);
       if (typeof upstream === 'string') continue;
       this.#passedOn += 1;
-      this.#track(upstream);
+      this.#track(upstream, target.taskId);
       if (sendsProxyHeader) upstream.write(proxyProtocolHeader(...sides));
       forward(client, upstream);
       forward(upstream, client);
@@ -189,8 +198,8 @@ export class TcpProxy {
     });
   }
 
-  #track(socket: Socket): void {
-    this.#sockets.add(socket);
+  #track(socket: Socket, taskId?: string): void {
+    this.#sockets.set(socket, taskId);
     socket.setNoDelay(true);
     socket.on('error', () => {});
     socket.once('close', () => this.#sockets.delete(socket));

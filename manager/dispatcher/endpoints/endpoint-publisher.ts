@@ -27,6 +27,7 @@ import { AttachmentRecords } from './container-attachments.ts';
 import { drainTimeoutMs, EndpointDrains, type EndpointDrainsOptions } from './endpoint-draining.ts';
 import { isDraining, isEndpoint, networkIdsOf, nodesReaching, relevantNetworks } from './endpoint-state.ts';
 import { EndpointUpdates, type NodeProgress } from './endpoint-updates.ts';
+import { LostAddresses } from './lost-addresses.ts';
 import { NodeProblems, type NodeProblemsOptions } from './node-problems.ts';
 
 /** Changes within this time are sent in one update. */
@@ -56,6 +57,7 @@ export class EndpointPublisher {
   readonly #drains: EndpointDrains;
   readonly #problems: NodeProblems;
   readonly #attachments: AttachmentRecords;
+  readonly #lost: LostAddresses;
   readonly #updates: EndpointUpdates;
   #flush: Timer | undefined;
   #flushedAtMs = Number.NEGATIVE_INFINITY;
@@ -74,7 +76,8 @@ export class EndpointPublisher {
     });
     const onRefused = (nodeId: NodeId) => this.#watchers.byNode.get(nodeId)?.coalescer.wake();
     this.#attachments = new AttachmentRecords({ ...options, onRefused });
-    this.#updates = new EndpointUpdates(options.store, this.#attachments);
+    this.#lost = new LostAddresses(options.store, options.clock);
+    this.#updates = new EndpointUpdates(options.store, this.#attachments, this.#lost);
   }
 
   /**
@@ -83,6 +86,7 @@ export class EndpointPublisher {
    */
   start(graceMs: number): void {
     for (const task of this.#options.store.list('task')) {
+      this.#lost.onTask(task);
       if (isDraining(task) && isEndpoint(this.#options.store, task)) {
         this.#drain(task, graceMs + drainTimeoutMs);
       }
@@ -99,6 +103,7 @@ export class EndpointPublisher {
       dirtyNetworks: 'all',
       dirtyServices: new Set(),
       attachments: '',
+      lost: '[]',
       isFirst: true,
       sent: 0,
       confirmed: 0,
@@ -159,6 +164,7 @@ export class EndpointPublisher {
   onCommit(commit: Commit): void {
     if (commit.kind === 'restored') {
       this.#updates.forget();
+      for (const task of this.#options.store.list('task')) this.#lost.onTask(task);
       this.#updates.refreshEntrySettings();
       for (const watcher of this.#watchers.byNode.values()) {
         watcher.dirtyNetworks = 'all';
@@ -192,7 +198,8 @@ export class EndpointPublisher {
     const { store } = this.#options;
     switch (event.kind) {
       case 'task': {
-        if (isUnchangedEndpoint(event)) return;
+        const concernsLost = this.#lost.onTask(event.object, event.op === 'remove');
+        if (isUnchangedEndpoint(event) && !concernsLost) return;
         services.add(event.object.ServiceID);
         const startsDraining =
           event.op === 'update' &&
@@ -223,6 +230,7 @@ export class EndpointPublisher {
           hasSamePeerState(event.previous, event.object)
         )
           return;
+        this.#lost.onNode(event);
         for (const node of [event.object, ...(event.previous ? [event.previous] : [])]) {
           for (const id of networkIdsOf(node)) networks.add(id);
           for (const { NetworkID } of node.ContainerAddresses ?? []) networks.add(NetworkID);

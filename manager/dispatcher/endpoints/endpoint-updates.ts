@@ -17,6 +17,7 @@ import {
   serviceIdsOn,
   stateForNode,
 } from './endpoint-state.ts';
+import type { LostAddresses } from './lost-addresses.ts';
 
 /** An item as it was sent, and the revision of its update. */
 interface SentItem {
@@ -44,6 +45,8 @@ export interface NodeProgress {
   attachments: string;
   /** The last entry setting that was sent to the node, serialized as text. */
   entry?: string | undefined;
+  /** The last list of lost addresses that was sent to the node, serialized as text. */
+  lost: string;
   isFirst: boolean;
   /** Index of the last update that was sent. */
   sent: number;
@@ -54,6 +57,7 @@ export interface NodeProgress {
 export class EndpointUpdates {
   readonly #store: View;
   readonly #attachments: AttachmentRecords;
+  readonly #lost: LostAddresses;
   /** The WireGuard keys that the nodes have reported. */
   readonly publicKeys = new Map<string, string>();
   /** Cache of service states, shared by all nodes. An entry is dropped when its service changes. */
@@ -63,9 +67,10 @@ export class EndpointUpdates {
   >();
   #entrySettings: ReadonlyMap<NodeId, EntrySetting> | undefined;
 
-  constructor(store: View, attachments: AttachmentRecords) {
+  constructor(store: View, attachments: AttachmentRecords, lost: LostAddresses) {
     this.#store = store;
     this.#attachments = attachments;
+    this.#lost = lost;
   }
 
   /** Drops the cached states of services that have changed. */
@@ -109,9 +114,7 @@ export class EndpointUpdates {
   }
 
   /** Builds the node's next update. Returns undefined when there is nothing to send. */
-  updateFor(
-    watcher: NodeProgress,
-  ): (Items & Pick<EndpointsUpdate, 'complete' | 'attachments' | 'has_attachments' | 'entry'>) | undefined {
+  updateFor(watcher: NodeProgress): (Items & EndpointsUpdate) | undefined {
     const store = this.#store;
     const node = store.get('node', watcher.nodeId);
     if (node === undefined) return undefined;
@@ -159,12 +162,17 @@ export class EndpointUpdates {
     const entryText = entry && JSON.stringify(entry);
     const sendsEntry = entryText !== watcher.entry;
     watcher.entry = entryText;
+    const lost = this.#lost.on(relevant);
+    const lostText = JSON.stringify(lost);
+    const sendsLost = lostText !== watcher.lost;
+    watcher.lost = lostText;
     const isEmpty = Object.values(update).every((list: readonly unknown[]) => list.length === 0);
-    if (isEmpty && !sendsAttachments && !sendsEntry) return undefined;
+    if (isEmpty && !sendsAttachments && !sendsEntry && !sendsLost) return undefined;
     return {
       ...update,
       complete: isFirst,
       ...(sendsEntry ? { entry: entry ?? {} } : {}),
+      ...(sendsLost ? { lost: { addresses: lost } } : {}),
       ...(sendsAttachments ? { attachments, has_attachments: true } : {}),
     };
   }

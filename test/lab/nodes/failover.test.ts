@@ -1,4 +1,4 @@
-/** Tests that a service on five hosts keeps running while hosts lose power and return, and while daemons are killed. */
+/** Tests that a service on five hosts keeps running while hosts lose power and return, and while daemons are killed, and that connections to lost tasks end. */
 import assert from 'node:assert/strict';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import {
@@ -12,11 +12,13 @@ import {
   tasksOf,
 } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { HeldConnections, lostConnections, waitingConnection } from './held-connections.ts';
 
 const replicas = 10;
 
 describe('lab: a cluster of five hosts', () => {
   let lab: Lab;
+  let connections: HeldConnections;
 
   before(async function () {
     const missing = labMissing();
@@ -78,15 +80,48 @@ describe('lab: a cluster of five hosts', () => {
     await everyTaskRunsOnce(lab.host(1));
   });
 
-  it('moves the tasks of a worker that lost power, and runs no task twice after the worker returns', async () => {
+  async function awaitEnded(names: readonly string[]): Promise<void> {
+    await waitFor('the connections to end', 30_000, async () => {
+      assert.deepEqual(await connections.ended(), [...names].sort());
+      return true;
+    });
+  }
+
+  it('ends no connection in an outage of the network that replaces no task', async () => {
+    const manager = lab.host(1);
+    connections = new HeldConnections(lab);
+    await connections.open();
+    await manager.shoal('service', 'update', '--detach', '--label-add', 'shoal.partition=never', 'web');
+    await lab.script('partition', 'h5');
+    await waitFor('the task to wait for its node', 30_000, async () =>
+      (await tasksOf(manager, 'far')).some(({ Status }) => Status.Err?.includes('is down')),
+    );
+    await lab.script('heal');
+    await waitFor('all nodes to be ready', 30_000, async () => (await nodesSeenBy(manager)).every(isReady));
+    for (const service of ['web', 'far', 'caller'])
+      await manager.shoal('service', 'update', '--detach', '--label-rm', 'shoal.partition', service);
+    assert.deepEqual(await connections.ended(), []);
+  });
+
+  it('moves the tasks of a worker that lost power, and ends their connections and no others', async () => {
+    // This agent learns of the loss only afterwards.
+    await lab.host(2).killShoald('SIGTERM');
+    await lab.host(5).powerOff();
+    await awaitEnded(lostConnections.filter((name) => name !== 'standalone' && name !== 'outside-sending'));
+    await lab.host(2).startShoald();
+    await awaitEnded(lostConnections);
+    await everyTaskRunsOnce(lab.host(1), lab.host(5));
+  });
+
+  it('ends the connections of a task that waited for that worker, and runs no task twice after the worker returns', async () => {
     const worker = lab.host(5);
-    await worker.powerOff();
-    await everyTaskRunsOnce(lab.host(1), worker);
     await worker.powerOn();
     await worker.startShoald();
     await waitFor('all nodes to be ready', 30_000, async () =>
       (await nodesSeenBy(lab.host(1))).every(isReady),
     );
+    await awaitEnded([...lostConnections, waitingConnection]);
+    await lab.host(1).shoal('service', 'rm', 'far', 'near', 'waiting', 'caller', 'client');
     await everyTaskRunsOnce(lab.host(1));
     await waitFor('the old containers to be gone', 30_000, async () => {
       const containers = await Promise.all(lab.hosts.map(containersOn));

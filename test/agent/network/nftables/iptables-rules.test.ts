@@ -76,6 +76,24 @@ describe('our chains in a kernel’s iptables', () => {
     assert.ok((await reconciled(encrypted, 'ip6tables')).includes(tunnel));
   });
 
+  it('let vxlan packets into the tunnel when OUTPUT drops all of IPv6, as with ufw’s IPV6=no', async () => {
+    await run(
+      'ip link add shwg0 type veth peer name other',
+      'ip link set shwg0 up',
+      'ip link set other up',
+      'ip address add fd00::1/64 dev shwg0 nodad',
+      'ip6tables -P OUTPUT DROP',
+      'ip6tables -A OUTPUT -o lo -j ACCEPT',
+    );
+    const send = (port: number) => run(`bash -c 'echo >/dev/udp/fd00::2/${port}'`);
+    const before = await reconciled(plain, 'ip6tables');
+    await assert.rejects(send(4789), /not permitted/);
+    await reconciled(encrypted, 'ip6tables');
+    await send(4789);
+    await assert.rejects(send(4790), /not permitted/);
+    assert.deepEqual(await reconciled(plain, 'ip6tables'), before);
+  });
+
   it('are removed with the last network, and when the firewall is turned off', async () => {
     await run('iptables -P INPUT DROP', 'iptables -P FORWARD DROP');
     const before = await reconciled(none);
