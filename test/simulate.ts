@@ -5,9 +5,10 @@ import { isMainThread, parentPort, Worker, workerData } from 'node:worker_thread
 import { commandLine, countAbove0 } from './command-line.ts';
 import type { ClusterOptions } from './simulation/cluster/cluster.ts';
 import { randomSeed } from './simulation/effects/random.ts';
-import { plants } from './simulation/planted-bugs.ts';
+import { plants as otherPlants } from './simulation/planted-bugs.ts';
 import { type RunReport, runSeed } from './simulation/run.ts';
 import { addSeed, emptyTally, formatTally, type Tally } from './simulation/tally.ts';
+import { plantsOfWhatIf } from './simulation/what-if/planted-bugs.ts';
 
 const usage = `usage: npm run simulate -- [OPTIONS]
 
@@ -22,8 +23,10 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --volumes          services with volumes in every run instead of every eighth
   --scarce           too few addresses, ports and memory in every run instead of every twelfth
   --replicated       only a database on volumes with two copies, with failed disks and restored backups
+  --what-if          only compares the answer of "node what-if" with the loss of that node, in random clusters
   --resume FILE      saves the progress in FILE, and continues from it when FILE is from the same command
   --plant NAME       plants a bug, and succeeds when an invariant finds it`;
+const plants = { ...otherPlants, ...plantsOfWhatIf };
 const defaultSeeds = 100;
 const shownLines = 50;
 /** The number of seeds that a thread takes at a time. */
@@ -33,7 +36,16 @@ const progressMs = 30_000;
 const mostViolations = 20;
 
 /** Flags that select the kind of simulation. */
-const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes', 'scarce', 'replicated'] as const;
+const subjects = [
+  'whole',
+  'guarded',
+  'varied',
+  'overload',
+  'volumes',
+  'scarce',
+  'replicated',
+  'what-if',
+] as const;
 type Subjects = Readonly<Record<(typeof subjects)[number], boolean>>;
 
 interface Job extends Subjects {
@@ -71,46 +83,27 @@ async function main(): Promise<number> {
       volumes: { type: 'boolean', default: false },
       replicated: { type: 'boolean', default: false },
       scarce: { type: 'boolean', default: false },
+      'what-if': { type: 'boolean', default: false },
     },
   });
-  const { plant, resume, whole, guarded, varied, overload, volumes, scarce, replicated } = values;
+  const { plant, resume } = values;
   if (plant !== undefined && !(plant in plants)) {
     console.error(`unknown plant ${plant}; the known ones are ${Object.keys(plants).join(', ')}`);
     return 2;
   }
   const steps = values.steps === undefined ? undefined : countAbove0('steps', values.steps);
-  if (values.seed !== undefined)
-    return replay(countAbove0('seed', values.seed), {
-      plant,
-      steps,
-      whole,
-      guarded,
-      varied,
-      overload,
-      volumes,
-      scarce,
-      replicated,
-    });
+  const job = jobOf({ ...values, plant, steps });
+  if (values.seed !== undefined) return replay(countAbove0('seed', values.seed), job);
   const from = firstSeed(values.from);
   const seeds = values.seeds === undefined ? defaultSeeds : countAbove0('seeds', values.seeds);
   const wanted =
     values.threads === undefined ? availableParallelism() : countAbove0('threads', values.threads);
   const threads = Math.min(wanted, Math.ceil(seeds / chunkSeeds));
-  return new Campaign({
-    from,
-    to: from + seeds - 1,
-    plant,
-    steps,
-    whole,
-    guarded,
-    varied,
-    overload,
-    volumes,
-    scarce,
-    replicated,
-    threads,
-    resume,
-  }).run();
+  return new Campaign({ ...job, from, to: from + seeds - 1, threads, resume }).run();
+}
+
+function jobOf({ plant, steps, ...flags }: Job): Job {
+  return { plant, steps, ...(Object.fromEntries(subjects.map((name) => [name, flags[name]])) as Subjects) };
 }
 
 function firstSeed(from: string | undefined): number {
@@ -127,10 +120,11 @@ async function replay(seed: number, job: Job): Promise<number> {
   return report.violation === undefined ? 0 : 1;
 }
 
-function optionsOf(seed: number, { plant, volumes, scarce, ...job }: Job): ClusterOptions {
+function optionsOf(seed: number, { plant, volumes, scarce, 'what-if': whatIf, ...job }: Job): ClusterOptions {
   return {
     ...job,
     seed,
+    whatIf,
     volumes: volumes || undefined,
     scarce: scarce || undefined,
     plant: plant === undefined ? undefined : plants[plant],
@@ -185,9 +179,7 @@ class Campaign {
   /** Runs one thread until no chunk is left. */
   #runThread(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const { plant, steps, whole, guarded, varied, overload, volumes, scarce, replicated } = this.#range;
-      const job: Job = { plant, steps, whole, guarded, varied, overload, volumes, scarce, replicated };
-      const worker = new Worker(new URL(import.meta.url), { workerData: job });
+      const worker = new Worker(new URL(import.meta.url), { workerData: jobOf(this.#range) });
       this.#workers.push(worker);
       let chunk: Chunk | undefined;
       const nextChunk = (): void => {

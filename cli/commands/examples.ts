@@ -55,6 +55,10 @@ export const examples: Record<string, readonly { comment: string; command: strin
     { comment: 'Reboot all hosts, one at a time', command: 'shoal node reboot --all' },
     { comment: 'See which services a reboot would stop', command: 'shoal node reboot --dry-run h2' },
   ],
+  'node what-if': [
+    { comment: 'See which services would survive the loss of each node', command: 'shoal node what-if' },
+    { comment: 'Ask about one node and one project', command: 'shoal node what-if h2 --stack shop' },
+  ],
   'service create': [
     {
       comment: 'Run three replicas, reachable on port 8080 of every node',

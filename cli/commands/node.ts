@@ -40,6 +40,7 @@ import { addReboot } from './reboot/reboot.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
 import { noteVolumesLeft, warnOfWaitingServices } from './volume/volume-notes.ts';
+import { addWhatIf } from './what-if.ts';
 
 export function addNodeCommands(program: Command, context: Context): void {
   const node = program.command('node').description('manage nodes');
@@ -50,6 +51,7 @@ export function addNodeCommands(program: Command, context: Context): void {
   addRoles(node, context);
   addDrain(node, context);
   addReboot(node, context);
+  addWhatIf(node, context);
   removeCommand(node, 'remove nodes that have left or are down')
     .argument('<node...>')
     .option('-f, --force', 'remove a node even if it is not down')

@@ -111,6 +111,8 @@ export const extensions: Record<string, Record<string, string>> = {
   },
   Monitoring: {
     'GET /swarm/problems': 'Lists the [problems](../problems.md#the-json-format).',
+    'GET /swarm/what-if':
+      'Says [what the loss of each node would do](../what-if.md#the-json-format). Takes `?nodes=A,B` and `?stack=NAME`.',
     'GET /swarm/checks':
       'Runs the [tests of the hosts](../problems.md#tests-of-the-hosts). `wireguard=true` includes its ports while nothing is encrypted.',
     'GET /swarm/overview': 'Streams [summaries of all objects](#the-overview).',

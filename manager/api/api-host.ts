@@ -10,6 +10,7 @@ import type { Delivery } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { RouteLog, RouteLogQuery } from '../../proto/api/routes.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
+import type { WhatIf } from '../../proto/api/what-if.ts';
 import type { CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -36,6 +37,7 @@ import type { LogQuery } from '../logs/reader.ts';
 import type { Change } from '../model/change.ts';
 import type { Webhook } from '../model/kinds/webhooks.ts';
 import type { View } from '../model/view.ts';
+import type { WhatIfQuestion } from '../model/what-if-question.ts';
 import type { Store } from '../store/store.ts';
 
 /** Body of POST /swarm/init. */
@@ -123,6 +125,8 @@ export interface ManagedCluster {
   rebalance(service: Service): RebalancePlan;
   /** Returns the cluster's current problems; see manager/problems/. */
   problems(): readonly Problem[];
+  /** Says what the loss of nodes would do; see manager/what-if/. */
+  whatIf(question: WhatIfQuestion): Promise<WhatIf>;
   /** Whether this manager is the leader. */
   isLeader(): boolean;
   /** host:port of every manager, for GET /info. */
@@ -187,6 +191,8 @@ export interface ManagedCluster {
     /** Resolves when a majority of the managers has the blobs. */
     replicate(blobs: readonly ImageBlob[], signal: AbortSignal): Promise<void>;
     countCopies(): Promise<(image: Image) => NonNullable<ListedImage['Copies']>>;
+    /** Queries all managers once, and returns a function that lists the managers with all layers of a spec's image. */
+    holders(): Promise<(image: string) => NodeId[]>;
   };
   /** Sends a test message from this manager. */
   testWebhook(webhook: Webhook): Promise<Delivery>;

@@ -70,6 +70,7 @@ import { usageHandlers } from './extensions/usage.ts';
 import { type TcpService, userHandlers } from './extensions/users.ts';
 import { volumeArchiveHandlers } from './extensions/volumes/archives.ts';
 import { volumeHandlers } from './extensions/volumes/volumes.ts';
+import { whatIfHandlers } from './extensions/what-if.ts';
 import { whyHandlers } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
 import { whenClosed } from './http/response-stream.ts';
@@ -215,6 +216,7 @@ export function createApp(
   app.use(systemHandlers(host, engine));
   app.use(handlersWithEngine(host, engine));
   app.use(userHandlers(host, tcp));
+  app.use(whatIfHandlers(host, engine));
   const resources = [
     swarmHandlers,
     nodeHandlers,

@@ -2,9 +2,11 @@
 import type { ListedImage } from '../../proto/api/images.ts';
 import { askManager } from '../../proto/images/blob-requests.ts';
 import { blobsOf } from '../../proto/images/manifest.ts';
+import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { Image, ImageBlob } from '../../proto/objects/image.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { withTimeout } from '../../proto/runtime/runtime.ts';
+import { imagesFor } from '../model/images/image-use.ts';
 import { nodeNameById } from '../model/view.ts';
 import type { ImageMember, LocalBlobs } from './images.ts';
 
@@ -42,6 +44,21 @@ export class BlobCopies {
       const known = lists.filter((list) => list !== undefined);
       const Complete = known.filter((list) => blobsOf(image).every(({ Digest }) => list.has(Digest))).length;
       return { Complete, Incomplete: known.length - Complete, Unknown: lists.length - known.length };
+    };
+  }
+
+  /** Queries all managers once, and returns a function that lists the managers with all layers of a spec's image. */
+  async holders(): Promise<(image: string) => NodeId[]> {
+    const { members, store } = this.#local.options;
+    const asked = members().map(
+      async (one) => [asId<NodeId>(one.nodeId), await this.#digestsAt(one)] as const,
+    );
+    const lists = await Promise.all(asked);
+    return (image) => {
+      const blobs = imagesFor(store, image).flatMap(blobsOf);
+      return lists.flatMap(([id, list]) =>
+        list && blobs.every(({ Digest }) => list.has(Digest)) ? [id] : [],
+      );
     };
   }
 

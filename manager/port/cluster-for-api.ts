@@ -16,6 +16,7 @@ import { preview } from '../preview.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
 import { moveTargets } from '../volumes/operations/move-targets.ts';
 import { conversionOf } from '../volumes/replication/conversion.ts';
+import { whatIfNow } from '../what-if/what-if.ts';
 import { removeManager } from './membership.ts';
 import { callManager, type ManagerCall, type PortContext } from './port-context.ts';
 
@@ -36,6 +37,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
       return { moves, changes: changesOfMoves(moves) };
     },
     problems: () => manager.problems.list(),
+    whatIf: (question) => whatIfNow(manager.store, question, context),
     isLeader: () => manager.isLeader(),
     managerAddresses: () => manager.managerAddresses(),
     removeManager: (nodeId, force) => removeManager(context, nodeId, force),
@@ -66,6 +68,7 @@ export function imagesForApi({
     read: (digest) => blobs.options.files.read(digest),
     replicate: (wanted, signal) => copies.replicate(wanted, signal),
     countCopies: () => copies.count(),
+    holders: () => copies.holders(),
   };
 }
 

@@ -22,9 +22,9 @@ import { Placement } from './invariants/placement.ts';
 import { Problems } from './invariants/problems.ts';
 import { Reasons } from './invariants/reasons.ts';
 import { needlessWaitMs, WaitingTasks } from './invariants/waiting-tasks.ts';
-import type { Kinds } from './kinds/kinds.ts';
 import { cronLabel, periodMsOf, rareSchedule } from './kinds/specs.ts';
 import type { Overload } from './scope.ts';
+import { WhatIfRun } from './what-if/what-if.ts';
 
 export interface RunReport {
   readonly seed: number;
@@ -45,8 +45,8 @@ export interface RunReport {
   readonly listed: Readonly<Problems['counts']>;
   /** How many tasks of the simulation's own services were placed, and the longest wait for a node. */
   readonly placed: Readonly<Placement['counts']>;
-  /** Event counts for jobs, schedules and scaling, in runs that test those features. */
-  readonly kinds: Readonly<Kinds['counts']> | undefined;
+  /** Event counts for jobs, schedules, scaling or `node what-if`, in runs that test those features. */
+  readonly kinds: Readonly<Record<string, number>> | undefined;
   /** How often each case occurred, in runs with volumes. */
   readonly volumes: Readonly<Record<string, number>> | undefined;
 }
@@ -66,7 +66,8 @@ const longLifeNs = 90 * 86_400_000 * 1e6;
 /** Runs one seed. Failures of the cluster are returned in the report instead of being thrown. */
 export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   const cluster = new SimulatedCluster(options);
-  const { invariants, trace, clock } = cluster;
+  if (cluster.scope.isWhatIf) return runWhatIf(cluster, options);
+  const { invariants } = cluster;
   const workload = new Workload(cluster);
   const faults = new Faults(cluster);
   await cluster.begin();
@@ -101,12 +102,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   if (invariants.violation === undefined) await everyManagerAnswers(cluster);
   if (invariants.violation === undefined) checkHistory(cluster, workload);
   return {
-    seed: options.seed,
-    violation: invariants.violation,
-    hash: trace.hash,
-    lastLines: [...trace.lastLines],
-    virtualMs: clock.monotonicMs(),
-    entries: invariants.lastIndex,
+    ...outcomeOf(cluster),
     done: workload.counts.done,
     unknown: workload.counts.unknown,
     faults: faults.done,
@@ -115,6 +111,34 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
     placed: placement.counts,
     kinds: cluster.kinds?.counts,
     volumes: (cluster.volumes ?? cluster.replication)?.counts,
+  };
+}
+
+function outcomeOf({ seed, invariants, trace, clock }: SimulatedCluster) {
+  return {
+    seed,
+    violation: invariants.violation,
+    hash: trace.hash,
+    lastLines: [...trace.lastLines],
+    virtualMs: clock.monotonicMs(),
+    entries: invariants.lastIndex,
+  };
+}
+
+async function runWhatIf(cluster: SimulatedCluster, { plant }: ClusterOptions): Promise<RunReport> {
+  const run = new WhatIfRun(cluster);
+  await cluster.begin();
+  await run.run(plant);
+  return {
+    ...outcomeOf(cluster),
+    done: 0,
+    unknown: 0,
+    faults: { 'power-cut': cluster.machines.filter(({ isOff }) => isOff).length },
+    told: new Reasons(cluster).counts,
+    listed: new Problems(cluster).counts,
+    placed: new Placement(cluster).counts,
+    kinds: run.counts,
+    volumes: undefined,
   };
 }
 

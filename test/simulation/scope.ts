@@ -45,6 +45,8 @@ export interface Scope {
   readonly frequentAction?: FrequentAction | undefined;
   /** Whether the only service is a database with replicated volumes. */
   readonly isReplicated?: true;
+  /** Whether the only fault is the loss of a node, after `node what-if` was asked about it. */
+  readonly isWhatIf?: true;
   /** The run's only sequence of faults. By default, the seed chooses one, and other faults come at random. */
   readonly story?: string | undefined;
   /** Settings for runs with late processes, slow starts, clocks that are wrong by years, and large services. */
@@ -88,6 +90,8 @@ export interface ScopeOptions {
   /** Whether all runs are about replicated volumes. */
   readonly replicated?: boolean | undefined;
   readonly story?: string | undefined;
+  /** Whether all runs compare `node what-if` with a real loss. */
+  readonly whatIf?: boolean | undefined;
   /** Limits the runs that test overload to this kind of fault. */
   readonly only?: string | undefined;
 }
@@ -119,6 +123,7 @@ const lastFixedSeed = 400;
 
 /** The scope for a seed. */
 export function scopeOf(options: ScopeOptions): Scope {
+  if (options.whatIf) return whatIf(draw({ ...options, whole: true }), options);
   if (options.replicated) return replicated(draw({ ...options, whole: true }), options);
   const drawn = draw(options);
   const isPlain = !options.whole && !options.guarded && !options.varied;
@@ -183,6 +188,15 @@ function replicated(drawn: Scope, { story, steps = 30 }: ScopeOptions): Scope {
     meanGapMs: 3 * drawn.meanGapMs,
     has: (kind) => story === undefined && faultsOfReplicated.has(kind) && drawn.has(kind),
   };
+}
+
+/** Has one to five machines. With one or two managers, the loss of a manager ends the quorum. */
+function whatIf(drawn: Scope, { seed }: ScopeOptions): Scope {
+  const { integer } = seededRandom(seed + 0x7f000000);
+  const managers = [1, 1, 1, 2, 3, 3, 3, 3][integer(8)]!;
+  const workers = managers === 1 ? [0, 1, 2, 2, 3, 3][integer(6)]! : integer(3);
+  const plain = { oldFormat: undefined, certificates: {}, snapshotEntries: 10_000, isExact: false };
+  return { ...drawn, ...plain, managers, workers, isWhatIf: true };
 }
 
 /** Adds volumes to a scope, and extends the faults so that services are changed several times. */

@@ -13,6 +13,7 @@ import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printNewRoutes } from '../route/new-routes.ts';
 import { waitUntilStopped } from '../service/stopping-tasks.ts';
 import { checkDeploy, deployStack, printPlan } from '../stack/deploy.ts';
+import { noteWhatIf } from '../what-if.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { removeAnonymousVolumes } from './down.ts';
 import { printExited, startExited } from './exited-replicas.ts';
@@ -168,8 +169,6 @@ async function up(
     undefined,
   );
   await startExited(context, before, selected);
-  if (flags.volumeCopies === '2')
-    printNote('A volume is protected once "shoal volume ls" shows two nodes without a remark under COPIES.');
   const interrupt = new AbortController();
   const onInterrupt = () => {
     printNote('The services keep running. To remove them, run: shoal compose down');
@@ -182,10 +181,15 @@ async function up(
     if (isDetached) {
       await waitUntil(context, flags.wait ? 'healthy' : 'started', waiting, Number(flags.waitTimeout ?? 0));
       if (!interrupt.signal.aborted) await waitForRemoved(context, before);
+      await noteSurvival(context, waiting, flags);
     } else await follow(context, waiting, attached, flags);
   } finally {
     process.off('SIGINT', onInterrupt);
   }
+}
+
+async function noteSurvival(context: Context, { before, signal }: Waiting, flags: UpFlags): Promise<void> {
+  if (flags.volumeCopies === '2' && !signal.aborted) await noteWhatIf(context, before.name, signal);
 }
 
 /** As with Compose, the command ends only when the containers of orphans and of surplus replicas have stopped. */
@@ -271,6 +275,7 @@ async function follow(
   const ended = new AbortController();
   const watch = async () => {
     await waitUntil(context, 'started', waiting);
+    await noteSurvival(context, waiting, flags);
     const isOver = ({ services }: StackState) =>
       services.every(
         ({ name, progress }) =>

@@ -27,6 +27,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'GET /swarm/routes/logs': 'view',
   'POST /swarm/routes/renew': 'admin',
   'GET /swarm/usage': 'view',
+  'GET /swarm/what-if': 'view',
   'GET /swarm/unlockkey': 'admin',
   'POST /swarm/init': 'admin',
   'POST /swarm/join': 'admin',

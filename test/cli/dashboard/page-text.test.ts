@@ -3,10 +3,11 @@ import fc from 'fast-check';
 import { environmentEdit } from '../../../cli/dashboard/page/actions/environment-edit.ts';
 import { changeLines } from '../../../cli/dashboard/page/data/change-text.ts';
 import { logParser } from '../../../cli/dashboard/page/data/log-lines.ts';
-import { cutOff, shellLine, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
+import { cutOff, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { fieldChanges } from '../../../proto/objects/spec-diff.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
+import { shellLine } from '../../../proto/syntax/shell-line.ts';
 
 describe('dashboard: texts of the page', () => {
   it('quotes arbitrary arguments of a command line', () => {

@@ -40,6 +40,7 @@ import { moveTargets } from '../../../manager/volumes/operations/move-targets.ts
 import { conversionOf } from '../../../manager/volumes/replication/conversion.ts';
 import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
+import { whatIfNow } from '../../../manager/what-if/what-if.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
@@ -273,6 +274,7 @@ export class TestHost implements ApiHost {
         return { moves, changes: changesOfMoves(moves) };
       },
       problems: () => this.problems.list(),
+      whatIf: (question) => whatIfNow(store, question, this),
       isLeader: () => true,
       managerAddresses: () => [{ NodeID: this.nodeId, Addr: '10.0.0.1:2377' }],
       removeManager: () => Promise.resolve(),

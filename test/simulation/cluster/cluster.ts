@@ -72,6 +72,7 @@ export class SimulatedCluster implements ClusterView {
       scarce: plant ? plant.scarce === true : options.scarce,
       frequentAction: plant?.frequentAction,
       replicated: options.replicated || plant?.story !== undefined,
+      whatIf: options.whatIf || plant?.whatIf !== undefined,
       story: options.story ?? plant?.story,
       only: options.only ?? plant?.only,
     });
@@ -100,12 +101,13 @@ export class SimulatedCluster implements ClusterView {
     if (scope.hasVolumes) this.volumes = new Volumes(this);
     if (scope.isReplicated) this.replication = new Replication(this, this.network);
     this.invariants.volumes = this.volumes?.invariants;
+    const hasMirrors = scope.isReplicated === true || scope.isWhatIf === true;
     this.directory = {
       network: this.network,
       isExact: scope.isExact,
       isMeasured: scope.isVaried,
-      hasVolumes: scope.hasVolumes || scope.isReplicated === true,
-      linkVersion: () => (this.replication ? latestFeatureVersion : this.volumes?.linkVersion),
+      hasVolumes: scope.hasVolumes || hasMirrors,
+      linkVersion: () => (hasMirrors ? latestFeatureVersion : this.volumes?.linkVersion),
       acceptMs: scope.overload?.acceptMs ?? 0,
       machineAt: (address) => this.#byAddress.get(address) ?? '',
       managerOn: (name) => this.machine(name).manager,

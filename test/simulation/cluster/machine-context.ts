@@ -7,6 +7,8 @@ import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
 import type { Decisions } from '../../../manager/leader/leader.ts';
 import type { ManagerOptions } from '../../../manager/manager.ts';
 import type { UsageOf } from '../../../manager/model/services/autoscaling.ts';
+import type { View } from '../../../manager/model/view.ts';
+import type { HostProbes } from '../../../manager/model/what-if-question.ts';
 import type { ProblemList } from '../../../manager/problems/problem-list.ts';
 import type { Disk } from '../../../manager/raft/log/disk.ts';
 import type { RaftTransport } from '../../../manager/raft/raft-node.ts';
@@ -24,6 +26,11 @@ export interface PlantedMachine {
   readonly manager: RunningManager | undefined;
   /** How long the machine's manager took to apply its log at startup. */
   readonly appliedInMs: number;
+}
+
+interface WhatIfInput {
+  readonly view: View;
+  readonly probes: HostProbes;
 }
 
 /** A bug that is planted by wrapping one of the product's dependencies. */
@@ -49,6 +56,8 @@ export interface Plant {
   readonly only?: string;
   /** For a bug of replicated volumes, the sequence of faults that reveals it. */
   readonly story?: string;
+  /** For a bug of `node what-if`, changes what it gets to know. */
+  whatIf?(known: WhatIfInput): Partial<WhatIfInput>;
   mirrors?(devices: MirrorDevices): AgentOptions['mirrors'];
   disk?(disk: SimulatedDisk, context: MachineContext): Disk;
   transport?(transport: RaftTransport, machine: PlantedMachine): RaftTransport;

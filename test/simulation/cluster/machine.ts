@@ -14,6 +14,7 @@ import type { Disk } from '../../../manager/raft/log/disk.ts';
 import { segmentNumber } from '../../../manager/raft/log/segment.ts';
 import type { RaftStart } from '../../../manager/raft/raft-node.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { Labels } from '../../../proto/objects/objects.ts';
 import { isInTime } from '../../../proto/pki/certificate.ts';
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -56,9 +57,22 @@ class WatchedEngine extends ControlledEngine {
   /** Extra time for pulling an image, creating a container and starting it. */
   slowdownMs = 0;
 
+  /** The engine's labels and images, in runs in which hosts differ. */
+  traits: { labels: Labels; has(image: string): boolean; pull(image: string): Promise<void> } | undefined;
+
+  override describe() {
+    const { traits } = this;
+    return traits ? super.describe().then((own) => ({ ...own, labels: traits.labels })) : super.describe();
+  }
+
+  override imageVolumes(image: string) {
+    return this.traits?.has(image) === false ? Promise.resolve(undefined) : super.imageVolumes(image);
+  }
+
   override async pull(image: string, registryAuth: string | undefined, signal: AbortSignal) {
     await this.#slowDown();
-    return super.pull(image, registryAuth, signal);
+    const pulling = super.pull(image, registryAuth, signal);
+    return this.traits ? pulling.finally(() => this.traits!.pull(image)) : pulling;
   }
 
   async #slowDown(): Promise<void> {

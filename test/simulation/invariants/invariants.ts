@@ -42,6 +42,7 @@ export type InvariantName =
   | 'current-data'
   | 'one-writer'
   | 'no-write-lost'
+  | 'what-if-agrees'
   | 'orderly-handover'
   | 'manager-goes-on'
   | 'damage-refused'

@@ -3,9 +3,9 @@ import { signal } from '@preact/signals';
 import type { RefObject, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
+import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { delay } from '../data/clock.ts';
 import { mayDeploy } from '../data/cluster.ts';
-import { shellLine } from '../data/text.ts';
 import { CommandLine, type Parent, Problem } from '../parts/elements.tsx';
 
 const textFields =

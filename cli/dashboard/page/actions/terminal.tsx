@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { splitWords } from '../../../../proto/syntax/command-line.ts';
-import { shellLine } from '../data/text.ts';
+import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { Checkbox, CommandLine, Field } from '../parts/elements.tsx';
 
 export function Terminal({ taskId }: { taskId: string }) {

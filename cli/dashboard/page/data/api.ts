@@ -75,17 +75,16 @@ export function repeat(
   });
 }
 
-/** Returns the response for `path`, and fetches it again every 5 s and when `version` changes. */
-export function useApi<T>(path: string, version?: unknown): { value?: T; error?: string } {
+/** Returns the response for `path`, if there is one, and fetches it again after each pause and when `version` changes. */
+export function useApi<T>(path: string | undefined, version?: unknown, pauseMs = 5_000) {
   const [state, setState] = useState<{ value?: T; error?: string }>({});
-  useEffect(
-    () =>
-      repeat(
-        5_000,
-        async (signal) => setState({ value: await (await open(path, { signal })).json() }),
-        (error) => setState((last) => ({ ...last, error })),
-      ),
-    [path, version],
-  );
+  useEffect(() => {
+    if (path === undefined) return undefined;
+    return repeat(
+      pauseMs,
+      async (signal) => setState({ value: await (await open(path, { signal })).json() }),
+      (error) => setState((last) => ({ ...last, error })),
+    );
+  }, [path, version]);
   return state;
 }

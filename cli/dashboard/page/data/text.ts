@@ -43,13 +43,6 @@ export function relativeTime(aheadMs: number): string {
   return aheadMs > 0 ? `in ${amount}` : `${amount} ago`;
 }
 
-/** Joins words into a shell command line, quoting them where needed. */
-export function shellLine(words: readonly string[]): string {
-  return words
-    .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
-    .join(' ');
-}
-
 /** Returns a predicate for texts that contain every word of `search`, ignoring case. */
 export function matcher(search: string): (text: string) => boolean {
   const words = search.toLowerCase().split(/\s+/).filter(Boolean);

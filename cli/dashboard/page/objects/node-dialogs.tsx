@@ -2,12 +2,13 @@
 import { useRef, useState } from 'preact/hooks';
 import type { NodeRow } from '../../../../proto/api/overview.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
+import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { Action, Dialog } from '../actions/dialog.tsx';
 import { nodeReference } from '../actions/node-actions.tsx';
 import { changeSpec } from '../actions/spec-change.ts';
 import { call } from '../data/api.ts';
 import { isAdmin } from '../data/cluster.ts';
-import { labelsText, shellLine } from '../data/text.ts';
+import { labelsText } from '../data/text.ts';
 import { TextArea } from '../parts/elements.tsx';
 import { checkLabels, labelEdits, mergeLabels } from './form-text.ts';
 import { Choice, InfoDialog } from './forms.tsx';

@@ -1,10 +1,11 @@
 /** The live logs of a service or task. */
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { shellLine } from '../../../../proto/syntax/shell-line.ts';
 import { open, readChunks, repeat } from '../data/api.ts';
 import { delay } from '../data/clock.ts';
 import { byId, taskName } from '../data/cluster.ts';
 import { type LogLine, logParser } from '../data/log-lines.ts';
-import { counted, matcher, shellLine } from '../data/text.ts';
+import { counted, matcher } from '../data/text.ts';
 import { Checkbox, CommandLine, Problem, Search } from './elements.tsx';
 
 const keptLines = 10_000;

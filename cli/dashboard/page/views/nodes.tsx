@@ -13,6 +13,7 @@ import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
 import { TaskTable } from './tasks.tsx';
 import { VolumesOf } from './volumes.tsx';
+import { LossCard, lossSummary, useWhatIf } from './what-if.tsx';
 
 function loadColumns(usage: Usage | undefined) {
   return resources.map((resource) => ({
@@ -31,6 +32,7 @@ function loadColumns(usage: Usage | undefined) {
 
 export function Nodes() {
   const usage = useUsage();
+  const whatIf = useWhatIf();
   return (
     <>
       <Heading title="Nodes">
@@ -52,6 +54,7 @@ export function Nodes() {
           { title: 'Address', value: ({ Address }) => Address },
           { title: 'Tasks', value: (node) => tasksOn(node).length },
           ...loadColumns(usage.value),
+          { title: 'If it is lost', value: ({ ID }) => lossSummary(whatIf.value, ID) },
           { title: 'Reason', value: ({ ID, Reason }) => mainProblem(ID)?.Cause ?? Reason },
         ]}
       />
@@ -74,6 +77,7 @@ export function NodeView({ name: id }: { name: string }) {
       <ProblemList problems={problemsOf(id)} />
       {!mainProblem(id) && <Problem text={node.Reason} />}
       <Facts of={{ Role, Availability, Address, Engine, ...load, Labels: labelsText(node.Labels) }} />
+      <LossCard nodeId={id} />
       <TaskTable rows={tasksOn(node)} />
       <VolumesOf node={[id]} />
       <UsageCharts {...usage} />

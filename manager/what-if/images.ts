@@ -1,0 +1,63 @@
+/** Decides whether a task's node would get its image while another node is lost. */
+import type { Obstacle } from '../../proto/api/what-if.ts';
+import { clusterNameOf, isClusterImage } from '../../proto/images/cluster-images.ts';
+import { registryOf } from '../../proto/images/references.ts';
+import { withoutDigest } from '../../proto/images/resolution.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
+import type { View } from '../model/view.ts';
+import type { HostProbes } from '../model/what-if-question.ts';
+
+export interface ImageVerdict {
+  readonly obstacle?: Obstacle;
+  /** Whether the task waits for the image, instead of failing. */
+  readonly isAwaited?: true;
+  /** Why it can't be told whether the node gets the image. */
+  readonly doubt?: string;
+}
+
+export async function imageVerdict(
+  probes: HostProbes,
+  lost: ClusterNode,
+  view: View,
+  task: Task,
+): Promise<ImageVerdict> {
+  const [service, revision] = [view.get('service', task.ServiceID), view.get('revision', task.RevisionID)];
+  if (!service || !revision) return {};
+  const { Image, PullOptions } = withCurrentCredentials(service, revision.Spec).TaskTemplate.ContainerSpec;
+  const isPresent = await probes.hasImage(task.NodeID!, Image);
+  if (isPresent) return {};
+  if (isClusterImage(Image)) {
+    const managers = await probes.managersWith(Image);
+    return managers.some((id) => id !== lost.ID) ? {} : { obstacle: lostLayers(Image), isAwaited: true };
+  }
+  const name = withoutDigest(Image);
+  const { refusal, doubt } = await probes.askRegistry(Image, PullOptions?.RegistryAuth);
+  if (refusal && isPresent === false) {
+    const push = shellLine(['shoal', 'image', 'push', name]);
+    const update = shellLine(['shoal', 'service', 'update', '--image', name, service.Spec.Name]);
+    const Text = 'to keep the image in the cluster, run where Docker has it';
+    const Reason = `the node that would run it lacks image ${name}, and can't pull it: ${refusal}`;
+    return { obstacle: { Cause: 'image', Reason, Advice: [{ Text, Command: `${push} && ${update}` }] } };
+  }
+  if (refusal) return { doubt: `image ${name} can't be pulled, and its new node can't be asked for a copy` };
+  const why = isOnHost(registryOf(Image), lost) ? 'the registry may be on the lost node' : doubt;
+  return why ? { doubt: `its new node must pull image ${name}, which may fail: ${why}` } : {};
+}
+
+function lostLayers(image: string): Obstacle {
+  const name = clusterNameOf(image) ?? image;
+  const Text = 'to give the other managers its layers, run where Docker has the image';
+  return {
+    Cause: 'image',
+    Reason: `no other manager has all layers of image ${name}`,
+    Advice: [{ Text, Command: shellLine(['shoal', 'image', 'push', name]) }],
+  };
+}
+
+/** A registry on loopback is a published port, whose service may run on any node. */
+function isOnHost(registry: string, node: ClusterNode): boolean {
+  return [nodeName(node), node.Status.Addr, 'localhost', '127.0.0.1'].includes(registry.replace(/:\d+$/, ''));
+}

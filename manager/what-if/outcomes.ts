@@ -1,0 +1,163 @@
+/** Compares the tasks before a loss with the tasks at the end of its rehearsal. */
+import { type AffectedService, type Obstacle, staysDown } from '../../proto/api/what-if.ts';
+import type { NewId } from '../../proto/objects/ids.ts';
+import type { Service, Task, Volume } from '../../proto/objects/objects.ts';
+import { isLive } from '../../proto/objects/task-state.ts';
+import { dependencyNames } from '../../proto/options/service-options.ts';
+import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
+import { shortList } from '../../proto/syntax/wording.ts';
+import { lostSince } from '../model/services/failures.ts';
+import { slotKey } from '../model/tables.ts';
+import { nodeNameById, type View } from '../model/view.ts';
+import { claimsOfTask, mayBeRecorded, volumeNamed } from '../model/volumes/claims.ts';
+import { isExternal } from '../model/volumes/copies.ts';
+import { isFenced } from '../orchestrator/slot/partition-policy.ts';
+import { makeContext } from '../orchestrator/slot/service-context.ts';
+import { slotStates } from '../problems/slot-states.ts';
+import { copyObstacle, isolationObstacle, notRunning, obstaclesOf, type Scene } from './obstacles.ts';
+import type { Reachability } from './reachability.ts';
+import { pairedWith, type Rehearsal, writesAlone } from './rehearsal.ts';
+
+interface Loss extends Scene {
+  readonly rehearsal: Rehearsal;
+  readonly now: number;
+  readonly newId: NewId;
+  readonly noQuorum: Obstacle | undefined;
+  readonly reach: (service: Service) => Reachability;
+  readonly pause: () => Promise<void>;
+}
+
+/** The tasks of a large service have the same few obstacles, so only this many are examined. */
+const mostExplained = 10;
+
+/** Returns one task for each slot that works. A container that waits for its first health check counts, unless its slot has failed before. */
+export function workingTasks(view: View, service: Service): Task[] {
+  const works = ({ Status, Private }: Task) =>
+    Status.State === 'running' || (Status.State === 'starting' && !Private.Failures);
+  const tasks = view
+    .find('task', 'service', service.ID)
+    .filter((task) => isLive(task) && works(task) && lostSince(view, task.NodeID) === undefined);
+  return [...new Map(tasks.map((task) => [slotKey(task), task])).values()];
+}
+
+/** Describes a service without a working task, unless it has done its work. */
+export function alreadyDown(view: View, service: Service, now: number): AffectedService[] {
+  const slot = slotStates(view, service).find(({ task, isFinished }) =>
+    service.JobStatus ? isLive(task) && task.Status.Err : !(isFinished && task.Status.State === 'complete'),
+  );
+  if (!slot) return [];
+  const { Name } = service.Spec;
+  const Obstacles = [notRunning(view, slot.task, Name, now)];
+  return [{ Name, Outcome: 'down', Before: 0, After: 0, To: [], DelayMs: 0, Obstacles, Notes: [] }];
+}
+
+/** Returns the services that the loss affects. `running` has the working tasks before the loss. */
+export async function outcomesOf(
+  loss: Loss,
+  running: ReadonlyMap<Service, readonly Task[]>,
+): Promise<AffectedService[]> {
+  const paired = pairedWith(loss.before, loss.lost.ID);
+  const outcomes = new Map<string, AffectedService>();
+  for (const [service, tasks] of running) {
+    outcomes.set(service.Spec.Name, outcomeOf(loss, paired, service, tasks));
+    await loss.pause();
+  }
+  return [...outcomes.values()]
+    .map((one) => withDependencies(loss.before, outcomes, one))
+    .filter((one) => one.Outcome !== 'runs' || one.After < one.Before || one.Notes.length > 0);
+}
+
+function outcomeOf(
+  loss: Loss,
+  paired: readonly Volume[],
+  service: Service,
+  tasks: readonly Task[],
+): AffectedService {
+  const { before, after, lost, rehearsal, noQuorum } = loss;
+  const gone = tasks.filter(({ NodeID }) => NodeID === lost.ID);
+  const kept = tasks.filter(({ NodeID }) => NodeID !== lost.ID);
+  const keptSlots = new Set(kept.map(slotKey));
+  const replacements = (gone.length > 0 ? workingTasks(after, service) : [])
+    .filter((task) => !keptSlots.has(slotKey(task)))
+    .slice(0, gone.length);
+  const moved = noQuorum ? [] : replacements;
+  // A primary that has lost its peer completes no write until the managers let it write alone.
+  const frozenVolumeOf = (task: Task) =>
+    paired.find(
+      ({ Spec: { Name } }) =>
+        claimsOfTask(before, task).includes(Name) &&
+        !writesAlone(volumeNamed(noQuorum ? before : after, Name)!, task.NodeID),
+    );
+  const frozen = kept.flatMap((task) => frozenVolumeOf(task) ?? []);
+  const isIsolated = noQuorum !== undefined && isFenced(service);
+  const After = isIsolated ? 0 : kept.length - frozen.length + moved.length;
+  const image = rehearsal.images.get(service.ID);
+  const context = makeContext(after, service, rehearsal.now, loss.newId);
+  const replaced = new Set(replacements.map(slotKey));
+  // A global service is meant to lose the task of a lost node.
+  const isMissed = (task: Task) => !replaced.has(slotKey(task)) && (task.Slot !== undefined || After === 0);
+  const reach = After > 0 ? loss.reach(service) : { obstacles: [], notes: [] };
+  const needsQuorum = isIsolated || frozen.length > 0 || gone.some((task) => task.Slot !== undefined);
+  const Obstacles = [
+    ...(noQuorum && needsQuorum ? [noQuorum] : []),
+    ...(isIsolated && kept.length > 0 ? [isolationObstacle(service)] : []),
+    ...(noQuorum ? [] : frozen.map((volume) => copyObstacle(loss, service, volume))),
+    ...gone
+      .filter(isMissed)
+      .slice(0, mostExplained)
+      .flatMap((task) => obstaclesOf(loss, context, task, image?.obstacle)),
+    ...reach.obstacles,
+  ];
+  const startMs = moved.reduce((last, { Private }) => Math.max(last, Private.RunningSince ?? 0), loss.now);
+  const isDown = After === 0 || reach.obstacles.length > 0;
+  return {
+    Name: service.Spec.Name,
+    Outcome: isDown ? 'down' : moved.length > 0 ? 'moves' : 'runs',
+    Before: tasks.length,
+    After,
+    To: [...new Set(moved.map(({ NodeID }) => nodeNameById(after, NodeID)))].sort(),
+    DelayMs: startMs - loss.now,
+    Obstacles: [...new Map(Obstacles.map((one) => [one.Reason, one])).values()],
+    Notes: [
+      ...(moved[0] ? [...(image?.doubt ? [image.doubt] : []), ...leftData(after, service, moved[0])] : []),
+      ...reach.notes,
+    ],
+  };
+}
+
+/** Notes the data that doesn't follow a task, because nothing ties the task to it. */
+function leftData(view: View, { ID, Spec }: Service, task: Task): string[] {
+  const claims = claimsOfTask(view, task);
+  const volumes = volumeMountsOf(Spec, ID)
+    .filter((mount) => mount.isWritable && mayBeRecorded(mount))
+    .map(({ nameIn }) => nameIn(task.Slot ?? 1))
+    .filter((name) => !claims.includes(name) && !isExternal(view, name));
+  const paths = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).flatMap((mount) => hostPathOf(mount) ?? []);
+  return [
+    ...volumes.map((name) => `the lost node's data in volume ${name} does not move with it`),
+    ...paths.map((path) => `its new node must have ${path}, which was not checked`),
+  ];
+}
+
+/** A service that waits for a dependency gets that dependency's remedies. A service that keeps running gets a note. */
+function withDependencies(
+  view: View,
+  outcomes: ReadonlyMap<string, AffectedService>,
+  outcome: AffectedService,
+): AffectedService {
+  const [service] = view.find('service', 'name', outcome.Name);
+  const down = dependencyNames(service!.Spec.Labels)
+    .flatMap((name) => outcomes.get(name) ?? [])
+    .filter(({ After }) => After === 0);
+  if (down.length === 0) return outcome;
+  const Reason = `it depends on ${shortList(down.map(({ Name }) => Name))}`;
+  if (!staysDown(outcome) && !outcome.Obstacles.some(({ Cause }) => Cause === 'dependency'))
+    return { ...outcome, Notes: [...outcome.Notes, `${Reason}, which stays down`] };
+  const Advice = down
+    .flatMap((one) => withDependencies(view, outcomes, one).Obstacles)
+    .flatMap((one) => one.Advice);
+  const Obstacles = outcome.Obstacles.map((one) =>
+    one.Cause === 'dependency' ? { ...one, Reason, Advice: [...new Set(Advice)] } : one,
+  );
+  return { ...outcome, Obstacles };
+}

@@ -1,0 +1,92 @@
+/** Finds the smallest change that gives a service a suitable node, by trying changes against the scheduler's filters. Pure. */
+import type { Remedy } from '../../proto/api/problems.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import type { ClusterNode, Service, Task, TaskSpec } from '../../proto/objects/objects.ts';
+import { parseConstraints } from '../../proto/options/placement-constraint.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+import { shellLine } from '../../proto/syntax/shell-line.ts';
+import { namedNodes } from '../model/named-nodes.ts';
+import type { View } from '../model/view.ts';
+import { placedSpec } from '../model/volumes/directories.ts';
+import type { NodeEntry, NodeTable } from '../scheduler/node-table.ts';
+import { filtersFor } from '../scheduler/placement-filters.ts';
+
+/** A requirement of a service, with the flag of `service update` that drops it. */
+interface Requirement {
+  readonly flag: readonly [name: string, value: string];
+  readonly drop: (task: TaskSpec) => TaskSpec;
+}
+
+export function updateCommand({ Spec }: Service, ...flags: string[]): string {
+  return shellLine(['shoal', 'service', 'update', ...flags, Spec.Name]);
+}
+
+/** With `only`, the service's volumes allow no other node. Returns nothing if that node is suitable already. */
+export function placementAdvice(view: View, table: NodeTable, service: Service, only?: NodeId): Remedy[] {
+  const spec = placedSpec(view, service.ID, service.Spec);
+  const entries = [...table.nodes.values()].filter(({ id }) => only === undefined || id === only);
+  const nodeWithout = (dropped: readonly Requirement[], among: readonly NodeEntry[] = entries) => {
+    const TaskTemplate = dropped.reduce((task, { drop }) => drop(task), spec.TaskTemplate);
+    const task = { ServiceID: service.ID } as Task;
+    const filters = filtersFor({ view, table, task, spec: { ...spec, TaskTemplate } });
+    return among.find((entry) => filters.every((filter) => filter.passes(entry)))?.node;
+  };
+  const updateNode = ({ ID }: ClusterNode, ...flags: string[]) => {
+    const { reference } = namedNodes(view.list('node')).find(({ node }) => node.ID === ID)!;
+    return shellLine(['shoal', 'node', 'update', ...flags, reference]);
+  };
+  const why = readOnly('to see its state', `shoal service why ${spec.Name}`);
+  if (nodeWithout([])) return only ? [] : [why];
+  const resting = nodeWithout([], entries.map(activated));
+  if (resting)
+    return [{ Text: 'to use that node', Command: updateNode(resting, '--availability', 'active') }];
+  let dropped = requirementsOf(spec.TaskTemplate);
+  if (!nodeWithout(dropped))
+    return only ? [] : [readOnly('add a node that can run it', 'shoal swarm join-token worker')];
+  for (const kept of dropped) {
+    const fewer = dropped.filter((one) => one !== kept);
+    if (nodeWithout(fewer)) dropped = fewer;
+  }
+  const Command = updateCommand(service, ...dropped.flatMap(({ flag }) => flag));
+  const label = dropped.length === 1 ? labelFor(dropped[0]!) : undefined;
+  const labelling = label && updateNode(nodeWithout(dropped)!, '--label-add', label);
+  return [
+    ...(labelling ? [{ Text: 'if that label is true of another node', Command: labelling }] : []),
+    { Text: 'if it can run without that requirement', Command },
+  ];
+}
+
+function activated(entry: NodeEntry): NodeEntry {
+  return { ...entry, node: { ...entry.node, Spec: { ...entry.node.Spec, Availability: 'active' } } };
+}
+
+function requirementsOf({ Placement }: TaskSpec): Requirement[] {
+  const placed = (task: TaskSpec, fields: TaskSpec['Placement']): TaskSpec => ({
+    ...task,
+    Placement: { ...task.Placement, ...fields },
+  });
+  const unreserved = (field: 'NanoCPUs' | 'MemoryBytes') => (task: TaskSpec) => ({
+    ...task,
+    Resources: { ...task.Resources, Reservations: { ...task.Resources?.Reservations, [field]: 0 } },
+  });
+  const constraints = (Placement?.Constraints ?? []).map(
+    (constraint): Requirement => ({
+      flag: ['--constraint-rm', constraint],
+      drop: (task) =>
+        placed(task, { Constraints: task.Placement!.Constraints!.filter((one) => one !== constraint) }),
+    }),
+  );
+  return [
+    ...constraints,
+    { flag: ['--reserve-memory', '0'], drop: unreserved('MemoryBytes') },
+    { flag: ['--reserve-cpu', '0'], drop: unreserved('NanoCPUs') },
+    { flag: ['--replicas-max-per-node', '0'], drop: (task) => placed(task, { MaxReplicas: 0 }) },
+  ];
+}
+
+/** Returns the node label that satisfies a constraint, if there is one. */
+function labelFor({ flag: [name, expression] }: Requirement): string | undefined {
+  const [constraint] = name === '--constraint-rm' ? parseConstraints([expression]) : [];
+  const [, key] = /^node\.labels\.(.+)/.exec(constraint?.key ?? '') ?? [];
+  return key && constraint?.operator === '==' ? `${key}=${constraint.value}` : undefined;
+}
