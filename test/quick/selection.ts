@@ -49,6 +49,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/network/bridge': ['stale-networks'],
   'agent/network/dns': ['dns-server', 'dns-supervisor'],
   'agent/network/kernel': ['listen-backlog', 'nft-session', 'shell-pool', 'vanished-ports'],
+  'agent/network/lost': ['end-connections'],
   'agent/network/proxy': ['port-reservations', 'tcp-proxy'],
   'agent/routes': ['changes', 'failing-tasks', 'options', 'request-log', 'serving'],
   'agent/streams': ['usage-meter'],

@@ -164,6 +164,7 @@ export class EndpointPublisher {
   onCommit(commit: Commit): void {
     if (commit.kind === 'restored') {
       this.#updates.forget();
+      this.#lost.invalidate();
       for (const task of this.#options.store.list('task')) this.#lost.onTask(task);
       this.#updates.refreshEntrySettings();
       for (const watcher of this.#watchers.byNode.values()) {
@@ -210,6 +211,7 @@ export class EndpointPublisher {
         return;
       }
       case 'service':
+        this.#lost.invalidate();
         services.add(event.object.ID);
         for (const { ID } of servicesAffectedByOptions(event, store)) services.add(ID);
         return;

@@ -63,6 +63,11 @@ export class LostAddresses {
     this.#byNetwork = undefined;
   }
 
+  /** To be called when something other than a task or a node may have got a listed address. */
+  invalidate(): void {
+    this.#byNetwork = undefined;
+  }
+
   #remember(loss: Loss): void {
     this.#losses.set(loss.holderId, { untilMs: this.#clock.monotonicMs() + addressCooldownMs, ...loss });
   }

@@ -21,9 +21,9 @@ describe('the probe of a host’s networking capabilities', function () {
   });
 
   /** Another process on this machine may be running the same probe, which takes only a moment. */
-  const possible = async () => {
+  const possible = async (probed = kernel) => {
     const probe = await waitFor('the turn', 30_000, async () => {
-      const one = await probeDataPlane(kernel);
+      const one = await probeDataPlane(probed);
       return one.kind === 'impossible' && one.cause === 'other-daemon' ? undefined : one;
     });
     if (probe.kind === 'possible') probe.lock.close();
@@ -36,6 +36,22 @@ describe('the probe of a host’s networking capabilities', function () {
     assert.equal((await possible()).kind, 'possible');
     await probeEncryption(kernel);
     assert.equal(await links(), before);
+  });
+
+  it('reports a kernel that can’t end connections', async () => {
+    // The probe's own connection is outside of this namespace, so `ss` has to run there.
+    class UnableKernel extends Kernel {
+      override run(tool: Tool, words: readonly string[], input?: string): Promise<string> {
+        if (tool !== 'ss') return super.run(tool, words, input);
+        return new Kernel().run(
+          tool,
+          words.map((word) => word.replace('-K', '-')),
+        );
+      }
+    }
+    const probe = await possible(new UnableKernel({ prefix: host.enter }));
+    assert.ok(probe.kind === 'possible');
+    assert.match(probe.limits.find(({ cause }) => cause === 'socket-destroy')!.reason, /INET_DIAG_DESTROY/);
   });
 
   it('succeeds after a previous probe was killed', async () => {

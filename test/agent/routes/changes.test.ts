@@ -152,6 +152,20 @@ describe('HAProxy during changes and faults', function () {
     assert.equal(await node.workerPid(), pid);
   });
 
+  it('ends the requests of a lost task at once', async () => {
+    await serve();
+    const held = node.request('shop.test', { isSecure: true, path: '/hold' });
+    await until(() => first.held.length > 0);
+    node.server.endSessions(['127.0.0.1']);
+    assert.notEqual(
+      await held.then(
+        ({ status }) => status,
+        () => 'closed',
+      ),
+      200,
+    );
+  });
+
   it('deletes the server entries of former tasks, and aborts their requests once the tasks are gone', async () => {
     await serve();
     let isEnded = false;
@@ -173,6 +187,8 @@ describe('HAProxy during changes and faults', function () {
     const draining = taskAddressesOf(
       stateOf([service('shop', 'shop.test=1', first.at('shop.test', { is_draining: true }))]).services,
     );
+    // At first the task may only be waiting for its node.
+    for (let turn = 0; turn < 4; turn++) assert.equal(await sync.deleteUnusedServers(new Set()), true);
     for (let turn = 0; turn < 3; turn++) assert.equal(await sync.deleteUnusedServers(draining), true);
     assert.equal(isEnded, false);
     await until(async () => !(await sync.deleteUnusedServers(new Set())) && isEnded);

@@ -144,6 +144,14 @@ describe('shoal doctor', () => {
           )(withLabel('shoal.dataplane.limits', 'the kernel lacks br_netfilter')(one)),
         /lacks br_netfilter → .*, on w1: modprobe br_netfilter/,
       ],
+      [
+        (one) =>
+          withLabel(
+            dataPlaneCauseLabel,
+            'socket-destroy',
+          )(withLabel('shoal.dataplane.limits', 'the kernel can’t end connections')(one)),
+        /^w1: the kernel can’t end connections → on w1: install a kernel/,
+      ],
       [withLabel('shoal.dataplane.missing', 'no vxlan'), /^w1: no overlay networks: no vxlan/],
       [
         withLabel('shoal.engine.disk', 'the disk of /d is more than 90 % full'),

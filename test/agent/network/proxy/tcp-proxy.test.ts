@@ -80,6 +80,22 @@ describe('a proxy of published ports', function () {
     assert.deepEqual(proxy.figures, { passedOn: 6, refused: 0 });
   });
 
+  it('resets the idle connections of a lost task, and no others', async () => {
+    const echoing = (name: string) => task(name, (socket) => socket.on('error', () => {}).pipe(socket));
+    const connected = async (target: ProxyTarget) => {
+      await become(target);
+      const socket = client();
+      socket.write('.');
+      await once(socket, 'data');
+      return socket;
+    };
+    const lost = await connected(await echoing('lost'));
+    const other = await connected(await echoing('other'));
+    proxy.endConnections([{ task_id: 'lost' }, { task_id: '' }]);
+    await assert.rejects(text(lost), /ECONNRESET/);
+    assert.equal(await text(other.end('still there')), 'still there');
+  });
+
   it('sends connections to each target according to its weight', async () => {
     await become({ ...(await named('new')), weight: 1 }, { ...(await named('old')), weight: 3 });
     const answers = [];
