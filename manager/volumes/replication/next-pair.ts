@@ -40,6 +40,31 @@ interface Member extends PairNode {
   readonly report: MirrorStatus | undefined;
 }
 
+interface Scene extends PairFacts {
+  readonly primary: Member;
+  readonly secondary: Member;
+}
+
+/** Returns its change if its condition holds. */
+type Transition = (scene: Scene) => Update;
+
+/** The transitions of each state. The first that applies is taken. */
+const transitions: Readonly<Record<Pair['State'] | 'withSurvivor', readonly Transition[]>> = {
+  withSurvivor: [dropSurvivor, confirmSurvivor],
+  current: [
+    resize,
+    failOver,
+    continueWithoutLink,
+    compareCopies,
+    releaseSecondary,
+    beginHandover,
+    cancelHandover,
+    swapRoles,
+  ],
+  behind: [resize, becomeCurrent, stopCatchingUp, interruptForGrowth, connectAgain],
+  outdated: [resize, replaceSecondary, beginCatchingUp],
+};
+
 export function nextPair(facts: PairFacts): Update {
   const { pair } = facts;
   const member = (id: NodeId | undefined): Member => {
@@ -47,80 +72,169 @@ export function nextPair(facts: PairFacts): Update {
     const { ID, Epoch } = node.status?.Pair ?? {};
     return { ...node, report: node.isUp && ID === pair.ID && Epoch === pair.Epoch ? node.status : undefined };
   };
-  const [primary, secondary] = [member(pair.Primary), member(pair.Secondary)];
-  if (pair.Survivor) return withSurvivor(pair, pair.Survivor === pair.Primary ? primary : secondary);
-  const Bytes = primary.report?.WantedBytes ?? 0;
-  if (Bytes > pair.Bytes) return { Bytes };
-  return { current, behind, outdated }[pair.State](facts, primary, secondary);
+  const scene = { ...facts, primary: member(pair.Primary), secondary: member(pair.Secondary) };
+  return transitions[pair.Survivor ? 'withSurvivor' : pair.State]
+    .map((transition) => transition(scene))
+    .find(Boolean);
 }
 
-function withSurvivor(pair: Pair, { isUp, status, report }: Member): Update {
-  const { Survivor: Primary = pair.Primary } = pair;
-  if (!isUp || !status || (report && report.Disk !== 'complete')) return { Survivor: undefined };
-  if (report?.Link !== 'off') return undefined;
-  const Secondary = membersOf(pair).find((id) => id !== Primary);
+/** Only the primary sees how full the file system is. */
+function resize({ pair, primary }: Scene): Update {
+  const Bytes = primary.report?.WantedBytes ?? 0;
+  return Bytes > pair.Bytes ? { Bytes } : undefined;
+}
+
+// ---------------------------------------------------------------- with a survivor
+
+/** A survivor that has failed or rebooted meanwhile may lack writes. */
+function dropSurvivor(scene: Scene): Update {
+  return isLost(survivorOf(scene)) ? { Survivor: undefined } : undefined;
+}
+
+/** The survivor is complete and has disconnected, so its peer can't complete another write. */
+function confirmSurvivor(scene: Scene): Update {
+  if (survivorOf(scene).report?.Link !== 'off') return undefined;
+  const Primary = scene.pair.Survivor!;
+  const Secondary = membersOf(scene.pair).find((id) => id !== Primary);
   return { Primary, Secondary, State: 'outdated', Survivor: undefined, IsHandover: undefined };
 }
 
-function current(facts: PairFacts, primary: Member, secondary: Member): Update {
-  const { pair, mayFailOver, wantsHandover, spare } = facts;
-  const [first, second] = [primary.report, secondary.report];
-  const isLost = !primary.isUp || !primary.status || (first && first.Disk !== 'complete');
-  if (isLost && mayFailOver && second?.Disk === 'complete') return { Survivor: pair.Secondary };
-  if (!first) return undefined;
-  if (first.Link !== 'equal')
-    return first.Disk === 'complete' ? { Survivor: pair.Primary } : newTerm(facts, primary, secondary);
-  if (spare && first.Disk === 'complete') return { Survivor: pair.Primary };
-  if (!pair.IsHandover) return wantsHandover && mayFailOver ? { IsHandover: true } : undefined;
-  if (!mayFailOver || !wantsHandover) return { IsHandover: undefined };
-  if (first.Role !== 'idle' || second?.Disk !== 'complete') return undefined;
+// ---------------------------------------------------------------- current
+
+/** Only in this state does a complete secondary have all acknowledged writes. */
+function failOver({ pair, primary, secondary, mayFailOver }: Scene): Update {
+  return isLost(primary) && mayFailOver && isComplete(secondary) ? { Survivor: pair.Secondary } : undefined;
+}
+
+/** The primary's writes wait until the secondary is recorded as outdated. */
+function continueWithoutLink(scene: Scene): Update {
+  return isLinked(scene.primary) ? undefined : continueAlone(scene);
+}
+
+/** The primary may have missed writes, as after a power cut of both nodes. DRBD finds out which copy is newer. */
+function compareCopies(scene: Scene): Update {
+  return isLinked(scene.primary) ? undefined : newTerm(scene);
+}
+
+/** Only an outdated secondary can be replaced. */
+function releaseSecondary(scene: Scene): Update {
+  return scene.spare ? continueAlone(scene) : undefined;
+}
+
+/** The tasks stop only if they can start on the other node. */
+function beginHandover({ pair, primary, wantsHandover, mayFailOver }: Scene): Update {
+  const isDue = !pair.IsHandover && wantsHandover && mayFailOver;
+  return isDue && isLinked(primary) ? { IsHandover: true } : undefined;
+}
+
+/** The tasks start again on the primary. */
+function cancelHandover({ pair, primary, wantsHandover, mayFailOver }: Scene): Update {
+  const isPointless = pair.IsHandover && !(wantsHandover && mayFailOver);
+  return isPointless && isLinked(primary) ? { IsHandover: undefined } : undefined;
+}
+
+/** The primary has unmounted the volume while it was connected, so the secondary also has the writes that the tasks had not flushed. */
+function swapRoles({ pair, primary, secondary }: Scene): Update {
+  const isReleased = pair.IsHandover && isLinked(primary) && primary.report?.Role === 'idle';
+  if (!isReleased || !isComplete(secondary)) return undefined;
   return { Primary: pair.Secondary!, Secondary: pair.Primary, IsHandover: undefined };
 }
 
-function behind(facts: PairFacts, primary: Member, secondary: Member): Update {
-  const [first, second] = [primary.report, secondary.report];
-  if (!first) return undefined;
-  if (first.Link === 'equal' && second?.Disk === 'complete') return { State: 'current', AddedIn: undefined };
-  const cantWrite =
-    first.Role === 'frozen' || (first.Role === 'idle' && ['off', 'connecting'].includes(first.Link));
-  const hasNoPeer = !secondary.isUp || !secondary.status || second?.Disk === 'failed' || facts.spare;
-  // DRBD can't resize a device while it catches up.
-  const isSmall = first.Link !== 'equal' && first.DeviceBytes < first.Bytes && first.Role === 'serving';
-  const mustGrow = isSmall && !isRecent(facts.pair.ChangedAt, growthWaitMs, facts.now);
-  if (first.Disk === 'complete' && (cantWrite || hasNoPeer || mustGrow))
-    return { Survivor: facts.pair.Primary };
-  const hasMoved =
-    JSON.stringify(endsOf(facts.pair, primary, secondary)) !== JSON.stringify(facts.pair.Link?.Ends);
-  const isOver = first.Link === 'off' || second?.Link === 'off' || hasMoved;
-  const isWaiting = first.Link === 'connecting' || second?.Link === 'connecting';
-  const mayRetry = !isRecent(facts.pair.ChangedAt, isOver ? reconnectMs : handshakeMs, facts.now);
-  return (isOver || isWaiting) && mayRetry ? newTerm(facts, primary, secondary) : undefined;
+// ---------------------------------------------------------------- behind
+
+/** Both nodes must confirm the end of the copying, because a primary that hasn't noticed it would not freeze when it loses its peer. */
+function becomeCurrent({ primary, secondary }: Scene): Update {
+  return isLinked(primary) && isComplete(secondary) ? { State: 'current', AddedIn: undefined } : undefined;
 }
 
-function outdated(facts: PairFacts, primary: Member, secondary: Member): Update {
-  const { pair, spare } = facts;
-  // A serving primary has marked its data as newer than the secondary's, which tells DRBD in which direction to copy.
-  if (primary.report?.Role !== 'serving' || primary.report.Disk !== 'complete') return undefined;
-  if (spare) return { Secondary: spare, AddedIn: pair.Epoch + 1, UnfitSince: undefined };
-  const second = secondary.report;
-  return second?.Role === 'idle' && second.Bytes >= pair.Bytes
-    ? newTerm(facts, primary, secondary)
-    : undefined;
+/** The primary must not wait for a secondary that is gone, or that it can't reach. */
+function stopCatchingUp(scene: Scene): Update {
+  const { primary, secondary, spare } = scene;
+  const { Role, Link } = primary.report ?? {};
+  const cantWrite = Role === 'frozen' || (Role === 'idle' && (Link === 'off' || Link === 'connecting'));
+  const hasNoPeer = !secondary.isUp || !secondary.status || secondary.report?.Disk === 'failed';
+  return cantWrite || hasNoPeer || spare ? continueAlone(scene) : undefined;
 }
 
-/** Lets the mirrors connect. If neither is complete, as after a power cut of both, DRBD finds out which one is newer. */
-function newTerm({ pair }: PairFacts, primary: Member, secondary: Member): Update {
+/** DRBD can't resize a device while it catches up. */
+function interruptForGrowth(scene: Scene): Update {
+  const { pair, primary, now } = scene;
+  const mustGrow =
+    awaitsGrowth(primary) && !isLinked(primary) && !isRecent(pair.ChangedAt, growthWaitMs, now);
+  return mustGrow ? continueAlone(scene) : undefined;
+}
+
+/** Each mirror tries to connect only once in a term, and only to the address and key that the term names. */
+function connectAgain(scene: Scene): Update {
+  const { pair, primary, secondary, now } = scene;
+  const links = [primary.report?.Link, secondary.report?.Link];
+  const hasMoved = JSON.stringify(endsOf(scene)) !== JSON.stringify(pair.Link?.Ends);
+  const isOver = links.includes('off') || hasMoved;
+  const mayRetry = !isRecent(pair.ChangedAt, isOver ? reconnectMs : handshakeMs, now);
+  return (isOver || links.includes('connecting')) && mayRetry ? newTerm(scene) : undefined;
+}
+
+// ---------------------------------------------------------------- outdated
+
+/** The former secondary is given up only while the primary is known to work. */
+function replaceSecondary({ pair, primary, spare }: Scene): Update {
+  if (!spare || !servesAlone(primary)) return undefined;
+  return { Secondary: spare, AddedIn: pair.Epoch + 1, UnfitSince: undefined };
+}
+
+/** A former primary must have given up its role, and DRBD refuses a peer that is too small. */
+function beginCatchingUp(scene: Scene): Update {
+  const { pair, primary, secondary } = scene;
+  const isReady = secondary.report?.Role === 'idle' && secondary.report.Bytes >= pair.Bytes;
+  return isReady && servesAlone(primary) ? newTerm(scene) : undefined;
+}
+
+// ---------------------------------------------------------------- shared changes and conditions
+
+/** Names the primary as the survivor, unless it may lack writes. */
+function continueAlone({ pair, primary }: Scene): Update {
+  return isComplete(primary) ? { Survivor: pair.Primary } : undefined;
+}
+
+/** Lets the mirrors connect. */
+function newTerm(scene: Scene): Update {
+  const { pair, primary, secondary } = scene;
   if (![primary, secondary].every(({ report }) => report?.Key && report.Disk !== 'failed')) return undefined;
-  const Link = { Term: pair.Epoch + 1, Ends: endsOf(pair, primary, secondary) };
-  return { State: 'behind', Link, IsHandover: undefined };
+  return { State: 'behind', Link: { Term: pair.Epoch + 1, Ends: endsOf(scene) }, IsHandover: undefined };
 }
 
-function endsOf(pair: Pair, ...nodes: Member[]): LinkEnd[] {
-  return membersOf(pair).map((NodeID, at) => ({
-    NodeID,
-    Address: nodes[at]!.address,
-    Key: nodes[at]!.status?.Key ?? '',
-  }));
+function endsOf({ pair, primary, secondary }: Scene): LinkEnd[] {
+  return membersOf(pair).map((NodeID) => {
+    const { address, status } = NodeID === pair.Primary ? primary : secondary;
+    return { NodeID, Address: address, Key: status?.Key ?? '' };
+  });
+}
+
+function survivorOf({ pair, primary, secondary }: Scene): Member {
+  return pair.Survivor === pair.Primary ? primary : secondary;
+}
+
+/** A member that has not reported on this epoch yet is neither lost nor complete. */
+function isLost({ isUp, status, report }: Member): boolean {
+  return !isUp || !status || (report !== undefined && report.Disk !== 'complete');
+}
+
+function isComplete({ report }: Member): boolean {
+  return report?.Disk === 'complete';
+}
+
+function isLinked({ report }: Member): boolean {
+  return report?.Link === 'equal';
+}
+
+/** A serving primary has marked its data as newer than the secondary's, which tells DRBD in which direction to copy. */
+function servesAlone(primary: Member): boolean {
+  return primary.report?.Role === 'serving' && isComplete(primary);
+}
+
+/** Whether the primary's file has grown, but not its device. */
+function awaitsGrowth({ report }: Member): boolean {
+  return report?.Role === 'serving' && report.DeviceBytes < report.Bytes;
 }
 
 /**
