@@ -19,6 +19,7 @@ import { routeMetrics } from './route-metrics.ts';
 import { addServiceGauges } from './service-metrics.ts';
 import type { Store } from './store/store.ts';
 import { backupGauges } from './volumes/backups/backup-figures.ts';
+import { lackOfProtection } from './volumes/replication/replication-problems.ts';
 
 /** The sources of the gauges. They return undefined while this node is not a manager, or has no data plane. */
 export interface MetricsSource {
@@ -99,7 +100,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   addProblemGauge(registry, source);
   addClockGauge(registry, source);
   addBackupGauges(registry, source, clock);
-  addMirrorGauge(registry, source);
+  addMirrorGauges(registry, source);
   addNetworkGauges(registry, source);
   addKernelCounters(registry, source);
   for (const metric of routeMetrics(() => source.routes?.()))
@@ -279,7 +280,19 @@ function addBackupGauges(registry: Registry, source: MetricsSource, clock: Clock
   }
 }
 
-function addMirrorGauge(registry: Registry, source: MetricsSource): void {
+function addMirrorGauges(registry: Registry, source: MetricsSource): void {
+  new Gauge({
+    name: 'shoal_volume_protected',
+    help: 'For each replicated volume: 1 if its secondary could take over now, and otherwise 0.',
+    labelNames: ['volume'],
+    registers: [registry],
+    collect() {
+      this.reset();
+      const store = source.store();
+      for (const volume of store?.find('volume', 'copies', '2') ?? [])
+        this.set({ volume: volume.Spec.Name }, lackOfProtection(store!, volume) ? 0 : 1);
+    },
+  });
   new Gauge({
     name: 'shoal_volume_copy_synced_ratio',
     help: 'For each copy of a replicated volume: 1 if it is current, the progress while it catches up, and otherwise 0.',

@@ -75,6 +75,8 @@ export interface EngineVolumes {
   writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean>;
   /** Resolves with the volume's size, or undefined when the volume is missing or this process can't see its data. */
   measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined>;
+  /** Resolves with the free space on the disk of the volumes, or undefined when this process can't see it. Absent when the engine has no disk. */
+  freeBytes?: (() => Promise<number | undefined>) | undefined;
   /**
    * Makes every later start of a container fail, so that it never writes to its volumes again. Its logs and files are kept.
    * Resolves with false when the container is running or gone, or the engine doesn't support this.

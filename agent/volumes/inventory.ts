@@ -1,6 +1,6 @@
 /**
  * Reports the node's volumes to the leader. In: change notifications. Out: the complete list, whenever it differs from the last
- * list sent. No timer runs while nothing changes.
+ * list sent. Only a node that can have mirrors has a timer while nothing changes, because it also reports its free space.
  */
 import pLimit from 'p-limit';
 import { stackLabel } from '../../proto/objects/objects.ts';
@@ -17,8 +17,11 @@ const gatherMs = 20;
 /** The interval between reports during a burst of changes, because each report causes a write on all managers. */
 const burstIntervalMs = 500;
 const retryMs = 5_000;
+const measureEveryMs = 10_000;
+/** The free space is reported again only after it has changed by this share and by this amount, because each report is a log entry. */
+const [leastChangeShare, leastChangeBytes] = [0.05, 32 * 2 ** 20];
 
-type Send = (copies: readonly VolumeCopy[]) => void;
+type Send = (copies: readonly VolumeCopy[], freeBytes: number | undefined) => void;
 
 export class Inventory {
   readonly #volumes: LocalVolumes;
@@ -31,6 +34,8 @@ export class Inventory {
   /** The last listing since the stream opened. */
   #listed: EngineVolume[] | undefined;
   #timer: Timer | undefined;
+  #freeBytes: number | undefined;
+  #measureTimer: Timer | undefined;
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
 
@@ -44,6 +49,7 @@ export class Inventory {
   connect(send: Send | undefined): void {
     this.#send = send;
     this.#listed = undefined;
+    this.#measureTimer?.cancel();
     this.reportAgain();
   }
 
@@ -67,10 +73,10 @@ export class Inventory {
       const Mirror = this.#volumes.mirrors?.statusOf(volume.name);
       return { ...copyOf(volume), ...(Mirror && { Mirror }) };
     });
-    const text = JSON.stringify(copies);
+    const text = JSON.stringify([copies, this.#freeBytes]);
     if (text === this.#sent) return;
     this.#sent = text;
-    this.#send?.(copies);
+    this.#send?.(copies, this.#freeBytes);
   }
 
   /** Resolves when all earlier changes are sent, or when the engine fails to list the volumes. A failed listing is retried later. */
@@ -80,6 +86,7 @@ export class Inventory {
       if (!send) return;
       try {
         const listed = await this.#volumes.list();
+        if (this.#volumes.hasFreeBytes) await this.#measure();
         if (send !== this.#send) return;
         this.#listed = listed;
         this.reportLastListing();
@@ -88,6 +95,19 @@ export class Inventory {
         this.#reportIn(retryMs);
       }
     });
+  }
+
+  async #measure(): Promise<void> {
+    const [free, before] = [await this.#volumes.freeBytes(), this.#freeBytes];
+    const isKnown = free !== undefined && before !== undefined;
+    if (!isKnown || Math.abs(free - before) > Math.max(before * leastChangeShare, leastChangeBytes))
+      this.#freeBytes = free;
+    this.#measureTimer?.cancel();
+    if (this.#send)
+      this.#measureTimer = this.#clock.after(
+        measureEveryMs,
+        () => void this.#measure().then(() => this.reportLastListing()),
+      );
   }
 
   #reportIn(delayMs: number): void {

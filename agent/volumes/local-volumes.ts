@@ -152,6 +152,15 @@ export class LocalVolumes {
     return directory === undefined ? undefined : measureDirectory(directory, signal);
   }
 
+  /** Whether `freeBytes` may have a result. Only mirrors are placed by it. */
+  get hasFreeBytes(): boolean {
+    return this.mirrors !== undefined && this.#engine.volumes.freeBytes !== undefined;
+  }
+
+  async freeBytes(): Promise<number | undefined> {
+    return this.#engine.volumes.freeBytes?.().catch(() => undefined);
+  }
+
   #keeperOf(name: string) {
     if (this.mirrors?.has(name)) return this.mirrors;
     return this.directories?.has(name) ? this.directories : this.#engine.volumes;

@@ -41,7 +41,7 @@ export class VolumeStream {
     let stopWatching: (() => void) | undefined;
     this.stream = new ReconnectingStream('Volumes/Watch', options, {
       onOpen: ({ send }) => {
-        inventory.connect((copies) => send({ inventory: wireInventory(copies) }));
+        inventory.connect((copies, freeBytes) => send({ inventory: wireInventory(copies, freeBytes) }));
         stopWatching = options.volumes.directories?.watch(() => inventory.onChange());
       },
       onMessage: async ({ request, cancel = 0 }, connection) => {

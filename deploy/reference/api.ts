@@ -62,7 +62,7 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /swarm/volumes/:name/update': 'Starts a conversion. The body has `Copies`, which is 1 or 2.',
     'POST /swarm/volumes/:name/cancel': "Cancels the volume's operation.",
     'POST /swarm/volumes/:name/import':
-      'Fills a volume from the tar file in the body. Takes `?node=N&force=true`.',
+      'Fills a volume from the tar file in the body. Takes `?node=N&force=true`, and `size=BYTES` to give a replicated volume room for the data.',
     'POST /swarm/volumes/:name/export': 'Returns the data as a tar file. Takes `?stop=true` or `?live=true`.',
     'POST /swarm/volumes/:name/backup': 'Starts a backup. Takes `?check=all` or `?check=repair`.',
     'GET /swarm/volumes/:name/snapshots': 'Lists the backups. `?node=N` chooses the node that reads them.',

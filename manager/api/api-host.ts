@@ -178,6 +178,8 @@ export interface ManagedCluster {
       id: string,
       now: number,
     ): { volumes: Volume[]; operation: VolumeOperation; refusal: string | undefined };
+    /** Returns why a replicated volume could not continue on its secondary now. */
+    lackOfProtection(volume: Volume): string | undefined;
     /** Calls `connected` with a node's connection for an import or export. Returns a function that cancels the wait. */
     expect(operationId: string, connected: (socket: Duplex) => void): () => void;
   };

@@ -39,6 +39,7 @@ import { RepositoryChecks } from '../volumes/backups/repository-checks.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
+import { ImageKeeper } from '../volumes/replication/image-keeper.ts';
 import { PairOrders } from '../volumes/replication/pair-orders.ts';
 import { pairReconciler } from '../volumes/replication/pair-reconciler.ts';
 import { runners } from '../volumes/runners.ts';
@@ -144,6 +145,7 @@ export class Leader {
     this.#add(new VolumeOperations(operations, runners));
     this.#add(new VolumeCleanup(operations));
     this.#add(new RepositoryChecks(operations));
+    this.#add(new ImageKeeper(operations));
     const { recovery = { isPending: false } } = options;
     const orders = this.#add(new PairOrders({ ...operations, mayLackEntries: () => recovery.isPending }));
     if (clockReader)

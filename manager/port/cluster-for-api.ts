@@ -16,6 +16,7 @@ import { preview } from '../preview.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
 import { moveTargets } from '../volumes/operations/move-targets.ts';
 import { conversionOf } from '../volumes/replication/conversion.ts';
+import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
 import { whatIfNow } from '../what-if/what-if.ts';
 import { removeManager } from './membership.ts';
 import { callManager, type ManagerCall, type PortContext } from './port-context.ts';
@@ -49,6 +50,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     volumeTransfers: {
       targets: (volumes, isForced) => moveTargets(manager.store, volumes, isForced),
       conversion: (...args) => conversionOf(manager.store, ...args),
+      lackOfProtection: (volume) => lackOfProtection(manager.store, volume)?.cause,
       expect: (operationId, connected) => context.transfers.expect(operationId, connected),
     },
     images: imagesForApi(context),

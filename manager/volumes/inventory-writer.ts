@@ -1,5 +1,5 @@
 /**
- * Stores the volumes that nodes report. In: inventories. Out: changes of node.Volumes, batched for many nodes in one entry. An
+ * Stores the volumes that nodes report. In: inventories. Out: changes of node.Volumes and node.FreeBytes, batched for many nodes in one entry. An
  * unchanged inventory causes no entry.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
@@ -13,8 +13,12 @@ const retryMs = 1_000;
 /** No further nodes are added to an entry once it has this many volumes. */
 const volumesPerEntry = 5_000;
 
-interface Unstored {
+interface Report {
   readonly copies: readonly VolumeCopy[];
+  readonly freeBytes: number | null;
+}
+
+interface Unstored extends Report {
   /** Callbacks that wait for this inventory to be stored, including the callbacks of earlier inventories that it replaced. */
   readonly waiters: (() => void)[];
 }
@@ -32,13 +36,13 @@ export class InventoryWriter {
   }
 
   /** Calls `onStored` when the store has this inventory or a later one, unless the writer stops first. */
-  write(nodeId: NodeId, copies: readonly VolumeCopy[], onStored: () => void): void {
+  write(nodeId: NodeId, report: Report, onStored: () => void): void {
     const earlier = this.#unstored.get(nodeId);
-    if (!earlier && this.#isStored(nodeId, copies)) {
+    if (!earlier && this.#isStored(nodeId, report)) {
       onStored();
       return;
     }
-    this.#unstored.set(nodeId, { copies, waiters: [...(earlier?.waiters ?? []), onStored] });
+    this.#unstored.set(nodeId, { ...report, waiters: [...(earlier?.waiters ?? []), onStored] });
     if (!this.#isWriting) void this.#writeAll();
   }
 
@@ -47,10 +51,11 @@ export class InventoryWriter {
     this.#retry?.cancel();
   }
 
-  #isStored(nodeId: NodeId, copies: readonly VolumeCopy[]): boolean {
+  #isStored(nodeId: NodeId, { copies, freeBytes }: Report): boolean {
     const node = this.#options.store.get('node', nodeId);
     // Store a node's first inventory even if it is empty. The scheduler waits for it, because a new node may bring back a removed volume.
     if (node && !node.Volumes && this.#options.store.count('removedVolume') > 0) return false;
+    if (node && (node.FreeBytes ?? null) !== freeBytes) return false;
     return !node || JSON.stringify(node.Volumes ?? []) === JSON.stringify(copies);
   }
 
@@ -78,8 +83,11 @@ export class InventoryWriter {
     // A retry also writes inventories that equal the stored value, because the entry that seemed to fail may still be applied.
     const isRetry = this.#retry !== undefined;
     const changes = batch
-      .filter(([id, { copies }]) => isRetry || !this.#isStored(id, copies))
-      .map(([id, { copies }]): Change => ({ op: 'merge', kind: 'node', id, fields: { Volumes: copies } }));
+      .filter(([id, report]) => isRetry || !this.#isStored(id, report))
+      .map(([id, { copies: Volumes, freeBytes: FreeBytes }]): Change => {
+        const hasSpace = (FreeBytes ?? this.#options.store.get('node', id)?.FreeBytes) !== undefined;
+        return { op: 'merge', kind: 'node', id, fields: { Volumes, ...(hasSpace && { FreeBytes }) } };
+      });
     if (changes.length > 0) await this.#options.propose(changes);
     this.#retry = undefined;
     for (const [nodeId, written] of batch) {

@@ -17,6 +17,7 @@ const count = z.number().nonnegative();
 const pair = z.object({
   ...{ ID: word, Epoch: count, Primary: word, Bytes: count, Headroom: count, ChangedAt: count },
   ...{ Secondary: word.optional(), Survivor: word.optional(), UnfitSince: count.optional() },
+  Replaced: word.array().optional(),
   State: z.enum(['outdated', 'behind', 'current']),
   Link: z
     .object({ Term: count, Ends: z.object({ NodeID: word, Address: word, Key: word }).array() })
@@ -29,6 +30,7 @@ const mirror = z.object({
     Key: word.optional(),
     Percent: z.number().nullish(),
     Error: z.string().optional(),
+    Warning: z.string().optional(),
   },
 });
 
@@ -52,6 +54,11 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
     });
   }
   return [...byName.values()].sort((a, b) => (a.Name < b.Name ? -1 : 1));
+}
+
+export function freeBytesOfWire({ disk }: VolumeInventory): number | null {
+  const bytes = disk ? Number(disk.free_bytes ?? 0) : -1;
+  return Number.isSafeInteger(bytes) && bytes >= 0 ? bytes : null;
 }
 
 function mirrorOfWire(json = ''): Pick<VolumeCopy, 'Mirror'> {

@@ -1,4 +1,5 @@
 /** Decides which remedies can currently fix a volume's problem, and in which order they are offered. Pure. */
+
 import type { Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
 import { shortId } from '../../proto/backup/snapshot-tags.ts';
@@ -27,10 +28,13 @@ import {
   refusalOfSource,
   volumesMovedWith,
 } from '../model/volumes/operations.ts';
+import { failingSteps } from '../model/volumes/pair-descriptions.ts';
 import { lastUseOfCopy, seriesOf } from '../model/volumes/records.ts';
 import { presentUsersOf, volumesPlacedWith } from '../model/volumes/users.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { moveTargets, nodesForServices } from './operations/move-targets.ts';
+import { failoverAdvice } from './replication/failover-advice.ts';
+import { refusalOfFailover } from './replication/placement.ts';
 
 interface Scene {
   readonly view: View;
@@ -124,7 +128,14 @@ function withCopy(
   const owner = view.get('node', volume.NodeID);
   if (!owner || owner.Status.HasLeft)
     return hasData(volume) ? [{ Text: 'join that machine to the cluster' }, ...ways] : [...ways];
-  if (state === 'node-down') return [startRemedy(owner), ...ways];
+  const steps = failingSteps(view, volume).map(({ cause, remedy }) => ({
+    ...remedy,
+    Text: `${cause}. ${remedy.Text}`,
+  }));
+  if (state === 'node-down') {
+    const isRefused = volume.Pair?.State === 'current' && refusalOfFailover(view, volume) !== undefined;
+    return [startRemedy(owner), ...steps, ...(isRefused ? failoverAdvice(view, volume) : []), ...ways];
+  }
   if (state === 'missing' && volume.Path) {
     const Text = `if it was renamed or its disk is not mounted, bring ${volume.Path} back on ${nodeName(owner)}, and no data is lost`;
     return [{ Text }, ...ways];
@@ -135,7 +146,7 @@ function withCopy(
     const own = isWhole(copyOn(owner, name))
       ? [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }]
       : [];
-    return [...(second?.Status.State === 'down' ? [startRemedy(second)] : []), ...own, ...ways];
+    return [...(second?.Status.State === 'down' ? [startRemedy(second)] : []), ...steps, ...own, ...ways];
   }
   if (state !== 'replaced') return [...ways];
   const Text = 'if that copy has the right data, use it instead of the lost volume';

@@ -24,10 +24,11 @@ import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { copyOn, mayHoldData, reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
 import { unrecordedPaths } from '../model/volumes/directories.ts';
+import { refusalOfMirrors } from '../model/volumes/pairs.ts';
 import type { NodeStream } from '../node-streams/node-streams.ts';
 import { errorAbout, type RequestOptions, RequestStreams } from '../node-streams/request-streams.ts';
 import { InventoryWriter } from './inventory-writer.ts';
-import { inventoryOfWire } from './reported-inventory.ts';
+import { freeBytesOfWire, inventoryOfWire } from './reported-inventory.ts';
 
 const streamWaitMs = 3_000;
 
@@ -130,8 +131,11 @@ export class VolumeHosts {
   #onReport(watcher: Watcher, { inventory, progress, response }: VolumeReport): void {
     const { nodeId } = watcher;
     if (inventory) {
+      const node = this.#options.store.get('node', nodeId);
+      // Other nodes cause no entries when their disks fill up.
+      const freeBytes = node && !refusalOfMirrors(node) ? freeBytesOfWire(inventory) : null;
       watcher.stored = new Promise((resolve) => {
-        this.#writer.write(nodeId, inventoryOfWire(inventory), () => {
+        this.#writer.write(nodeId, { copies: inventoryOfWire(inventory), freeBytes }, () => {
           const isFirst = !watcher.hasStoredInventory;
           watcher.hasStoredInventory = true;
           resolve();

@@ -57,6 +57,8 @@ export interface ListedVolume extends VolumeSize {
   readonly Backup?: BackupState;
   /** The copies of a replicated volume, with the primary first. Absent for other volumes. */
   readonly Mirrors?: readonly ListedMirror[];
+  /** Why the secondary could not take over now. Absent for a protected volume, for a volume with one copy, and on managers of 0.4.0. */
+  readonly Unprotected?: string;
 }
 
 /** One of the two copies of a replicated volume. */
@@ -76,6 +78,8 @@ export interface ListedMirror {
   /** The progress of catching up. */
   readonly Percent?: number;
   readonly Error?: string;
+  /** A risk that doesn't affect the copy's state. */
+  readonly Warning?: string;
 }
 
 /** Describes a copy, such as `h2 (catching up, 40 %)`. A current copy is only its node's name. */
@@ -85,9 +89,18 @@ export function mirrorText({ Node, State, Percent, Error: error }: ListedMirror)
   return details.length === 0 ? Node : `${Node} (${details.join(', ')})`;
 }
 
-/** Lists the copies of a replicated volume, such as `h1, h2 (node down)`. Empty for other volumes. */
-export function copiesText({ Mirrors = [] }: Pick<ListedVolume, 'Mirrors'>): string {
-  return [...Mirrors.map(mirrorText), ...(Mirrors.length === 1 ? ['no second copy'] : [])].join(', ');
+/** Lists the copies of a replicated volume, such as `h1, h2 (node down)`. Only a protected volume has no remark. Empty for other volumes. */
+export function copiesText({
+  Mirrors = [],
+  Unprotected,
+}: Pick<ListedVolume, 'Mirrors' | 'Unprotected'>): string {
+  const text = [...Mirrors.map(mirrorText), ...(Mirrors.length === 1 ? ['no second copy'] : [])].join(', ');
+  const hasRemark = text !== Mirrors.map(({ Node }) => Node).join(', ');
+  return Unprotected && !hasRemark ? `${text} (can't take over)` : text;
+}
+
+export function mirrorWarnings({ Mirrors = [] }: Pick<ListedVolume, 'Mirrors'>): string[] {
+  return Mirrors.flatMap(({ Node, Warning }) => (Warning ? `on node ${Node}, ${Warning}` : []));
 }
 
 /** A service that mounts a volume. */

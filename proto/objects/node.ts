@@ -96,6 +96,14 @@ export interface ContainerAddress {
   Err?: string;
 }
 
+/** An image that a node needs because it has a copy of a replicated volume. */
+export interface MemberImage {
+  readonly Image: string;
+  readonly IsPresent: boolean;
+  /** Why the last pull has failed. A missing image without an error is being pulled. */
+  readonly Error?: string;
+}
+
 export interface ClusterNode extends Meta<NodeId> {
   Spec: NodeSpec;
   /** The fields are empty strings and zeros until the node's agent has registered. */
@@ -135,6 +143,10 @@ export interface ClusterNode extends Meta<NodeId> {
   HostNetworks?: readonly HostNetwork[];
   /** The engine's named volumes as last reported, sorted by name. Absent for stock engines and older agents. */
   Volumes?: readonly VolumeCopy[];
+  /** About how much space is free on the disk of the engine's volumes. `null` or absent unless the node can have mirrors and runs 0.5.0 or newer. */
+  FreeBytes?: number | null;
+  /** The leader maintains this field while the node is a member of a pair. */
+  MemberImages?: readonly MemberImage[];
   /** The last host that was refused because it duplicated this node's identity. RefusedAt is in RFC 3339. */
   Duplicate?: { Addr: string; RefusedAt: string };
   /** Present while the node is a member of the Raft group. The leader maintains this field. */

@@ -25,10 +25,12 @@ export interface Pair {
   readonly Link?: { readonly Term: number; readonly Ends: readonly LinkEnd[] } | undefined;
   /** The epoch in which the secondary was chosen, until it is current. A mirror that it made earlier is replaced. */
   readonly AddedIn?: number | undefined;
+  /** The nodes that were replaced as the secondary since the pair was last current, the latest last. */
+  readonly Replaced?: readonly NodeId[] | undefined;
   /** The size of each mirror, and the free space that its file system keeps. */
   readonly Bytes: number;
   readonly Headroom: number;
-  /** Since when the secondary has been down, drained or without a working disk, in ms since the epoch. */
+  /** Since when the secondary has been down, drained, without a working disk or failing a step, in ms since the epoch. */
   readonly UnfitSince?: number | undefined;
   /** When the pair was last changed, in ms since the epoch. */
   readonly ChangedAt: number;
@@ -68,6 +70,8 @@ export interface MirrorStatus {
   readonly Key?: string | undefined;
   /** Why the node can't follow the pair. */
   readonly Error?: string | undefined;
+  /** A risk that doesn't keep the node from following the pair. */
+  readonly Warning?: string | undefined;
 }
 
 export function membersOf({ Primary, Secondary }: Pair): NodeId[] {

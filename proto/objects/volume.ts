@@ -28,6 +28,8 @@ export interface Volume extends Meta<VolumeId> {
   /** Set while the volume is replicated. `Pair` is absent until the owner's mirror has the current generation. */
   Copies?: 2;
   Pair?: Pair;
+  /** The headroom of the last pair, with which the next generation begins. */
+  Headroom?: number;
   /** The operation in progress. A volume has at most one, and only the operation's runner removes it. */
   Operation?: VolumeOperation;
   /** How the last operation ended. */

@@ -256,7 +256,7 @@ const table = {
   'volume.headroom': optional(
     '<size>',
     values.parseSize,
-    'free space below which a volume with two copies grows (default: 1g)',
+    'free space below which a volume with two copies grows, at most 1024g (default: 1g)',
   ),
   'volume.replaceAfter': optional(
     '<duration>',

@@ -7,8 +7,9 @@ import { asShoalError, isErrorCode, ShoalError } from '../runtime/errors.ts';
 /** A node reports at most this many volumes, because each change writes the whole list to the Raft log. */
 export const maxReportedVolumes = 5_000;
 
-export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
+export function wireInventory(copies: readonly VolumeCopy[], freeBytes?: number): VolumeInventory {
   return {
+    ...(freeBytes !== undefined && { disk: { free_bytes: freeBytes } }),
     volumes: copies.map(({ Name, IsExternal, Stack, Marker, FormerMarker, Path, Mirror }) => ({
       name: Name,
       ...(Mirror && { mirror: JSON.stringify(Mirror) }),

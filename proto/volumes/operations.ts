@@ -27,6 +27,8 @@ export interface ImportOperation extends ReplaceOperation {
   Kind: 'import';
   /** The manager that receives the upload. */
   Relay: NodeId;
+  /** The client's estimate of the space that the data needs. A replicated volume is created with room for it. */
+  DataBytes?: number;
   /** Set once the relaying manager has forwarded the whole upload. */
   IsUploaded?: true;
 }

@@ -66,6 +66,8 @@ export interface TransferRequests {
       readonly labels: Labels;
       readonly bytes: number;
       readonly diskBytes: number;
+      /** Absent on agents of 0.4.0. */
+      readonly files?: number;
       /** UID:GID of the containers' root on the host; 0:0 without userns-remap. */
       readonly remap: string;
     };

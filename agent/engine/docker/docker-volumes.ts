@@ -1,5 +1,6 @@
 /** Manages the named volumes of a Docker Engine through its API, and through their directories when this process can see them. */
 
+import { statfs } from 'node:fs/promises';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
@@ -52,6 +53,7 @@ export function isAnonymousVolume(name: string): boolean {
 export class DockerVolumes implements EngineVolumes {
   readonly #api: EngineClient;
   readonly #isOnThisHost: boolean;
+  #root: string | undefined;
 
   /** `isOnThisHost` says whether this process may be able to access the paths that the engine reports. */
   constructor(api: EngineClient, isOnThisHost: boolean) {
@@ -124,6 +126,14 @@ export class DockerVolumes implements EngineVolumes {
   async measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined> {
     const directory = (await this.inspect(name))?.directory;
     return directory === undefined ? undefined : measureDirectory(directory, signal);
+  }
+
+  /** Asks the engine only once, because it may hang on a full disk. */
+  async freeBytes(): Promise<number | undefined> {
+    if (!this.#isOnThisHost) return undefined;
+    this.#root ??= (await this.#api.get<{ DockerRootDir?: string }>('/info')).DockerRootDir ?? '';
+    const disk = await statfs(this.#root).catch(() => undefined);
+    return disk && disk.bavail * disk.bsize;
   }
 
   async preventStart(containerId: string): Promise<boolean> {

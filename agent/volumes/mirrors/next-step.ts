@@ -91,7 +91,8 @@ function growthStep(
   const isAlone = !entry.pair || entry.pair.State === 'outdated';
   // On a primary, a resize waits for all writes and blocks all other commands. It would never end if the peer had just died.
   const canResize = isAlone ? device.isMounted : entry.pair?.Secondary === self && isPeerEqual(device);
-  return device.bytes < entry.bytes && canResize ? 'grow-device' : undefined;
+  // A secondary may have reached a size that the pair has given up.
+  return device.bytes < Math.min(entry.bytes, wantedBytes) && canResize ? 'grow-device' : undefined;
 }
 
 function isPeerEqual({ link, peerDisk }: DeviceState): boolean {
@@ -110,7 +111,9 @@ export function withPair(entry: MirrorEntry, pair: Pair, self: NodeId): MirrorEn
   const stored = entry.pair;
   if (stored && (stored.ID !== pair.ID || stored.Epoch >= pair.Epoch)) return entry;
   const mayMissWrites = pair.Primary !== self && pair.State !== 'current';
-  return { ...entry, pair, headroom: pair.Headroom, isUnproven: entry.isUnproven || mayMissWrites };
+  // A size that could not be reserved may have been given up.
+  const bytes = entry.toCreate === 'blank' ? pair.Bytes : entry.bytes;
+  return { ...entry, pair, bytes, headroom: pair.Headroom, isUnproven: entry.isUnproven || mayMissWrites };
 }
 
 export function statusOf({ entry, device, wantedBytes }: MirrorFacts): MirrorStatus {

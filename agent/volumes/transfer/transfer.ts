@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { type ConnectionOptions, openConnection } from '../../../proto/bulk/connection.ts';
 import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import { transferProtocol } from '../../../proto/rpc/link-version.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
 import { takingTurns } from '../../../proto/runtime/turns.ts';
 import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
@@ -133,8 +133,12 @@ class Transfers {
   async describe(source: SourceVolume, signal: AbortSignal) {
     const { labels } = await this.source(source);
     await requireRsync(signal);
-    const { bytes = 0, diskBytes = 0 } = (await this.#context.volumes.measure(source.name, signal)) ?? {};
-    return { labels, bytes, diskBytes, remap: await this.#remap() };
+    const {
+      bytes = 0,
+      diskBytes = 0,
+      files = 0,
+    } = (await this.#context.volumes.measure(source.name, signal)) ?? {};
+    return { labels, bytes, diskBytes, files, remap: await this.#remap() };
   }
 
   async createStaging(request: Request<'create-staging'>, signal: AbortSignal): Promise<void> {
@@ -197,7 +201,7 @@ class Transfers {
           signal,
         }),
       ),
-    );
+    ).catch((error: unknown) => this.#explainFull(staging, error));
     if (interruption !== undefined) return { interruption };
     if (!isFinal && !(await hasHardLinks(directory, call.signal))) this.#withoutLinks.add(staging);
     return {};
@@ -223,9 +227,19 @@ class Transfers {
     const directory = await this.stagingDirectory(staging);
     await this.#connected(channel, call, (connection, signal) =>
       this.#whileFlushing(directory, signal, () => receiveArchive(directory, connection, signal)),
-    );
+    ).catch((error: unknown) => this.#explainFull(staging, error));
     const { remappedRoot } = await this.#context.engine.describe();
     if (remappedRoot) await requireRemappedOwners(directory, remappedRoot, call.signal);
+  }
+
+  /** A mirror has its own file system, which can be full while the host's disk is not. */
+  #explainFull(staging: string, cause: unknown): never {
+    const status = this.#context.volumes.mirrors?.statusOf(staging);
+    if (!status || !isShoalError(cause, 'disk-full')) throw cause;
+    const reason = status.Error
+      ? `the replicated volume can't grow: ${status.Error}`
+      : 'the data arrived faster than the replicated volume grew. Import a directory, whose size is known in advance, or first raise the label shoal.volume.headroom of its service to the size of the data';
+    throw new ShoalError('disk-full', reason, { cause });
   }
 
   async #remap(): Promise<string> {

@@ -1,16 +1,20 @@
 /** Reads a local directory or tar file as a tar stream, and writes a tar stream to either. Directories need the `tar` program. */
+
 import { spawn, spawnSync } from 'node:child_process';
-import { createReadStream } from 'node:fs';
+import { createReadStream, lstatSync, readdirSync, type Stats, statSync } from 'node:fs';
 import { mkdir, readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { Readable, Transform } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { dataBytesOf } from '../../../proto/volumes/mirror-requests.ts';
 
 type Bytes = AsyncIterable<Buffer>;
 
+const statBlockBytes = 512;
 const gzipMagic = Buffer.from([0x1f, 0x8b]);
 
 /** Throws when `path` can't be read. The stream fails instead of ending when a part of the data is missing. */
@@ -26,6 +30,26 @@ export async function readArchive(path: string): Promise<Bytes> {
   });
   if (found.isDirectory()) return packed(path, tarOptions());
   return explained(path, decompressed(createReadStream(path)));
+}
+
+/** Estimates the space that the data needs. The result is too low for a compressed file, and 0 for a pipe. */
+export function estimatedSize(path: string): number {
+  let [diskBytes, files] = [0, 0];
+  const linked = new Set<number>();
+  const add = (one: string, read: (path: string) => Stats = lstatSync): void => {
+    try {
+      const found = read(one);
+      if (linked.has(found.ino)) return;
+      if (found.nlink > 1 && found.isFile()) linked.add(found.ino);
+      diskBytes += found.blocks * statBlockBytes;
+      files += 1;
+      if (found.isDirectory()) for (const name of readdirSync(one)) add(join(one, name));
+    } catch {
+      // tar reports the files that can't be read.
+    }
+  };
+  if (path !== '-') add(path, statSync);
+  return dataBytesOf(diskBytes, files);
 }
 
 async function* explained(path: string, bytes: Bytes): Bytes {

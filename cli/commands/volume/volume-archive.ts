@@ -6,7 +6,7 @@ import { operationHeader, type StartedOperation } from '../../../proto/volumes/o
 import type { Context } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
 import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
-import { readArchive, writeArchive } from './local-archive.ts';
+import { estimatedSize, readArchive, writeArchive } from './local-archive.ts';
 import { followOperation } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
 import { volumePath } from './volume-requests.ts';
@@ -42,7 +42,11 @@ export function addImport(volume: Command, context: Context): void {
       const body = Readable.from(counted(await readArchive(path), `sending ${name}`, line), {
         objectMode: false,
       });
-      const query = { node: flags.node, force: String(flags.force === true) };
+      const query = {
+        node: flags.node,
+        force: String(flags.force === true),
+        size: String(estimatedSize(path)),
+      };
       const { ID, Node } = await context
         .client()
         .post<StartedOperation>(`${volumePath(name)}/import`, body, query)

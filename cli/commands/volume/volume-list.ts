@@ -5,6 +5,7 @@ import {
   copiesText,
   type InspectedVolume,
   type ListedVolume,
+  mirrorWarnings,
   stateText,
   userName,
 } from '../../../proto/api/volumes.ts';
@@ -105,6 +106,8 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Stack,
     Node,
     Replicated: copiesText(volume),
+    Unprotected: volume.Unprotected,
+    Warning: mirrorWarnings(volume).join(`\n${' '.repeat(labelWidth)}`),
     Path: volume.Path,
     State: stateText(volume),
     Problem: Problem && [Problem.Message, ...remedies].join(`\n${' '.repeat(labelWidth)}→ `),

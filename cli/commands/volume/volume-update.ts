@@ -1,6 +1,7 @@
 /** shoal volume update: converts a volume between one copy and two. */
+
 import { type Command, Option } from 'commander';
-import { mirrorText } from '../../../proto/api/volumes.ts';
+import { type InspectedVolume, mirrorText, mirrorWarnings } from '../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
@@ -36,29 +37,44 @@ export function addUpdate(volume: Command, context: Context): void {
         );
       if (ID) await followOperation(context, Volumes[0]!, ID, progressLine(context, flags));
       if (ID) await waitForServices(context, Volumes, flags);
-      let nodes = Node;
-      if (Copies === 2) for (const one of Volumes) nodes = await waitForSecondCopy(context, one, flags);
+      const copied: InspectedVolume[] = [];
+      if (Copies === 2) {
+        for (const one of Volumes) await waitForSecondCopy(context, one, flags);
+        // Volumes that are mounted together are protected only when the last of them is current.
+        for (const one of Volumes) copied.push(await getVolume(context.client(), one));
+      }
+      const nodes = copied[0]?.Mirrors?.map((mirror) => mirror.Node).join(' and ') ?? Node;
       print(`${subject('has', 'have')} ${Copies === 2 ? 'two copies' : 'one copy'}, on ${nodes}.`);
+      for (const warning of copied.flatMap(warningsOf)) printNote(`Warning: ${warning}`);
       if (ID && !flags.quiet)
         printNote('The data from before the conversion is kept as an old copy for a week.');
     });
 }
 
-/** Resolves with the names of both nodes. */
-async function waitForSecondCopy(context: Context, name: string, flags: WaitFlags): Promise<string> {
+function warningsOf(volume: InspectedVolume): string[] {
+  const { Name, Unprotected } = volume;
+  return [
+    ...(Unprotected
+      ? [`volume ${Name} is not protected: ${Unprotected}. "shoal doctor" shows what to do`]
+      : []),
+    ...mirrorWarnings(volume).map((warning) => `volume ${Name}: ${warning}`),
+  ];
+}
+
+async function waitForSecondCopy(context: Context, name: string, flags: WaitFlags): Promise<void> {
   const { clock } = context;
   const line = progressLine(context, flags);
   try {
     for (let movedMs = clock.monotonicMs(); ; await delay(clock, pollMs)) {
-      const { Mirrors = [] } = await getVolume(context.client(), name);
+      const { Mirrors = [], Unprotected } = await getVolume(context.client(), name);
       const [, second] = Mirrors;
-      if (second?.State === 'current') return Mirrors.map(({ Node }) => Node).join(' and ');
+      if (second?.State === 'current') return;
       if (second?.State === 'catching-up') movedMs = clock.monotonicMs();
       const Text = second ? mirrorText(second) : 'choosing the second node';
       if (second?.Error || clock.monotonicMs() - movedMs > patienceMs)
         throw new ShoalError(
           'failed-precondition',
-          `volume ${name} has only one copy so far (${Text}). The cluster keeps trying, and "shoal doctor" shows what to do`,
+          `volume ${name} has only one copy so far (${second ? Text : (Unprotected ?? Text)}). The cluster keeps trying, and "shoal doctor" shows what to do`,
         );
       line.show({ Text });
     }

@@ -50,6 +50,8 @@ export function nodeResponse(view: View, node: ClusterNode): ResponseObject {
     ContainerAttachments: _containers,
     ContainerAddresses: _addresses,
     Volumes: _volumes,
+    FreeBytes: _free,
+    MemberImages: _images,
     RouteServer: _routes,
     Problems = [],
     Description,

@@ -57,7 +57,9 @@ export function needsImage(view: View, nodeId: string, image: string): boolean {
     ...view
       .find('volume', 'operation', 'move')
       .filter(({ Operation }) => (Operation as MoveOperation).Target === nodeId),
-    ...view.find('volume', 'copies', '2').filter(({ Pair }) => Pair?.Secondary === nodeId),
+    ...view
+      .find('volume', 'copies', '2')
+      .filter(({ Pair }) => Pair?.Primary === nodeId || Pair?.Secondary === nodeId),
   ]
     .flatMap(({ Spec }) => boundUsersOf(view, Spec.Name))
     .map(({ service }) => service);

@@ -1,8 +1,10 @@
 /** Describes the copies of a replicated volume for users. Pure. */
+import type { Remedy } from '../../../proto/api/problems.ts';
 import type { ListedMirror } from '../../../proto/api/volumes.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
 import { membersOf } from '../../../proto/objects/pair.ts';
+import { readOnly } from '../../../proto/problems/remedies.ts';
 import { nodeNameById, type View } from '../view.ts';
 import { mirrorOn } from './pairs.ts';
 
@@ -10,7 +12,7 @@ import { mirrorOn } from './pairs.ts';
 export function listedMirrors(view: View, volume: Volume): ListedMirror[] {
   const { Pair: pair } = volume;
   return (pair ? membersOf(pair) : [volume.NodeID]).map((NodeID) => {
-    const { Error: error } = mirrorOn(view, NodeID, volume) ?? {};
+    const { Error: error, Warning } = mirrorOn(view, NodeID, volume) ?? {};
     const Role = NodeID === volume.NodeID ? 'primary' : 'secondary';
     const Percent =
       Role === 'secondary' && pair?.State === 'behind'
@@ -23,6 +25,7 @@ export function listedMirrors(view: View, volume: Volume): ListedMirror[] {
       State: stateOf(view, volume, NodeID),
       ...(Percent !== undefined && { Percent }),
       ...(error && { Error: error }),
+      ...(Warning && { Warning }),
     };
   });
 }
@@ -40,6 +43,20 @@ function stateOf(view: View, volume: Volume, nodeId: NodeId): ListedMirror['Stat
     return !status || status.Disk === 'complete' ? 'current' : 'unconfirmed';
   if (State === 'outdated') return 'outdated';
   return status?.Link === 'lagging' || status?.Link === 'equal' ? 'catching-up' : 'connecting';
+}
+
+/** Returns the steps that fail or hang on the volume's nodes, each with the remedy. The last report of a node that is down doesn't count. */
+export function failingSteps(view: View, volume: Volume): { cause: string; remedy: Remedy }[] {
+  return listedMirrors(view, volume)
+    .filter(({ State, Error: error }) => error && State !== 'node-down')
+    .map(({ Node, Error: error }) => ({
+      cause: `on node ${Node}, ${error}`,
+      remedy: readOnly(
+        'shoald repeats the step that fails, and continues once its cause is fixed; to see the details',
+        'journalctl -u shoald -n 50; dmesg | grep drbd',
+        Node,
+      ),
+    }));
 }
 
 /** Returns why tasks can't use a replicated volume whose primary's node is up, or undefined if they can or soon will. */

@@ -1,4 +1,5 @@
 /** Reads what the store says about replicated volumes: how many copies users want, which nodes have mirrors, and what stops tasks. Pure. */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Volume } from '../../../proto/objects/objects.ts';
@@ -8,6 +9,7 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { remedyLine } from '../../../proto/problems/remedies.ts';
 import { kernelFaultText, kernelRemedy, reportedKernelFault } from '../../../proto/volumes/drbd-kernel.ts';
+import { maxHeadroom } from '../../../proto/volumes/mirror-requests.ts';
 import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
@@ -15,6 +17,8 @@ import { copyOn } from './copies.ts';
 import { boundUsersOf, namesPlacedWith, volumesPlacedWith } from './users.ts';
 
 export const replicationVersion = 3;
+const defaultHeadroom = 2 ** 30;
+const defaultReplaceAfterMs = 600_000;
 
 /** Returns the node's report about its mirror of the volume's current generation. */
 export function mirrorOn(
@@ -76,17 +80,24 @@ export function wantsTwoCopies(view: View, volume: Volume): boolean {
 }
 
 /** Returns the highest value that the volume's services have for the option. */
-export function replicationOption(
-  view: View,
-  { Spec }: Volume,
-  option: 'volume.headroom' | 'volume.replaceAfter',
-): number {
+function labelledOption(view: View, { Spec }: Volume, option: 'volume.headroom' | 'volume.replaceAfter') {
   const values = servicesWith(view, Spec.Name).flatMap(
     ({ Spec: { Labels } }) => serviceOption(Labels, option) ?? [],
   );
-  return values.length > 0
-    ? Math.max(...values)
-    : { 'volume.headroom': 2 ** 30, 'volume.replaceAfter': 600_000 }[option];
+  return values.length > 0 ? Math.max(...values) : undefined;
+}
+
+export function replaceAfterMsOf(view: View, volume: Volume): number {
+  return labelledOption(view, volume, 'volume.replaceAfter') ?? defaultReplaceAfterMs;
+}
+
+/** Returns the headroom that the volume is to have. Only a label raises it, because a volume must not grow when its services are removed one by one. */
+export function headroomOf(view: View, volume: Volume): number {
+  const labelled = labelledOption(view, volume, 'volume.headroom');
+  // Services from before the limit may be above it.
+  if (labelled !== undefined) return Math.min(labelled, maxHeadroom);
+  const present = volume.Pair?.Headroom ?? (volume.Copies && volume.Headroom) ?? defaultHeadroom;
+  return servicesWith(view, volume.Spec.Name).length > 0 ? Math.min(present, defaultHeadroom) : present;
 }
 
 /** Returns the headroom for a new mirror of the volume on a node, or undefined if the data is to be in a plain volume. */
@@ -96,9 +107,7 @@ export function newMirrorOn(
   volume: Volume,
   isWanted = wantsTwoCopies(view, volume),
 ) {
-  return isWanted && node && !refusalOfMirrors(node)
-    ? { headroom: replicationOption(view, volume, 'volume.headroom') }
-    : undefined;
+  return isWanted && node && !refusalOfMirrors(node) ? { headroom: headroomOf(view, volume) } : undefined;
 }
 
 /** Returns the record with a changed pair. */
@@ -110,6 +119,7 @@ export function withPair(view: View, volume: Volume, pair: Pair, update: Partial
   return {
     ...volume,
     Pair,
+    Headroom: Pair.Headroom,
     Copies: 2,
     NodeID: Pair.Primary,
     Hostname: primary ? nodeName(primary) : volume.Hostname,

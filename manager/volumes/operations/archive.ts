@@ -11,7 +11,7 @@ import { replaceData, untilUsersStopped } from './replace-data.ts';
 
 export async function runImport(run: OperationRun<ImportOperation>): Promise<void> {
   await replaceData(run, {
-    prepare: async () => ({ program: 'tar' }),
+    prepare: async () => ({ program: 'tar', dataBytes: run.operation.DataBytes }),
     async fill(_volume, staging) {
       const onProgress = ({ bytes }: { bytes: number }) => run.report({ Text: 'receiving', Bytes: bytes });
       const request = { staging, channel: channelOf(run.context, run.operation) };

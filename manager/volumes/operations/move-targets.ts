@@ -6,6 +6,7 @@ import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { View } from '../../model/view.ts';
 import { placedSpec, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
+import { refusalOfImages } from '../../model/volumes/member-images.ts';
 import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
 import { isMember, isSwap, refusalOfMirrors } from '../../model/volumes/pairs.ts';
 import { boundUsersOf, liveTasksOf } from '../../model/volumes/users.ts';
@@ -30,7 +31,7 @@ export function moveTargets(
   const load = ({ id, activeTasks }: NodeEntry) =>
     isSwap(volumes, id) ? -1 : activeTasks + view.find('volume', 'node', id).length;
   const refusalOfCopy = (volume: Volume, node: ClusterNode) => {
-    if (isSwap(volumes, node.ID)) return undefined;
+    if (isSwap(volumes, node.ID)) return refusalOfImages(view, volume);
     if (isMember(volume, node.ID))
       return `node ${nodeName(node)} has the second copy of volume ${volume.Spec.Name}, but not yet a current copy of all volumes that move`;
     return (volume.Copies && refusalOfMirrors(node)) ?? refusalOfOverwrite(volume, node, isForced);

@@ -2,21 +2,19 @@
  * Moves volumes to another node with rsync. It copies in passes while the tasks run, makes a last pass after they have stopped,
  * and then compares all data.
  */
+
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { Service, Volume } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { within } from '../../../proto/runtime/runtime.ts';
+import { dataBytesOf } from '../../../proto/volumes/mirror-requests.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
-import type {
-  DirectoryDigest,
-  StagingNeeds,
-  TransferChannel,
-} from '../../../proto/volumes/transfer-requests.ts';
+import type { DirectoryDigest, TransferChannel } from '../../../proto/volumes/transfer-requests.ts';
 import { sourceOf, volumesMovedWith } from '../../model/volumes/operations.ts';
 import { boundUsersOf } from '../../model/volumes/users.ts';
 import { refusalOfPlacement, refusalOfVerification } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
-import { replaceData, requireNoOtherContainer } from './replace-data.ts';
+import { replaceData, requireNoOtherContainer, type SourceNeeds } from './replace-data.ts';
 
 /** A pass that takes longer than this is followed by another pass, to catch up on changes and keep the downtime short. */
 const longPassMs = 30_000;
@@ -61,16 +59,22 @@ function check(run: Run): void {
   if (refusal) throw new ShoalError('failed-precondition', refusal);
 }
 
-async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Promise<StagingNeeds> {
+async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Promise<SourceNeeds> {
   const { Source, Target } = run.operation;
   await requireNoOtherContainer(run, volume, Source, 'writes to');
-  const { labels, bytes, diskBytes, remap } = await run.request(Source, 'describe-source', sourceOf(volume));
+  const {
+    labels,
+    bytes,
+    diskBytes,
+    files = 0,
+    remap,
+  } = await run.request(Source, 'describe-source', sourceOf(volume));
   sizes.set(volume.Spec.Name, bytes);
   for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
     if (service.Spec.Mode.Replicated?.Replicas !== 0 && Source !== Target)
       await pullImage(run, Target, service);
   }
-  return { labels, freeBytes: diskBytes, program: 'rsync', remap };
+  return { labels, freeBytes: diskBytes, dataBytes: dataBytesOf(diskBytes, files), program: 'rsync', remap };
 }
 
 /** Pulls the image on the target. Managers send a stored image only to nodes for which `needsImage` is true. */

@@ -21,10 +21,13 @@ import type { OperationRun } from './operation-run.ts';
 
 const activationRetryMs = 1_000;
 
+/** `dataBytes` is the room that the data needs in a mirror. */
+export type SourceNeeds = Partial<StagingNeeds> & { readonly dataBytes?: number | undefined };
+
 /** The steps that differ between moves, imports and restores. Each function may be called again, even by another leader. */
 export interface DataSource {
-  /** Checks preconditions before anything is copied. The resulting `freeBytes` covers only this volume. */
-  prepare?(volume: Volume): Promise<Partial<StagingNeeds>>;
+  /** Checks preconditions before anything is copied. The resulting `freeBytes` covers only this volume, and is the default of `dataBytes`. */
+  prepare?(volume: Volume): Promise<SourceNeeds>;
   /** Fills the engine volume `staging` on the target, which may have the data of an earlier attempt. */
   fill(volume: Volume, staging: string): Promise<void>;
   /** Completes the staged data after the tasks have stopped. If this step exists, the owner must stay reachable until it ends. */
@@ -102,8 +105,8 @@ async function prepare(run: Run, source: DataSource): Promise<void> {
   await requireOnlyTasks(run);
   let freeBytes = 0;
   for (const volume of withData(run)) {
-    const needs = await source.prepare?.(volume);
-    freeBytes += needs?.freeBytes ?? 0;
+    const { dataBytes, ...needs } = (await source.prepare?.(volume)) ?? {};
+    freeBytes += needs.freeBytes ?? 0;
     const mirror = newMirrorOn(
       run.view,
       targetOf(run),
@@ -116,7 +119,7 @@ async function prepare(run: Run, source: DataSource): Promise<void> {
       labels: volume.Spec.Labels,
       ...needs,
       directory: volume.Path ? { path: volume.Path, isForced: run.operation.Force === true } : undefined,
-      mirror: mirror && { ...mirror, dataBytes: needs?.freeBytes ?? 0 },
+      mirror: mirror && { ...mirror, dataBytes: dataBytes ?? needs.freeBytes ?? 0 },
       freeBytes,
     });
   }

@@ -14,6 +14,10 @@ export const reconnectMs = 3_000;
 export const handshakeMs = 30_000;
 /** Catching up is interrupted for growth only after this time, so that it makes progress even if the growth fails. */
 export const growthWaitMs = 5_000;
+/** The primary waits this long for a secondary that neither grows nor reports an error. */
+export const growthLimitMs = 30_000;
+/** The pair is part of every report, so its list of replaced nodes is limited. */
+const rememberedNodes = 16;
 
 export interface PairNode {
   readonly isUp: boolean;
@@ -57,11 +61,12 @@ const transitions: Readonly<Record<Pair['State'] | 'withSurvivor', readonly Tran
     continueWithoutLink,
     compareCopies,
     releaseSecondary,
+    growAlone,
     beginHandover,
     cancelHandover,
     swapRoles,
   ],
-  behind: [resize, becomeCurrent, stopCatchingUp, interruptForGrowth, connectAgain],
+  behind: [resize, becomeCurrent, stopCatchingUp, interruptForGrowth, leaveSmallSecondary, connectAgain],
   outdated: [resize, replaceSecondary, beginCatchingUp],
 };
 
@@ -78,10 +83,12 @@ export function nextPair(facts: PairFacts): Update {
     .find(Boolean);
 }
 
-/** Only the primary sees how full the file system is. */
-function resize({ pair, primary }: Scene): Update {
-  const Bytes = primary.report?.WantedBytes ?? 0;
-  return Bytes > pair.Bytes ? { Bytes } : undefined;
+/** Only the primary sees how full the file system is. A size that it has not reached and no longer needs is given up. */
+function resize({ pair, primary: { report } }: Scene): Update {
+  if (!report) return undefined;
+  const Bytes = Math.max(report.WantedBytes, reachedBytes(report));
+  const isGivenUp = Bytes < pair.Bytes && report.Role === 'serving';
+  return Bytes > pair.Bytes || isGivenUp ? { Bytes } : undefined;
 }
 
 // ---------------------------------------------------------------- with a survivor
@@ -121,6 +128,14 @@ function releaseSecondary(scene: Scene): Update {
   return scene.spare ? continueAlone(scene) : undefined;
 }
 
+/** The device of a connected pair grows only when the secondary resizes it, and the application must not run out of space because that node can't. */
+function growAlone(scene: Scene): Update {
+  const { pair, primary, secondary, now } = scene;
+  const hasFailed = !secondary.isUp || secondary.status?.Error !== undefined;
+  const isStuck = hasFailed || !isRecent(pair.ChangedAt, growthLimitMs, now);
+  return awaitsGrowth(primary) && isStuck ? continueAlone(scene) : undefined;
+}
+
 /** The tasks stop only if they can start on the other node. */
 function beginHandover({ pair, primary, wantsHandover, mayFailOver }: Scene): Update {
   const isDue = !pair.IsHandover && wantsHandover && mayFailOver;
@@ -144,7 +159,9 @@ function swapRoles({ pair, primary, secondary }: Scene): Update {
 
 /** Both nodes must confirm the end of the copying, because a primary that hasn't noticed it would not freeze when it loses its peer. */
 function becomeCurrent({ primary, secondary }: Scene): Update {
-  return isLinked(primary) && isComplete(secondary) ? { State: 'current', AddedIn: undefined } : undefined;
+  return isLinked(primary) && isComplete(secondary)
+    ? { State: 'current', AddedIn: undefined, Replaced: undefined }
+    : undefined;
 }
 
 /** The primary must not wait for a secondary that is gone, or that it can't reach. */
@@ -164,6 +181,13 @@ function interruptForGrowth(scene: Scene): Update {
   return mustGrow ? continueAlone(scene) : undefined;
 }
 
+/** The primary may have grown just before the term began. DRBD then refuses the connection. */
+function leaveSmallSecondary(scene: Scene): Update {
+  const { primary, secondary } = scene;
+  const isTooSmall = secondary.report && secondary.report.Bytes < (primary.report?.DeviceBytes ?? 0);
+  return isTooSmall ? continueAlone(scene) : undefined;
+}
+
 /** Each mirror tries to connect only once in a term, and only to the address and key that the term names. */
 function connectAgain(scene: Scene): Update {
   const { pair, primary, secondary, now } = scene;
@@ -179,14 +203,16 @@ function connectAgain(scene: Scene): Update {
 /** The former secondary is given up only while the primary is known to work. */
 function replaceSecondary({ pair, primary, spare }: Scene): Update {
   if (!spare || !servesAlone(primary)) return undefined;
-  return { Secondary: spare, AddedIn: pair.Epoch + 1, UnfitSince: undefined };
+  const earlier = (pair.Replaced ?? []).filter((id) => id !== spare);
+  const Replaced = pair.Secondary && [...earlier, pair.Secondary].slice(-rememberedNodes);
+  return { Secondary: spare, AddedIn: pair.Epoch + 1, UnfitSince: undefined, Replaced };
 }
 
 /** A former primary must have given up its role, and DRBD refuses a peer that is too small. */
 function beginCatchingUp(scene: Scene): Update {
-  const { pair, primary, secondary } = scene;
-  const isReady = secondary.report?.Role === 'idle' && secondary.report.Bytes >= pair.Bytes;
-  return isReady && servesAlone(primary) ? newTerm(scene) : undefined;
+  const { primary, secondary } = scene;
+  if (!servesAlone(primary) || secondary.report?.Role !== 'idle') return undefined;
+  return secondary.report.Bytes >= reachedBytes(primary.report!) ? newTerm(scene) : undefined;
 }
 
 // ---------------------------------------------------------------- shared changes and conditions
@@ -230,6 +256,11 @@ function isLinked({ report }: Member): boolean {
 /** A serving primary has marked its data as newer than the secondary's, which tells DRBD in which direction to copy. */
 function servesAlone(primary: Member): boolean {
   return primary.report?.Role === 'serving' && isComplete(primary);
+}
+
+/** After a crash, the device can be larger than the size that its node has stored for the file. */
+function reachedBytes({ Bytes, DeviceBytes }: MirrorStatus): number {
+  return Math.max(Bytes, DeviceBytes);
 }
 
 /** Whether the primary's file has grown, but not its device. */

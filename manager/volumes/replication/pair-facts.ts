@@ -1,4 +1,5 @@
 /** Reads from the store what a pair depends on, and when that changes. Pure. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { dataPathAddress } from '../../../proto/networks/nat.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -8,14 +9,18 @@ import type { StoreEvent } from '../../model/store-event.ts';
 import { isRecent } from '../../model/stored-time.ts';
 import type { View } from '../../model/view.ts';
 import { copyOn } from '../../model/volumes/copies.ts';
-import { mirrorOn, refusalOfMirrors, replicationOption } from '../../model/volumes/pairs.ts';
-import { growthWaitMs, handshakeMs, type PairFacts, reconnectMs } from './next-pair.ts';
+import { failedPullOn, startedServices, startsOnlyOn } from '../../model/volumes/member-images.ts';
+import { refusalOfHeadroom } from '../../model/volumes/mirror-space.ts';
+import { headroomOf, mirrorOn, refusalOfMirrors, replaceAfterMsOf } from '../../model/volumes/pairs.ts';
+import { growthLimitMs, growthWaitMs, handshakeMs, type PairFacts, reconnectMs } from './next-pair.ts';
 import { leadingVolume, refusalOfFailover, spareFor } from './placement.ts';
 
 /** An engine that restarts causes no failover. */
 const engineGraceMs = 20_000;
-/** A secondary that has not created or grown its mirror after this time counts as unfit. */
+/** A secondary that has not created its mirror after this time counts as unfit. */
 const creationMs = 30_000;
+/** No event tells the pair that a service without its image has stopped running. */
+const imageLookMs = 10_000;
 const reportFields: ReadonlySet<keyof ClusterNode> = new Set(['Volumes', 'Version', 'UpdatedAt']);
 
 export function mirrorNames({ Volumes = [] }: ClusterNode): string[] {
@@ -26,7 +31,9 @@ export function mirrorNames({ Volumes = [] }: ClusterNode): string[] {
 export function namesAffectedBy(view: View, event: Extract<StoreEvent, { kind: 'node' }>): string[] {
   const { object, previous } = event;
   const hasGotTools = previous && refusalOfMirrors(previous) && !refusalOfMirrors(object);
-  if (hasGotTools) return [...view.list('volume').map(({ Spec }) => Spec.Name), ...mirrorNames(object)];
+  const hasGotRoom = (object.FreeBytes ?? 0) > (previous?.FreeBytes ?? Number.POSITIVE_INFINITY);
+  if (hasGotTools || hasGotRoom)
+    return [...view.list('volume').map(({ Spec }) => Spec.Name), ...mirrorNames(object)];
   const replicated = view.find('volume', 'copies', '2').map(({ Spec }) => Spec.Name);
   const names = [...new Set([...replicated, ...mirrorNames(object)])];
   const keys = Object.keys({ ...object, ...previous }) as (keyof ClusterNode)[];
@@ -44,22 +51,31 @@ export function pairFacts(view: View, volume: Volume, pair: Pair, now: number): 
       found !== undefined && found.Status.State !== 'down' && isRecent(EngineDownSince, engineGraceMs, now);
     return { isUp, status: mirrorOn(view, id, volume), address: found ? dataPathAddress(found) : '' };
   };
-  const replaceAfterMs = replicationOption(view, volume, 'volume.replaceAfter');
-  const isOverdue = !isRecent(pair.UnfitSince ?? now, replaceAfterMs, now);
-  const { Operation: operation } = volume;
-  const wantsHandover = operation
-    ? operation.Kind === 'swap' &&
-      Boolean(operation.StopsUsers) &&
-      (operation as { Target?: NodeId }).Target === pair.Secondary
-    : isDrained(view, pair.Primary) || leadingVolume(view, volume).NodeID === pair.Secondary;
+  const isOverdue = !isRecent(pair.UnfitSince ?? now, replaceAfterMsOf(view, volume), now);
   return {
     pair,
     node,
     mayFailOver: refusalOfFailover(view, volume) === undefined,
-    wantsHandover,
+    wantsHandover: wantsHandover(view, volume, pair),
     spare: spareFor(view, volume, isOverdue || !view.get('node', pair.Secondary)),
     now,
   };
+}
+
+function wantsHandover(view: View, volume: Volume, { Primary, Secondary }: Pair): boolean {
+  const { Operation: operation } = volume;
+  if (operation) {
+    const isSwap = operation.Kind === 'swap' && (operation as { Target?: NodeId }).Target === Secondary;
+    return isSwap && Boolean(operation.StopsUsers);
+  }
+  if (isDrained(view, Primary) || startsOnlyOn(view, volume, { other: Secondary, lacking: Primary }))
+    return true;
+  const leading = leadingVolume(view, volume);
+  if (leading.NodeID !== Secondary) return false;
+  // A leading volume that can swap its roles comes to the node with the images by itself.
+  return (
+    leading.Pair?.State !== 'current' || !startsOnlyOn(view, volume, { other: Primary, lacking: Secondary })
+  );
 }
 
 function isDrained(view: View, nodeId: NodeId | undefined): boolean {
@@ -72,13 +88,14 @@ export function upkeepOf(
   volume: Volume,
   { pair, node, now }: PairFacts,
 ): Partial<Pair> | undefined {
-  const Headroom = replicationOption(view, volume, 'volume.headroom');
-  if (Headroom > pair.Headroom) return { Headroom };
+  const Headroom = headroomOf(view, volume);
+  if (Headroom !== pair.Headroom && !refusalOfHeadroom(view, volume)) return { Headroom };
   if (!pair.Secondary || pair.Survivor) return undefined;
   const { isUp, status } = node(pair.Secondary);
   const isStuck = pair.State === 'outdated' && !isRecent(pair.ChangedAt, creationMs, now);
   const isUnfit =
-    (isStuck && (!status || status.Error !== undefined)) ||
+    (isStuck && !status) ||
+    status?.Error !== undefined ||
     !isUp ||
     status?.Disk === 'failed' ||
     isDrained(view, pair.Secondary);
@@ -95,9 +112,13 @@ export function nextDeadline(view: View, volume: Volume, now: number): number | 
   const times = [
     pair.ChangedAt + reconnectMs,
     pair.ChangedAt + growthWaitMs,
+    ...(pair.State === 'current' ? [pair.ChangedAt + growthLimitMs] : []),
     ...(pair.State === 'behind' ? [pair.ChangedAt + handshakeMs] : []),
     ...(pair.State === 'outdated' ? [pair.ChangedAt + creationMs] : []),
-    (pair.UnfitSince ?? 0) + replicationOption(view, volume, 'volume.replaceAfter'),
+    (pair.UnfitSince ?? 0) + replaceAfterMsOf(view, volume),
+    ...(startedServices(view, volume).some((one) => failedPullOn(view, pair.Primary, one))
+      ? [now + imageLookMs]
+      : []),
     ...membersOf(pair).map((id) => (view.get('node', id)?.Private.EngineDownSince ?? 0) + engineGraceMs),
   ].filter((time) => time > now);
   return times.length > 0 ? Math.min(...times) : undefined;

@@ -1,6 +1,6 @@
 /**
- * Tells nodes about their pairs. In: the store. Out: a request to each node whose report differs from the record, and pulls of the services' images on
- * secondaries, so that a failover doesn't wait for a registry. No timer runs unless a request has failed or an inquiry is open.
+ * Tells nodes about their pairs. In: the store. Out: a request to each node whose report differs from the record. No timer runs
+ * unless a request has failed or an inquiry is open.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
@@ -11,7 +11,6 @@ import type { Commit } from '../../model/store-event.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import { copyOn } from '../../model/volumes/copies.ts';
 import { mirrorOn } from '../../model/volumes/pairs.ts';
-import { boundUsersOf } from '../../model/volumes/users.ts';
 import type { OperationContext } from '../operations/operation-run.ts';
 import { namesAffectedBy } from './pair-facts.ts';
 
@@ -26,7 +25,7 @@ type Context = Pick<OperationContext, 'store' | 'hosts' | 'clock' | 'log'> & {
 
 export class PairOrders {
   readonly #context: Context;
-  /** For each node and subject, what was last requested. */
+  /** For each node and volume, what was last requested. */
   readonly #sent = new Map<NodeId, Map<string, string>>();
   readonly #retries = new Set<Timer>();
   #isStopped = false;
@@ -44,8 +43,6 @@ export class PairOrders {
     const { store } = this.#context;
     for (const event of commit.events) {
       if (event.kind === 'volume') this.#check(event.object.Spec.Name);
-      if (event.kind === 'service' && event.object.Spec !== event.previous?.Spec)
-        for (const { Spec } of store.find('volume', 'copies', '2')) this.#check(Spec.Name);
       if (event.kind !== 'node') continue;
       // A node that was away may have lost what it had not stored.
       if (event.op === 'remove' || event.object.Status.State !== event.previous?.Status.State)
@@ -68,15 +65,8 @@ export class PairOrders {
     for (const nodeId of new Set([...holders.map((node) => node.ID), ...(pair ? membersOf(pair) : [])])) {
       const order = this.#orderFor(nodeId, volume);
       const request = { name, labels: Spec.Labels, marker: { ID, Generation }, pair };
-      if (order) this.#once(nodeId, name, name, order, () => hosts.request(nodeId, 'follow-pair', request));
+      if (order) this.#once(nodeId, name, order, () => hosts.request(nodeId, 'follow-pair', request));
       else this.#sent.get(nodeId)?.delete(name);
-    }
-    const secondary = pair?.Secondary;
-    for (const { service } of secondary ? boundUsersOf(store, name) : []) {
-      const { Image: image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
-      const pull = () =>
-        hosts.request(secondary!, 'pull-image', { image, registryAuth: PullOptions?.RegistryAuth });
-      this.#once(secondary!, name, service.ID, image, pull);
     }
   }
 
@@ -95,28 +85,25 @@ export class PairOrders {
     return status?.Pair?.Epoch === pair.Epoch ? undefined : `${pair.ID}/${pair.Epoch}/${status?.Pair?.Epoch}`;
   }
 
-  #once(nodeId: NodeId, name: string, subject: string, value: string, request: () => Promise<unknown>): void {
+  #once(nodeId: NodeId, name: string, value: string, request: () => Promise<unknown>): void {
     const { store, clock, log } = this.#context;
     const sent = this.#sent.get(nodeId) ?? new Map<string, string>();
-    if (sent.get(subject) === value || (store.get('node', nodeId)?.Status.State ?? 'down') === 'down') return;
-    this.#sent.set(nodeId, sent.set(subject, value));
+    if (sent.get(name) === value || (store.get('node', nodeId)?.Status.State ?? 'down') === 'down') return;
+    this.#sent.set(nodeId, sent.set(name, value));
     const checkAgain = (afterMs: number) => {
       if (this.#isStopped) return;
       const timer = clock.after(afterMs, () => {
         this.#retries.delete(timer);
-        if (sent.get(subject) === value) sent.delete(subject);
+        if (sent.get(name) === value) sent.delete(name);
         this.#check(name);
       });
       this.#retries.add(timer);
     };
     request().then(
       // A node doesn't store an inquiry, so it may restart before it has answered.
-      () =>
-        volumeNamed(store, name)?.Pair?.Inquiry !== undefined &&
-        subject === name &&
-        checkAgain(inquiryRetryMs),
+      () => volumeNamed(store, name)?.Pair?.Inquiry !== undefined && checkAgain(inquiryRetryMs),
       (error: unknown) => {
-        const isUnreachable = isShoalError(error, 'unavailable') && subject === name;
+        const isUnreachable = isShoalError(error, 'unavailable');
         if (!isUnreachable)
           log.debug(
             { node: nodeId, volume: name, error: messageOf(error) },

@@ -21,7 +21,7 @@ import type { View } from '../../model/view.ts';
 import { possibleClaims, volumeNamed } from '../../model/volumes/claims.ts';
 import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
 import { withOperation } from '../../model/volumes/operations.ts';
-import { mirrorOn, replicationOption, wantsTwoCopies, withPair } from '../../model/volumes/pairs.ts';
+import { headroomOf, mirrorOn, wantsTwoCopies, withPair } from '../../model/volumes/pairs.ts';
 import { newVolume } from '../../model/volumes/records.ts';
 import { liveTasksOf, namesPlacedWith, volumesPlacedWith } from '../../model/volumes/users.ts';
 import { conversionOf } from './conversion.ts';
@@ -108,13 +108,15 @@ function firstPair(view: View, volume: Volume, now: number, newId: NewId): Volum
   if (status?.Role !== 'serving' || status.Pair || volume.IsReserved || volume.Seen !== 'marker')
     return undefined;
   if (timeOfOldCopy(volume.Spec.Name) !== undefined) return undefined;
-  const sizes = { Bytes: status.Bytes, Headroom: replicationOption(view, volume, 'volume.headroom') };
+  // A higher headroom than the last pair's follows once the nodes are known to have room for it.
+  const Headroom = Math.min(headroomOf(view, volume), volume.Headroom ?? Number.POSITIVE_INFINITY);
   const pair: Pair = {
     ID: newId(),
     Epoch: 0,
     Primary: volume.NodeID,
     State: 'outdated',
-    ...sizes,
+    Bytes: status.Bytes,
+    Headroom,
     ChangedAt: now,
   };
   return withPair(view, volume, pair, {}, now);

@@ -1,42 +1,95 @@
 /** Finds the volumes that are to survive the loss of their node, but would not. Pure. */
+
 import type { Problem, Remedy } from '../../../proto/api/problems.ts';
 import { mirrorText } from '../../../proto/api/volumes.ts';
-import type { Volume } from '../../../proto/objects/objects.ts';
+import type { Service, Volume } from '../../../proto/objects/objects.ts';
 import { mirrorTunnel, mirrorTunnelPort } from '../../../proto/options/ports.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { formatSize } from '../../../proto/syntax/quantity.ts';
 import { featureVersionOf } from '../../model/feature-version.ts';
 import { startRemedy } from '../../model/named-nodes.ts';
 import { problemOf } from '../../model/problem.ts';
-import type { View } from '../../model/view.ts';
-import { listedMirrors } from '../../model/volumes/pair-descriptions.ts';
+import { nodeNameById, type View } from '../../model/view.ts';
+import { failedPullOn, imageOn, startedServices } from '../../model/volumes/member-images.ts';
+import { refusalOfHeadroom } from '../../model/volumes/mirror-space.ts';
+import { failingSteps, listedMirrors } from '../../model/volumes/pair-descriptions.ts';
 import {
+  headroomOf,
   labelledCopies,
-  replicationOption,
+  refusalOfMirrors,
+  replaceAfterMsOf,
   replicationVersion,
   wantsTwoCopies,
 } from '../../model/volumes/pairs.ts';
-import { liveTasksOf } from '../../model/volumes/users.ts';
 import { refusalOfConversion } from './conversion.ts';
+import { failoverAdvice, lacksRestarts } from './failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from './placement.ts';
+
+export interface Finding {
+  readonly cause: string;
+  readonly advice: readonly Remedy[];
+}
 
 export function replicationProblems(view: View, sinceMs: number): Problem[] {
   return view.list('volume').flatMap((volume) => {
     const { Name } = volume.Spec;
-    const isUp = view.get('node', volume.NodeID)?.Status.State === 'ready';
-    const found = isUp && !volume.IsReserved && (volume.Pair ? ofPair(view, volume) : ofPlain(view, volume));
-    if (!found) return [];
-    const Advice = [...found.advice, readOnly('to see its copies', `shoal volume inspect --pretty ${Name}`)];
-    return [
-      problemOf({ Type: 'volume', ID: '', Name }, 'replication', { Cause: found.cause, Advice, sinceMs }),
-    ];
+    const inspect = readOnly('to see its copies', `shoal volume inspect --pretty ${Name}`);
+    const findings = { replication: findingOf(view, volume), headroom: ofHeadroom(view, volume) };
+    return Object.entries(findings).flatMap(([topic, found]) => {
+      const details = found && { topic, Cause: found.cause, Advice: [...found.advice, inspect], sinceMs };
+      return details ? problemOf({ Type: 'volume', ID: '', Name }, 'replication', details) : [];
+    });
   });
 }
 
-interface Finding {
-  readonly cause: string;
-  readonly advice: readonly Remedy[];
+function findingOf(view: View, volume: Volume): Finding | undefined {
+  const isUp = view.get('node', volume.NodeID)?.Status.State === 'ready';
+  if (isUp && volume.Pair) return lackOfProtection(view, volume);
+  // A primary that is down is another problem. This problem says why the secondary doesn't take over.
+  if (volume.Pair)
+    return withFailingSteps(
+      view,
+      volume,
+      isSecondaryCurrent(view, volume) ? ofRefusal(view, volume) : undefined,
+    );
+  return withFailingSteps(view, volume, isUp && !volume.IsReserved ? ofPlain(view, volume) : undefined);
+}
+
+/** Returns why a volume with `Copies` could not continue on its secondary now, or undefined if it is protected. */
+export function lackOfProtection(view: View, volume: Volume): Finding | undefined {
+  const isCurrent = isSecondaryCurrent(view, volume) && listedMirrors(view, volume)[0]?.State === 'current';
+  return withFailingSteps(
+    view,
+    volume,
+    isCurrent ? ofRefusal(view, volume, lackOnSecondary(view, volume)) : ofCopies(view, volume),
+  );
+}
+
+function isSecondaryCurrent(view: View, volume: Volume): boolean {
+  return listedMirrors(view, volume)[1]?.State === 'current';
+}
+
+function withFailingSteps(view: View, volume: Volume, found: Finding | undefined): Finding | undefined {
+  const steps = failingSteps(view, volume);
+  if (steps.length === 0) return found;
+  return {
+    cause: [...(found ? [found] : []), ...steps].map(({ cause }) => cause).join('; '),
+    advice: [...steps.map(({ remedy }) => remedy), ...(found?.advice ?? [])],
+  };
+}
+
+function ofHeadroom(view: View, volume: Volume): Finding | undefined {
+  const refusal = refusalOfHeadroom(view, volume);
+  if (!refusal) return undefined;
+  const [present, wanted] = [volume.Pair!.Headroom, headroomOf(view, volume)].map((bytes) =>
+    formatSize(bytes, 1),
+  );
+  return {
+    cause: `its headroom stays at ${present} instead of ${wanted}: ${refusal}`,
+    advice: [{ Text: 'lower the label shoal.volume.headroom of its services, or free space on that node' }],
+  };
 }
 
 function ofPlain(view: View, volume: Volume): Finding | undefined {
@@ -53,29 +106,35 @@ function ofPlain(view: View, volume: Volume): Finding | undefined {
     Text: 'fix the cause, then run',
     Command: `shoal volume update ${volume.Spec.Name} --copies 2`,
   };
-  return reason ? { cause: `it is to have two copies, but has one: ${reason}`, advice: [again] } : undefined;
+  const ofDirectories = reason ? failoverAdvice(view, volume) : [];
+  const advice = ofDirectories.length > 0 ? ofDirectories : [again];
+  return reason ? { cause: `it is to have two copies, but has one: ${reason}`, advice } : undefined;
 }
 
-function lackOfRestarts(view: View, volume: Volume): string | undefined {
-  const service = liveTasksOf(view, volume)
-    .map(({ ServiceID }) => view.get('service', ServiceID)?.Spec)
-    .find((spec) => spec?.Mode.Replicated && spec.TaskTemplate.RestartPolicy?.Condition === 'none');
-  return (
-    service &&
-    `service ${service.Name} has no restart policy. Give it "restart: unless-stopped" in its compose file, or run "shoal service update --restart-condition any ${service.Name}"`
-  );
+/** Returns what doesn't prevent a failover, but would keep it from succeeding for all services. */
+function lackOnSecondary(view: View, volume: Volume): string | undefined {
+  const node = view.get('node', volume.Pair?.Secondary)!;
+  const lackOf = (service: Service) => {
+    const { Name } = service.Spec;
+    if (imageOn(view, node.ID, service)?.IsPresent === false)
+      return failedPullOn(view, node.ID, service) ?? `it is still pulling the image of service ${Name}`;
+    return lacksRestarts(service) ? `service ${Name} has no restart policy` : undefined;
+  };
+  return refusalOfMirrors(node) ?? startedServices(view, volume).map(lackOf).find(Boolean);
 }
 
-function ofPair(view: View, volume: Volume): Finding | undefined {
-  const [primary, secondary] = listedMirrors(view, volume);
-  if (primary?.State === 'current' && secondary?.State === 'current') {
-    const failing = [primary, secondary].find(({ Error: error }) => error);
-    if (failing) return { cause: `its copy on node ${mirrorText(failing)}`, advice: [] };
-    const refusal = refusalOfFailover(view, volume) ?? lackOfRestarts(view, volume);
-    return refusal
-      ? { cause: `its services can't fail over to node ${secondary.Node}: ${refusal}`, advice: [] }
-      : undefined;
-  }
+function ofRefusal(view: View, volume: Volume, otherLack?: string): Finding | undefined {
+  const refusal = refusalOfFailover(view, volume) ?? otherLack;
+  if (!refusal) return undefined;
+  const secondary = nodeNameById(view, volume.Pair!.Secondary!);
+  return {
+    cause: `its services can't fail over to node ${secondary}: ${refusal}`,
+    advice: failoverAdvice(view, volume),
+  };
+}
+
+function ofCopies(view: View, volume: Volume): Finding {
+  const [primary, secondary] = listedMirrors(view, volume).map(({ Error: _, ...mirror }) => mirror);
   const candidates = secondaryCandidates(view, volume);
   const refusals = candidates.map(({ refusal }) => refusal).slice(0, 5);
   const lack = `no other node can have a second copy: ${refusals.join('; ') || 'add a node'}`;
@@ -83,11 +142,12 @@ function ofPair(view: View, volume: Volume): Finding | undefined {
   if (!secondary) return { cause: `it has only one copy${hasSpare ? '' : `, and ${lack}`}`, advice: [] };
   const lagging = primary!.State === 'current' ? secondary : primary!;
   const node = view.get('node', volume.Pair?.Secondary);
-  const after = formatDurationMs(replicationOption(view, volume, 'volume.replaceAfter'));
-  const isUnfit = secondary.State === 'node-down' || secondary.State === 'failed';
+  const after = formatDurationMs(replaceAfterMsOf(view, volume));
+  const isUnfit =
+    volume.Pair?.UnfitSince !== undefined || secondary.State === 'node-down' || secondary.State === 'failed';
   const advice = [
     ...(node && secondary.State === 'node-down' ? [startRemedy(node)] : []),
-    ...(lagging.State === 'failed'
+    ...(lagging.State === 'failed' && failingSteps(view, volume).length === 0
       ? [
           {
             Text: 'check its disk',

@@ -1,6 +1,8 @@
 /** What users do with a volume that has two copies, with the real DRBD and PostgreSQL. The tests build on each other. */
+
 import assert from 'node:assert/strict';
 import type { Problem } from '../../../proto/api/problems.ts';
+import { engineImageName } from '../../../proto/images/cluster-images.ts';
 import { clientOf } from '../cluster.ts';
 import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 import { dataVolume, installDrbd, patienceMs, Shop, shopMissing } from './shop.ts';
@@ -105,6 +107,58 @@ describe('lab: operations on a replicated volume', function () {
     await primary.engine('exec', id, 'sh', '-ec', fill);
     await shop.bothCurrent();
     assert.equal(await shop.differingKibibytes(), 0);
+  });
+
+  it('grows on the primary alone while the secondary’s disk is full', async () => {
+    const [primary, secondary] = await shop.roles();
+    const filler = '"$(docker info -f {{.DockerRootDir}})/filler"';
+    await sh(
+      secondary,
+      `touch ${filler}; fallocate -l $(($(stat -f -c '%a * %S' ${filler}) - (200 << 20))) ${filler}`,
+    );
+    const fill = `cd $PGDATA; count=$(($(df -m . | awk 'END { print $4 }') / 20 + 2))
+      for n in $(seq $count); do dd if=/dev/zero of=filler$n bs=1M count=20 conv=fsync; sleep 2; done; rm filler*`;
+    const id = (await primary.engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
+    await primary.engine('exec', id, 'sh', '-ec', fill);
+    await problem('replication', /\(outdated\); on node h\d, .*has \d+ MiB free, and \d+ MiB are needed/);
+    await addRow();
+    await sh(secondary, `rm ${filler}`);
+    await shop.bothCurrent();
+    assert.equal(await shop.differingKibibytes(), 0);
+  });
+
+  it('is not protected while the secondary can’t get the image', async () => {
+    const [, secondary] = await shop.roles();
+    await sh(secondary, 'docker tag postgres:lab kept; docker rmi postgres:lab');
+    await problem('replication', /can't get the image of service shop_db: No such image/);
+    assert.match(await shoal('volume', 'ls'), /ready +h\d, h\d \(can't take over\)\n/);
+    assert.match(await sh(secondary, 'curl -s 127.0.0.1:9323/metrics'), /volume_protected\{.*\} 0/);
+    await assert.rejects(shoal('volume', 'move', dataVolume, secondary.name), /can't get the image/);
+    await sh(secondary, 'docker tag kept postgres:lab; docker rmi kept');
+    await waitFor('the protection', patienceMs, async () => !(await shop.volume()).Unprotected);
+  });
+
+  it('pulls a pruned image again, and makes room for an import', async () => {
+    const { manager } = shop;
+    await shop.lab.script('busybox');
+    const client = `node ${repositoryRoot}/dist/cli/shoal.js -H unix://${manager.shoalSocket}`;
+    const image = await sh(manager, `${client} image push -q busybox:lab`);
+    const flags = ['--volume-copies', '2', '--volume-headroom', '16m', '--mount', 'src=small,dst=/data'];
+    await shoal('service', 'create', '--name', 'small', '--init', ...flags, image, 'sleep', '1d');
+    await shop.bothCurrent('small');
+    const { Mirrors = [] } = await shop.volume('small');
+    const secondary = shop.lab.hosts.find(({ name }) => name === Mirrors[1]?.Node)!;
+    const pulled = () =>
+      waitFor('the image', patienceMs, () => sh(secondary, `docker inspect ${engineImageName(image)}`));
+    await pulled();
+    await sh(secondary, `docker rmi ${engineImageName(image)}`);
+    await pulled();
+    await sh(
+      manager,
+      `mkdir /var/dump; head -c 150M /dev/zero >/var/dump/file; ${client} volume import --force small /var/dump; rm -r /var/dump`,
+    );
+    await shoal('service', 'rm', 'small');
+    await waitFor('the removal', patienceMs, () => shoal('volume', 'rm', 'small'));
   });
 
   it('replicates while the daemons restart', async () => {

@@ -38,6 +38,7 @@ import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
 import { moveTargets } from '../../../manager/volumes/operations/move-targets.ts';
 import { conversionOf } from '../../../manager/volumes/replication/conversion.ts';
+import { lackOfProtection } from '../../../manager/volumes/replication/replication-problems.ts';
 import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
 import { whatIfNow } from '../../../manager/what-if/what-if.ts';
@@ -290,6 +291,7 @@ export class TestHost implements ApiHost {
       volumeTransfers: {
         targets: (volumes, isForced) => moveTargets(this.store, volumes, isForced),
         conversion: (...args) => conversionOf(this.store, ...args),
+        lackOfProtection: (volume) => lackOfProtection(this.store, volume)?.cause,
         // No node connects to this host.
         expect: () => () => {},
       },

@@ -1,9 +1,11 @@
 /** Tests the leader's volume stream to a node, with the real agent side of the stream and a simulated engine. */
+
 import assert from 'node:assert/strict';
 import type { DispatcherClient, Received, StreamHandlers } from '../../../agent/dispatcher-client.ts';
 import type { VolumeHandlers } from '../../../agent/volumes/handler-types.ts';
 import { volumeHandlers } from '../../../agent/volumes/handlers.ts';
 import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
+import type { Mirrors } from '../../../agent/volumes/mirrors/mirrors.ts';
 import { VolumeStream, type VolumeStreamOptions } from '../../../agent/volumes/volume-stream.ts';
 import { newRemovedVolume, newVolume } from '../../../manager/model/volumes/records.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
@@ -25,7 +27,9 @@ const ready = {
   Status: { State: 'ready', Addr: '' },
 } as const;
 
-async function linked(handlers: Partial<VolumeHandlers> = {}) {
+const noMirrors = { onChange() {}, has: () => false, list: () => [] } as unknown as Mirrors;
+
+async function linked(handlers: Partial<VolumeHandlers> = {}, mirrors?: Mirrors) {
   const bed = new TestBed();
   const { clock, store } = bed;
   bed.commit({ op: 'create', kind: 'cluster', object: { ...makeCluster(), FeatureVersion: 2 } });
@@ -34,7 +38,7 @@ async function linked(handlers: Partial<VolumeHandlers> = {}) {
   store.onCommit((commit) => hosts.onCommit(commit));
   const random = seededRandom(1);
   const engine = new ControlledEngine({ clock, random });
-  const volumes = new LocalVolumes(engine);
+  const volumes = new LocalVolumes(engine, undefined, mirrors);
   const options: VolumeStreamOptions = {
     ...{ engine, volumes, clock, random, log: silentLog, dataDir: '/nowhere', runDir: '/nowhere' },
     nodeId: () => nodeId,
@@ -68,6 +72,25 @@ async function linked(handlers: Partial<VolumeHandlers> = {}) {
 }
 
 describe('volumes of nodes: storing inventories', () => {
+  it('stores large changes of the free space of a node with DRBD, and forgets it when the agent reports none', async () => {
+    const { bed, clock, engine, connect } = await linked({}, noMirrors);
+    const storedAfter = async (free: number | undefined, change = () => {}) => {
+      Object.assign(engine.volumes, { freeBytes: async () => free });
+      change();
+      await clock.run(15_000);
+      return bed.node(nodeId).FreeBytes;
+    };
+    assert.equal(await storedAfter(10e9, connect), undefined);
+    const Labels = { 'shoal.agent.abilities': 'volumes,mirrors,drbd' };
+    const Description = { ...ready.Description, Engine: { ...Engine, Labels } };
+    bed.commit({ op: 'merge', kind: 'node', id: nodeId, fields: { Description } });
+    assert.equal(await storedAfter(10e9, connect), 10e9);
+    assert.deepEqual(
+      [await storedAfter(9.9e9), await storedAfter(0), await storedAfter(undefined)],
+      [10e9, 0, null],
+    );
+  });
+
   it('writes no log entry for a node without volumes, or for an inventory that is already stored', async () => {
     const { bed, clock, engine, connect, reported } = await linked();
     assert.deepEqual([bed.proposals.length, reported()], [0, undefined]);

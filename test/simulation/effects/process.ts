@@ -161,6 +161,7 @@ export function diskOf(process: SimulatedProcess, disk: Disk): Disk {
 export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
   const call = <T>(work: () => Promise<T>): Promise<T> =>
     process.isAlive ? process.hold(work()) : new Promise<T>(() => {});
+  const { freeBytes } = engine.volumes;
   return {
     execs: engine.execs,
     meter: engine.meter,
@@ -172,6 +173,7 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
       containersUsing: (name) => call(() => engine.volumes.containersUsing(name)),
       writeMarker: (name, marker) => call(() => engine.volumes.writeMarker(name, marker)),
       measure: (name, signal) => call(() => engine.volumes.measure(name, signal)),
+      freeBytes: freeBytes && (() => call(freeBytes)),
       preventStart: (containerId) => call(() => engine.volumes.preventStart(containerId)),
     },
     describe: () => call(() => engine.describe()),

@@ -16,6 +16,7 @@ import type { Machine } from '../cluster/machine.ts';
 import type { Network } from '../effects/network.ts';
 import { seededRandom } from '../effects/random.ts';
 import { type Device, DrbdHost, type DrbdWorld } from './drbd-model.ts';
+import { HostStock } from './host-stock.ts';
 
 const tickMs = 100;
 
@@ -36,6 +37,7 @@ export class Replication {
   readonly #killed = new Set<string>();
   /** The containers that wait for a write. */
   readonly #waiting = new Set<string>();
+  readonly #stocks = new Map<Machine, HostStock>();
   #writes = 0;
   #lastAcknowledgedMs = 0;
 
@@ -64,8 +66,9 @@ export class Replication {
         this.#killed.add(id);
         if (isRunning(machine, id)) machine.engine.exit(id, 137);
       };
+      this.#stocks.set(machine, new HostStock(machine));
       machine.mirrors = {
-        devicesFor: (process) => host.devicesFor(process, kill),
+        devicesFor: (process) => this.stockOf(machine).limited(host.devicesFor(process, kill)),
         powerCut: () => host.powerCut(),
       };
     }
@@ -75,7 +78,12 @@ export class Replication {
     return this.#world.hosts.find((host) => host.name === name)!;
   }
 
+  stockOf(machine: Machine): HostStock {
+    return this.#stocks.get(machine)!;
+  }
+
   repair(machine: Machine): void {
+    Object.assign(this.stockOf(machine), { isDiskFull: false, isRegistryAway: false });
     Object.assign(this.hostOf(machine), { isDiskFailing: false, isFull: false });
   }
 
@@ -151,6 +159,8 @@ export class Replication {
         const [one, other] = devices.map(({ data }) => [...data.writes].sort().join());
         if (Pair?.State !== 'current' || Pair.Inquiry)
           return [`the pair of ${name} is ${JSON.stringify(Pair)}`];
+        if (devices.some(({ bytes }) => bytes < Pair.Bytes))
+          return [`${name} has not grown to ${Pair.Bytes} bytes`];
         return devices.length === 2 && one === other
           ? []
           : [`${name} has ${devices.length} copies that differ`];

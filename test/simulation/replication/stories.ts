@@ -2,6 +2,7 @@
  * The faults of runs with replicated volumes. Most losses of data need several faults in the right order, which random faults rarely have. So a run also
  * has a story: one of these sequences, with random gaps.
  */
+
 import type { DeviceStep } from '../../../agent/volumes/mirrors/devices.ts';
 import { assignmentChanges } from '../../../manager/api/extensions/volumes/assignment.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
@@ -9,6 +10,7 @@ import { delay } from '../../../proto/runtime/runtime.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
 import type { SeededRandom } from '../effects/random.ts';
+import type { HostStock } from './host-stock.ts';
 import type { Replication } from './replication.ts';
 
 export interface StoryTools {
@@ -54,6 +56,12 @@ export class Stage {
     await this.until(() => count() > before + 4);
   }
 
+  /** Waits for writes while the story's lack of space or images lasts, and counts that for stories.test.ts. */
+  async recovery(): Promise<void> {
+    await this.writes();
+    this.#replication.counts['recoveries with a lack'] = 1;
+  }
+
   /** Returns the state of the first volume's link. */
   linkOf(machine: Machine): string | undefined {
     const devices = [...this.#replication.hostOf(machine).devices.values()];
@@ -91,6 +99,29 @@ export class Stage {
     this.#replication.hostOf(machine).isFull = true;
     await this.wait(1_500);
     this.#replication.hostOf(machine).isFull = false;
+  }
+
+  stock(
+    machine: Machine,
+    change: Partial<Pick<HostStock, 'isDiskFull' | 'isRegistryAway' | 'lacksImages'>>,
+  ): void {
+    this.#cluster.trace.note(`${machine.name}: ${JSON.stringify(change)}`);
+    Object.assign(this.#replication.stockOf(machine), change);
+  }
+
+  /** Keeps the machine's file systems full until its devices have grown. */
+  async growth(machine: Machine): Promise<void> {
+    const host = this.#replication.hostOf(machine);
+    const sizes = new Map([...host.devices].map(([id, { bytes }]) => [id, bytes]));
+    host.isFull = true;
+    await this.until(() => [...host.devices].every(([id, { bytes }]) => bytes > (sizes.get(id) ?? 0)));
+    host.isFull = false;
+  }
+
+  /** Whether the leader knows that the machine can't pull an image. */
+  hasFailedPull({ nodeId }: Machine): boolean {
+    const node = this.#cluster.leader()?.manager.store.get('node', nodeId);
+    return node?.MemberImages?.some((image) => image.Error) === true;
   }
 
   cut(machine: Machine, others = this.#cluster.machines): void {
@@ -348,6 +379,38 @@ export const stories: Readonly<Record<string, Story>> = {
     await stage.wait(9_000);
     await unreportedDisk(stage, primary, secondary);
   },
+  async 'full-secondary'(stage, primary, secondary) {
+    stage.stock(secondary, { isDiskFull: true });
+    await stage.growth(primary);
+    await stage.recovery();
+    stage.tools.powerOff(primary);
+    await stage.wait(6_000);
+  },
+  async 'size-given-up'(stage, primary, secondary) {
+    stage.stock(primary, { isDiskFull: true });
+    await stage.fill(primary);
+    await stage.wait(3_000);
+    stage.tools.powerOff(primary);
+    await stage.takeover(secondary);
+    stage.tools.powerOn(primary);
+    await stage.recovery();
+  },
+  async 'pruned-secondary'(stage, primary, secondary) {
+    stage.stock(secondary, { isRegistryAway: true, lacksImages: true });
+    await stage.until(() => stage.hasFailedPull(secondary));
+    stage.tools.powerOff(primary);
+    await stage.wait(8_000);
+    stage.tools.powerOn(primary);
+    await stage.recovery();
+  },
+  /** The prune may not be noticed before the failover. */
+  async 'failover-without-image'(stage, primary, secondary) {
+    stage.tools.powerOff(primary);
+    stage.stock(secondary, { isRegistryAway: true, lacksImages: true });
+    await stage.wait(10_000);
+    stage.tools.powerOn(primary);
+    await stage.recovery();
+  },
   async random(stage, ...members) {
     const { random, powerOff, powerOn } = stage.tools;
     const restore = random.integer(2) === 0 ? await stage.backUp() : undefined;
@@ -364,6 +427,8 @@ export const stories: Readonly<Record<string, Story>> = {
       (machine) => stage.availability(machine, 'drain'),
       (machine) => stage.availability(machine, 'active'),
       (machine) => void stage.fill(machine),
+      (machine) => stage.stock(machine, { isDiskFull: random.integer(3) > 0 }),
+      (machine) => stage.stock(machine, { isRegistryAway: random.integer(2) === 0, lacksImages: true }),
       () => stage.managers(random.integer(2) === 0),
       () => void restore?.(),
     ];

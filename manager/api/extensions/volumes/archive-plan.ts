@@ -30,6 +30,7 @@ export interface ImportOptions {
   /** The target node. It defaults to the volume's owner. For a new volume, the default is the node with data of that name, or `relay`. */
   readonly node: ClusterNode | undefined;
   readonly isForced: boolean;
+  readonly dataBytes?: number | undefined;
   /** The id to use if the volume has no record yet. */
   readonly newId: VolumeId;
 }
@@ -45,7 +46,7 @@ function requireData(name: string): void {
 export function importChange(
   view: View,
   start: ArchiveStart,
-  { node, isForced, newId }: ImportOptions,
+  { node, isForced, dataBytes, newId }: ImportOptions,
 ): Change {
   const { name, id, relay, now } = start;
   requireData(name);
@@ -79,6 +80,7 @@ export function importChange(
     Relay: relay,
     Step: 'prepare',
     ...(isForced && { Force: true }),
+    ...(dataBytes && { DataBytes: dataBytes }),
     // A service that is deployed meanwhile must not start on an empty volume.
     ...(!recorded && { StopsUsers: true }),
   };

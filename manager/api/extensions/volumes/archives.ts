@@ -35,7 +35,12 @@ export function volumeArchiveHandlers(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     const start = startOf(host, cluster, request);
     const node = query(request, 'node') ? lookupNode(cluster, query(request, 'node')) : undefined;
-    const options = { node, isForced: strictFlag(request, 'force'), newId: idMaker(host)<VolumeId>() };
+    const options = {
+      node,
+      isForced: strictFlag(request, 'force'),
+      dataBytes: sizeOf(request),
+      newId: idMaker(host)<VolumeId>(),
+    };
     await streamResponse(response, async (stream) => {
       const transfer = new ClientTransfer(cluster, host.clock, start.id, stream);
       const started = await transfer.run(
@@ -65,6 +70,12 @@ export function volumeArchiveHandlers(host: ApiHost): Router {
     });
   });
   return router;
+}
+
+function sizeOf(request: Request): number {
+  const size = query(request, 'size') || '0';
+  if (/^\d{1,15}$/.test(size)) return Number(size);
+  throw new ShoalError('invalid-argument', 'size must be a number of bytes');
 }
 
 function startOf(host: ApiHost, { store, nodeId }: ManagedCluster, request: Request): ArchiveStart {

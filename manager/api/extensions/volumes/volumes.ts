@@ -58,7 +58,8 @@ function readingHandlers(host: ApiHost): Router {
   router.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
-    const volumes = withAdvice(cluster, listedVolumes(cluster.store).filter(volumeFilter(cluster, filters)));
+    const listed = listedVolumes(cluster.store).filter(volumeFilter(cluster, filters));
+    const volumes = withAdvice(cluster, listed).map((one) => withProtection(cluster, one));
     const hasSizes = strictFlag(request, 'size');
     await streamList(
       response,
@@ -70,7 +71,7 @@ function readingHandlers(host: ApiHost): Router {
     const name = volumeNameOf(cluster.store, pathParameter(request, 'name'));
     const found = inspectedVolume(cluster.store, name);
     if (!found) throw new ShoalError('not-found', `volume ${name} not found`);
-    const volume = withAdvice(cluster, [found])[0]!;
+    const volume = withProtection(cluster, withAdvice(cluster, [found])[0]!);
     if (!strictFlag(request, 'size')) return void response.json(volume);
     const [Copies, OldCopies] = await Promise.all([
       withSizes(cluster, host.clock, volume.Copies, () => name, copiesLimitMs),
@@ -80,6 +81,15 @@ function readingHandlers(host: ApiHost): Router {
     response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
   });
   return router;
+}
+
+function withProtection<V extends Pick<ListedVolume, 'Name' | 'Mirrors'>>(
+  cluster: ManagedCluster,
+  listed: V,
+): V {
+  const volume = listed.Mirrors && volumeNamed(cluster.store, listed.Name);
+  const Unprotected = volume && cluster.volumeTransfers.lackOfProtection(volume);
+  return Unprotected ? { ...listed, Unprotected } : listed;
 }
 
 function withAdvice<V extends Pick<ListedVolume, 'Name' | 'Problem'>>(

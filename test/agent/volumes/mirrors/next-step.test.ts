@@ -114,13 +114,13 @@ describe('the next step of a mirror', () => {
     ['the file grows first', { wantedBytes: 200 }, 'grow-file'],
     [
       'the secondary grows the device after the file',
-      { self: n2, entry: { bytes: 200 }, device: idle },
+      { self: n2, entry: { bytes: 200 }, wantedBytes: 200, device: idle },
       'grow-device',
     ],
-    ['a connected primary leaves the resize to its peer', { entry: { bytes: 200 } }, waits],
+    ['a connected primary leaves the resize to its peer', { entry: { bytes: 200 }, wantedBytes: 200 }, waits],
     [
       'a primary that is alone resizes',
-      { entry: { bytes: 200 }, pair: outdated, device: off },
+      { entry: { bytes: 200 }, wantedBytes: 200, pair: outdated, device: off },
       'grow-device',
     ],
     [
@@ -128,9 +128,15 @@ describe('the next step of a mirror', () => {
       {
         self: n2,
         entry: { bytes: 200 },
+        wantedBytes: 200,
         pair: behind,
         device: { ...idle, link: 'target', disk: 'inconsistent' },
       },
+      waits,
+    ],
+    [
+      'the device does not grow to a size that was given up',
+      { self: n2, entry: { bytes: 200 }, device: idle },
       waits,
     ],
     ['the file system grows after the device', { fileSystemBytes: 50 }, 'grow-file-system'],
@@ -149,6 +155,12 @@ describe('a mirror’s entry after the leader has sent a pair', () => {
       assert.equal(withPair(entry, testPair({ ...fields, Primary: n2, Secondary: n1 }), n1), entry);
     });
   }
+
+  it('takes a smaller size only if its file has not been created', () => {
+    const pair = testPair({ Epoch: 8, Bytes: 50 });
+    assert.equal(withPair({ ...entry, toCreate: 'blank' }, pair, n2).bytes, 50);
+    assert.equal(withPair(entry, pair, n2).bytes, 100);
+  });
 
   for (const [name, self, State, wasUnproven, isUnproven] of [
     ['stays proven as a primary that runs alone', n1, 'outdated', false, false],

@@ -15,6 +15,8 @@ import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { copyOn } from '../../../../manager/model/volumes/copies.ts';
 import { lastUseOfCopy } from '../../../../manager/model/volumes/records.ts';
+import { bytesPerInode } from '../../../../proto/volumes/mirror-requests.ts';
+import type { ImportOperation } from '../../../../proto/volumes/operations.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { TransferCluster } from './transfer-cluster.ts';
 
@@ -40,6 +42,17 @@ describe('importing and exporting a volume', () => {
       body instanceof Readable ? body : Readable.from([body]),
       { force: 'true' },
     );
+
+  it('an import tells the leader how much room its data needs, also for many empty files', async () => {
+    for (let at = 0; at < 100; at += 1) writeFileSync(join(local, `empty${at}`), '');
+    const sizes = new Set<number | undefined>();
+    cluster.world.store.onCommit(() => {
+      for (const { Operation } of cluster.world.store.list('volume'))
+        if (Operation) sizes.add((Operation as ImportOperation).DataBytes);
+    });
+    await cluster.shoal('volume', 'import', '--force', 'data', local);
+    assert.deepEqual([...sizes], [103 * bytesPerInode]);
+  });
 
   it('an import replaces existing data only with --force, and keeps the former data', async () => {
     assert.match(

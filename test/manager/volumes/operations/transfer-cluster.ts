@@ -25,6 +25,7 @@ import type { OperationContext } from '../../../../manager/volumes/operations/op
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
 import { TransferRelay } from '../../../../manager/volumes/operations/transfer-relay.ts';
 import { conversionOf } from '../../../../manager/volumes/replication/conversion.ts';
+import { lackOfProtection } from '../../../../manager/volumes/replication/replication-problems.ts';
 import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { runners } from '../../../../manager/volumes/runners.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
@@ -186,6 +187,7 @@ export class TransferCluster {
       volumeTransfers: {
         targets: (volumes, isForced) => moveTargets(store, volumes, isForced),
         conversion: (...args) => conversionOf(store, ...args),
+        lackOfProtection: (volume) => lackOfProtection(store, volume)?.cause,
         expect: (id, connected) => relay.expect(id, connected),
       },
     };

@@ -1,6 +1,7 @@
 /** Tests how the leader changes a pair. The pair has the epoch 7, the primary n1 and the secondary n2. */
 import assert from 'node:assert/strict';
 import {
+  growthLimitMs,
   growthWaitMs,
   handshakeMs,
   nextPair,
@@ -69,6 +70,28 @@ describe('the next change of a pair', () => {
     ['grows when the primary needs space', { first: { WantedBytes: 200 } }, { Bytes: 200 }],
   ]);
 
+  const grown = { Bytes: 200, WantedBytes: 200 };
+  const full = { Error: 'no space' };
+  table('when the volume grows', { pair: { Bytes: 200 }, first: grown, now: growthLimitMs - 1 }, [
+    ['waits while the secondary grows', {}, waits],
+    ['continues alone when the secondary can’t grow', { second: full }, toN1],
+    [
+      'continues alone when the secondary hangs in an earlier epoch',
+      { second: { ...earlier, ...full } },
+      toN1,
+    ],
+    ['continues alone when the secondary’s daemon is down', { second: 'down' }, toN1],
+    ['continues alone when the device has not grown in time', { now: growthLimitMs }, toN1],
+    [
+      'keeps the secondary if the primary can’t grow either',
+      { first: { WantedBytes: 200 }, second: full },
+      waits,
+    ],
+    ['gives up a size that the primary has not reached and no longer needs', { first: {} }, { Bytes: 100 }],
+    ['keeps a size that the primary’s device has', { first: { DeviceBytes: 200 } }, waits],
+    ['keeps the size while the primary can’t measure its use', { first: { Role: 'changing' } }, waits],
+  ]);
+
   const idle = { Role: 'idle' } as const;
   const ended = { IsHandover: undefined };
   table('during a handover', { pair: { IsHandover: true }, wantsHandover: true }, [
@@ -109,7 +132,16 @@ describe('the next change of a pair', () => {
     ['starts no term without the secondary’s key', { second: { Key: undefined } }, waits],
     ['never fails over', { first: 'down' }, waits],
     ['keeps the secondary while the primary is down', { first: 'down', spare: n3 }, waits],
-    ['takes a spare node', { spare: n3 }, { Secondary: n3, AddedIn: 8, UnfitSince: undefined }],
+    [
+      'takes a spare node',
+      { spare: n3 },
+      { Secondary: n3, AddedIn: 8, UnfitSince: undefined, Replaced: [n2] },
+    ],
+    [
+      'starts a term at the primary’s size if neither can grow',
+      { pair: { Bytes: 200 }, first: { WantedBytes: 200 } },
+      newTerm,
+    ],
   ]);
 
   const equal = { Link: 'equal' } as const;
@@ -118,7 +150,11 @@ describe('the next change of a pair', () => {
     ['waits for a handshake', { second: { Link: 'connecting' }, now: handshakeMs - 1 }, waits],
     ['repeats a handshake that does not end', { second: { Link: 'connecting' }, now: handshakeMs }, newTerm],
     ['waits while data is copied', { second: { Disk: 'partial' } }, waits],
-    ['becomes current when both agree', { first: equal }, { State: 'current', AddedIn: undefined }],
+    [
+      'becomes current when both agree',
+      { first: equal },
+      { State: 'current', AddedIn: undefined, Replaced: undefined },
+    ],
     ['waits until the secondary is proven', { first: equal, second: { Disk: 'unproven' } }, waits],
     ['waits when the link was equal in an earlier epoch', { first: { ...equal, ...earlier } }, waits],
     ['never fails over', { first: 'down' }, waits],
@@ -132,6 +168,7 @@ describe('the next change of a pair', () => {
       { pair: { Link: { Term: 5, Ends: [] } } },
       newTerm,
     ],
+    ['continues alone when the secondary is smaller than the device', { second: { Bytes: 50 } }, toN1],
     ['interrupts copying so that the device can grow', { first: small }, toN1],
     ['copies for a while before it interrupts', { first: small, now: growthWaitMs - 1 }, waits],
   ]);

@@ -63,7 +63,7 @@ describe('problems of replicated volumes', () => {
     [
       'a label on a host directory',
       { service, volume: { Path: '/srv/data' } },
-      /directory \/srv\/data of the host can't be replicated/,
+      /directory \/srv\/data of the host can't be replicated.*\n.*: shoal volume export data - \| shoal volume import/,
     ],
     [
       'a service without a restart policy',
@@ -80,9 +80,24 @@ describe('problems of replicated volumes', () => {
     [
       'services that can’t fail over',
       { pair: {}, service: pinned },
-      /can't fail over to node n2: .*constraint/,
+      /can't fail over to node n2: .*constraint.*\n.*--constraint-rm 'node.hostname==n1' db/,
     ],
-    ['an error of a current copy', { pair: {}, second: { Error: 'no space' } }, /on node n2 \(no space\)/],
+    [
+      'an error of a current copy',
+      { pair: {}, second: { Error: 'no space' } },
+      /^on node n2, no space\n.*on n2: journalctl/,
+    ],
+    [
+      'a step that fails on a primary that has lost its secondary',
+      { pair: {}, down: n2, first: { Role: 'frozen', Error: 'step disconnect failed' } },
+      /n2 \(node down\); on node n1, step disconnect failed\n.*on n1: journalctl/,
+    ],
+    [
+      'a step that fails on a secondary that has lost its primary',
+      { pair: {}, down: n1, second: { Error: 'step disconnect failed' } },
+      /^on node n2, step disconnect failed\n/,
+    ],
+    ['a secondary that has lost DRBD', { pair: {}, drbd: [n1] }, /can't fail over to node n2: node n2 needs/],
     [
       'a secondary that is down',
       { pair: outdated, down: n2 },

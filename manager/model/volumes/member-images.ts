@@ -1,0 +1,58 @@
+/** Reads which images of a replicated volume's services its two nodes have. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { MemberImage } from '../../../proto/objects/node.ts';
+import type { Service, Volume } from '../../../proto/objects/objects.ts';
+import { isRollingOut } from '../../../proto/objects/service.ts';
+import { nodeNameById, type View } from '../view.ts';
+import { servicesWith } from './pairs.ts';
+
+/** Returns the services that would have to start on the volume's other node. */
+export function startedServices(view: View, { Spec }: Volume): Service[] {
+  return servicesWith(view, Spec.Name).filter(
+    (service) => !service.IsStopped && service.Spec.Mode.Replicated?.Replicas !== 0,
+  );
+}
+
+/** Returns undefined while the leader has not asked the node, as a leader of 0.4.0 never does. */
+export function imageOn(view: View, nodeId: NodeId | undefined, { Spec }: Service): MemberImage | undefined {
+  return view
+    .get('node', nodeId)
+    ?.MemberImages?.find(({ Image }) => Image === Spec.TaskTemplate.ContainerSpec.Image);
+}
+
+/** Returns why the node lacks the service's image, if its last pull has failed. */
+export function failedPullOn(view: View, nodeId: NodeId | undefined, service: Service): string | undefined {
+  const { Error: error } = imageOn(view, nodeId, service) ?? {};
+  return (
+    error &&
+    `node ${nodeNameById(view, nodeId!)} can't get the image of service ${service.Spec.Name}: ${error}`
+  );
+}
+
+/**
+ * Returns a refusal only if no service could start on the secondary, because a database must not wait for the image of a lesser service. An unfinished
+ * update may still return to an image that the node has.
+ */
+export function refusalOfImages(view: View, volume: Volume): string | undefined {
+  const failures = startedServices(view, volume).map((service) =>
+    isRollingOut(service) || service.UpdateStatus?.State === 'paused'
+      ? undefined
+      : failedPullOn(view, volume.Pair?.Secondary, service),
+  );
+  return failures.every(Boolean) ? failures[0] : undefined;
+}
+
+/** Whether a service doesn't run because the node `lacking` can't get its image, while the node `other` has the images of all services. */
+export function startsOnlyOn(
+  view: View,
+  volume: Volume,
+  { other, lacking }: Record<'other' | 'lacking', NodeId | undefined>,
+): boolean {
+  const services = startedServices(view, volume);
+  const runs = ({ ID }: Service) =>
+    view.find('task', 'service', ID).some(({ Status }) => Status.State === 'running');
+  return (
+    services.some((service) => failedPullOn(view, lacking, service) && !runs(service)) &&
+    services.every((service) => imageOn(view, other, service)?.IsPresent)
+  );
+}

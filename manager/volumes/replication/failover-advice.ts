@@ -1,0 +1,64 @@
+/** Lists what would let the services of a replicated volume run on its second node. Pure. */
+import type { Remedy } from '../../../proto/api/problems.ts';
+import { isClusterImage } from '../../../proto/images/cluster-images.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import type { View } from '../../model/view.ts';
+import { ownerName } from '../../model/volumes/copies.ts';
+import { placedSpec } from '../../model/volumes/directories.ts';
+import { failedPullOn, startedServices } from '../../model/volumes/member-images.ts';
+import { volumesPlacedWith } from '../../model/volumes/users.ts';
+
+export function failoverAdvice(view: View, volume: Volume): Remedy[] {
+  const node = view.get('node', volume.Pair?.Secondary);
+  const remedies = volumesPlacedWith(view, volume).flatMap((one) =>
+    one.Path ? directoryRemedy(view, one) : [],
+  );
+  if (!node) return remedies;
+  if (node.Spec.Availability !== 'active')
+    remedies.push({
+      Text: 'to make the node active again',
+      Command: `shoal node update --availability active ${nodeName(node)}`,
+    });
+  for (const service of startedServices(view, volume)) {
+    const { Name } = service.Spec;
+    const { Constraints = [] } = placedSpec(view, service.ID, service.Spec).TaskTemplate.Placement ?? {};
+    for (const constraint of Constraints.filter((one) => !matchesConstraints(parseConstraints([one]), node)))
+      remedies.push({
+        Text: `if ${Name} needs nothing that ${nodeName(node)} lacks, remove its constraint, also from its compose file`,
+        Command: `shoal service update --constraint-rm '${constraint.replaceAll("'", "'\\''")}' ${Name}`,
+      });
+    if (failedPullOn(view, node.ID, service)) remedies.push(imageRemedy(service));
+    if (lacksRestarts(service))
+      remedies.push({
+        Text: `give ${Name} "restart: unless-stopped" in its compose file, or run`,
+        Command: `shoal service update --restart-condition any ${Name}`,
+      });
+  }
+  return remedies;
+}
+
+export function lacksRestarts({ Spec }: Service): boolean {
+  return Spec.Mode.Replicated !== undefined && Spec.TaskTemplate.RestartPolicy?.Condition === 'none';
+}
+
+export function imageRemedy({ Spec }: Service): Remedy {
+  const [image = ''] = Spec.TaskTemplate.ContainerSpec.Image.split('@');
+  if (isClusterImage(image)) return { Text: `build or push the image of ${Spec.Name} again, and deploy it` };
+  return {
+    Text: `if the registry needs a login, deploy with --with-registry-auth. Otherwise store the image in the cluster from a machine that has it, and deploy ${Spec.Name} with the name that this prints`,
+    Command: `shoal image push ${image}`,
+  };
+}
+
+/** The new volume has the directory's name without its hash. */
+export function directoryRemedy(view: View, directory: Volume): Remedy {
+  const { Name, Labels } = directory.Spec;
+  const name = Name.replace(/\.at-[0-9a-f]+$/, '');
+  const key = name.replace(`${Labels[stackLabel]}_`, '');
+  return {
+    Text: `to replicate ${directory.Path}, run "shoal compose down" and copy it into a volume with this command. Then mount the volume ${key} in its place in the compose file, and run "shoal compose up -d --volume-copies 2"`,
+    Command: `shoal volume export ${Name} - | shoal volume import --node ${ownerName(view, directory)} ${name} -`,
+  };
+}
