@@ -39,7 +39,7 @@ const lastRetryMs = 5_000;
 const lateContainersMs = 60_000;
 
 export interface WorkerOptions
-  extends Omit<TaskControllerOptions, 'networks' | 'payloads' | 'semaphore' | 'volumeGuard'> {
+  extends Omit<TaskControllerOptions, 'mirrors' | 'networks' | 'payloads' | 'semaphore' | 'volumeGuard'> {
   readonly volumes: LocalVolumes;
   readonly taskStore: TaskStore;
   readonly reporter: StatusReporter;
@@ -96,7 +96,15 @@ export class Worker {
     const isWanted = (taskId: string) =>
       this.#tasks.get(taskId)?.isWanted ?? this.#storedStatuses.has(taskId);
     const volumeGuard = new StartGuard({ ...options, isWanted });
-    this.#controllerOptions = { ...options, networks: this.networks, payloads, semaphore, volumeGuard };
+    const { mirrors } = options.volumes;
+    this.#controllerOptions = {
+      ...options,
+      networks: this.networks,
+      payloads,
+      semaphore,
+      volumeGuard,
+      mirrors,
+    };
     this.isolated = new IsolatedTasks(this.#controllerOptions);
   }
 

@@ -5,7 +5,8 @@
  * On engines without `start_interval` (Docker Engine before 25.0), the agent runs the checks of the start period itself. As on newer engines, a passing
  * check makes the container healthy and a failing check is ignored. These checks stop when the start period ends.
  *
- * Requests wait for the task of a project's service with a route. On every engine, the agent therefore checks such a task until a check passes.
+ * A task is awaited if it belongs to a Compose project or has a replicated volume. Such a task is often its service's only one, so clients wait while it is
+ * replaced, and the engine's first check comes only after 30 s by default. On every engine, the agent therefore checks an awaited task until a check passes.
  */
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import { millisecondsOf } from '../../proto/rpc/wire-values.ts';

@@ -5,15 +5,15 @@
 import type { LimitFunction } from 'p-limit';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
-import { routeLabel } from '../../proto/routes/route.ts';
 import { backoffMs } from '../../proto/runtime/backoff.ts';
 import { ignoring, isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog, Timer } from '../../proto/runtime/runtime.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
-import { containerOf, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
+import { containerOf, namedVolumes, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
 import { type AgentStatus, desiredTaskState, type WireTask } from '../message-conversion.ts';
+import type { Mirrors } from '../volumes/mirrors/mirrors.ts';
 import {
   createContainer,
   type PreparationOptions,
@@ -41,6 +41,8 @@ const maxRestoredStarts = 4;
 export interface TaskControllerOptions extends PreparationOptions, ClockAndLog {
   /** Limits how many containers are created and started at once. */
   readonly semaphore: LimitFunction;
+  /** Absent when the node can't have copies of replicated volumes. */
+  readonly mirrors?: Pick<Mirrors, 'has'> | undefined;
 }
 
 export interface TaskListener {
@@ -219,12 +221,7 @@ export class TaskController {
         if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
         if (this.#isEndUnexplained()) await this.#explainEnd();
-        const action = nextAction(
-          this.status,
-          this.#desired,
-          this.#view,
-          this.#hasLabel(projectServiceLabel),
-        );
+        const action = nextAction(this.status, this.#desired, this.#view, this.#isOfProject());
         if (action.kind === 'rest' && !this.#isStale) break;
         await this.#execute(action);
       }
@@ -306,12 +303,18 @@ export class TaskController {
     else if (view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
     if (view.health === 'starting') this.#reportProgress(`waiting for the health check to pass${output}`);
-    const isAwaited = this.#hasLabel(projectServiceLabel) && this.#hasLabel(routeLabel);
+    const isAwaited = this.#isOfProject() || this.#hasReplicatedVolume();
     this.#health.watch(view, containerOf(this.#task).healthcheck, isAwaited);
   }
 
-  #hasLabel(serviceLabel: string): boolean {
-    return serviceLabel in (this.#task.service_annotations?.labels ?? {});
+  #isOfProject(): boolean {
+    return projectServiceLabel in (this.#task.service_annotations?.labels ?? {});
+  }
+
+  /** Asks the node's mirrors, because the service's labels don't show a volume that "volume update" has replicated. */
+  #hasReplicatedVolume(): boolean {
+    const { mirrors, node } = this.#options;
+    return namedVolumes(this.#task, node()).some(({ name }) => mirrors?.has(name));
   }
 
   async #create(prepared: PreparedContainer, signal: AbortSignal): Promise<void> {

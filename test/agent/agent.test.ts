@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import type { MirrorDevices } from '../../agent/volumes/mirrors/devices.ts';
 import { engineIdLabel, engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { nodeId, startNode, type TestNode, wireTask } from './node.ts';
@@ -201,13 +202,32 @@ describe('agent: the life cycle of a task', () => {
     });
   });
 
-  describe('the health check of a project’s service with a route', () => {
-    const routed = { 'shoal.route': 'shop.example.com=80' };
+  describe('the health check of a project’s service, or of a service with a replicated volume', () => {
     const ofProject = { 'com.docker.compose.service': 'web' };
-    const begin = async (program: string, labels: Record<string, string> = { ...routed, ...ofProject }) => {
-      const node = await startNode({ knowsStartInterval: true });
-      const healthcheck = { test: ['CMD', program] };
-      const container = { image: 'web:1', labels: { 'shoal.simulated.health': 'starting' }, healthcheck };
+    const sizes = { bytes: 2 ** 30, headroom: 2 ** 20 };
+    /** The node has the mounted copy of the volume `replicated`. */
+    const devices: MirrorDevices = {
+      hasTools: () => true,
+      kernelFault: () => undefined,
+      load: () => [{ id: 'm1', name: 'replicated', labels: {}, folder: '/m1', owner: '0:0', ...sizes }],
+      look: async () => ({
+        ...{ isPrimary: true, isMounted: true, isFrozen: false, disk: 'up-to-date', bytes: sizes.bytes },
+        ...{ link: 'off', peerDisk: 'none', unsyncedBytes: 0, key: '' },
+      }),
+      use: async () => ({ freeBytes: sizes.bytes, freeInodeShare: 1 }),
+      save: async () => {},
+      run: async () => {},
+      kill: async () => {},
+      watch: () => () => {},
+    };
+    const begin = async (program: string, labels: Record<string, string> = ofProject, volume = 'plain') => {
+      const node = await startNode({ knowsStartInterval: true }, undefined, { mirrors: { devices } });
+      const container = {
+        image: 'web:1',
+        labels: { 'shoal.simulated.health': 'starting' },
+        healthcheck: { test: ['CMD', program] },
+        mounts: [{ type: 'VOLUME' as const, source: volume, target: '/data' }],
+      };
       const service_annotations = { name: 'web', labels };
       node.managers.assign(wireTask('t1', 'web:1', { spec: { container }, service_annotations }));
       await node.untilState('t1', 'STARTING');
@@ -227,11 +247,29 @@ describe('agent: the life cycle of a task', () => {
       assert.equal(node.engine.execs.count, 1);
     });
 
-    it('is left to the engine for a stack’s service, and for a service without a route', async () => {
-      for (const labels of [routed, ofProject]) {
-        const { node, stateAfter } = await begin('echo', labels);
-        assert.deepEqual([await stateAfter(10_000), node.engine.execs.count], ['STARTING', 0]);
-      }
+    it('is run by the agent for a replicated volume that no label of the service mentions', async () => {
+      const { stateAfter } = await begin('echo', {}, 'replicated');
+      assert.equal(await stateAfter(1_000), 'RUNNING');
+    });
+
+    it('still fails a task outside of a project that the engine finds unhealthy before any check has passed', async () => {
+      const { stateAfter, fail } = await begin('missing', {}, 'replicated');
+      assert.equal(await stateAfter(10_000), 'STARTING');
+      fail(3);
+      assert.equal(await stateAfter(10_000), 'FAILED');
+    });
+
+    it('is left to the engine for other services, even with a route', async () => {
+      const { node, stateAfter } = await begin('echo', { 'shoal.route': 'shop.example.com=80' });
+      assert.deepEqual([await stateAfter(10_000), node.engine.execs.count], ['STARTING', 0]);
+    });
+
+    it('leaves the container running when the daemon restarts before the engine’s first check', async () => {
+      const { node, id, stateAfter } = await begin('echo');
+      await stateAfter(1_000);
+      await node.restart();
+      assert.equal(await stateAfter(60_000), 'RUNNING');
+      assert.deepEqual([(await only(node)).id, node.engine.execs.count], [id, 1]);
     });
 
     it('never fails the task, and runs less often after a minute', async () => {

@@ -151,6 +151,34 @@ describe('lab: shoal compose compared with docker compose', () => {
     }
   });
 
+  it('a service without a route is reachable within 2 s of being ready, although its health check has the default interval', async () => {
+    // All hosts have this machine's uptime. A server's page is the time at which it became ready.
+    const now = "cut -d' ' -f1 /proc/uptime";
+    const server = {
+      ...idle,
+      command: ['sh', '-c', `until [ -e /tmp/go ]; do sleep 0.1; done; ${now} >index.html; exec httpd -f`],
+      healthcheck: { test: 'wget -q -O /dev/null 127.0.0.1' },
+    };
+    const servers = { one: server, two: server, three: server };
+    writeFiles(folderOf('client', 'quick'), { 'compose.yaml': { services: { ...servers, client: idle } } });
+    const compose = shoal('quick');
+    await compose('up', '-d');
+    const delays = await Promise.all(
+      Object.keys(servers).map(async (name) => {
+        const script = `until timeout 1 wget -qO- ${name} 2>/dev/null; do sleep 0.1; done; ${now}`;
+        const [times] = await Promise.all([
+          compose('exec', '-T', 'client', 'sh', '-c', script),
+          compose('exec', '-T', name, 'touch', '/tmp/go'),
+        ]);
+        const [ready, reached] = times.split('\n').map(Number);
+        return reached! - ready!;
+      }),
+    );
+    // Other tests share the processors, so only the quickest server shows what the node needs.
+    assert.ok(Math.min(...delays) < 2 && Math.max(...delays) < 10, `reached after ${delays.join(', ')} s`);
+    await compose('down');
+  });
+
   describe('a database with a slow first import, which keeps its data under its host name', () => {
     const script = [
       'mkdir -p /data/of-$$(hostname)',
