@@ -8,9 +8,9 @@
 CONTROL_NET=10.255.255
 
 guest_ssh() { local h=$1; shift; ssh -F /dev/null -S "$RUN/$h/ssh" -T "$@"; }
-guest_exec() { # guest_exec H CMD...
+guest_exec() { # guest_exec H CMD...; a test may put programs into /opt/first, which replace the host's own
   local h=$1; shift
-  guest_ssh "$h" -o ProxyCommand=false guest "cd /; . /run/lab.env; exec nsenter -t 1 -n -- ${*@Q}"; }
+  guest_ssh "$h" -o ProxyCommand=false guest "cd /; . /run/lab.env; PATH=/opt/first:\$PATH; exec nsenter -t 1 -n -- ${*@Q}"; }
 
 run_guest() { # run_guest H, in H's namespaces
   local h=$1 own=$LAB_DATA/$1 tap
@@ -44,7 +44,7 @@ mount_guest_root() { # mount_guest_root H
   mount -t overlay -o lowerdir=/,upperdir=/run/disk/upper,workdir=/run/disk/work overlay $root
   mount -t hostfs -o sync hostfs /run/outside; mount --bind "/run/outside$LAB_DATA" "$root$LAB_DATA"
   for folder in docker shoal; do mount --bind /run/disk/$folder "$root$LAB_DATA/$1/$folder"; done
-  cd $root; mount -t devtmpfs dev dev; mount -t proc proc proc; pivot_root . mnt; umount -l /mnt; cd /
+  cd $root || exit; mount -t devtmpfs dev dev; mount -t proc proc proc; pivot_root . mnt; umount -l /mnt; cd / || exit
   mount -t sysfs sysfs /sys; mount -t cgroup2 cgroup2 "$CG"; mount -t tmpfs -o mode=755,nosuid,nodev,noexec tmpfs /run
   mkdir -p /dev/{pts,shm} /run/{lock,sshd} "$RUN/$1"; mount -t devpts devpts /dev/pts; mount -t tmpfs tmpfs /dev/shm
   ln -s /proc/self/fd /dev/fd; ln -s fd/0 /dev/stdin; ln -s fd/1 /dev/stdout; ln -s fd/2 /dev/stderr

@@ -1,13 +1,16 @@
 /**
  * PostgreSQL on a volume with two copies, under a client that never stops inserting. SHOAL_FAULTS=N runs N random faults instead of the usual few,
- * from the seed SHOAL_SEED.
+ * from the seed SHOAL_SEED. The host of one copy has uutils instead of GNU's coreutils, and the other copy's host is renamed before each fault.
  */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../simulation/effects/random.ts';
+import type { LabHost } from '../lab.ts';
 import { Shop, shopMissing } from './shop.ts';
 import { faults } from './shop-faults.ts';
+import { installUutils, removeUutils, unpackUutils } from './uutils.ts';
 
 const count = Number(process.env.SHOAL_FAULTS ?? 0);
+/** The host with uutils takes over, and then loses its secondary while the volume is mounted. In the last fault, the renamed host takes over. */
 const usual = ['an isolated primary', 'a failed disk of the secondary', 'a power cut of the primary'];
 
 /** Shuffles all faults again and again, so that each of them occurs. */
@@ -27,13 +30,19 @@ describe('lab: a replicated volume under faults', function () {
   this.timeout(600_000);
   this.bail(true);
   let shop: Shop;
+  let renamed: LabHost;
+  let withUutils: LabHost;
 
   before(async function () {
     if (shopMissing()) return this.skip();
-    shop = await Shop.up('shoal-replication');
+    [shop] = await Promise.all([Shop.up('shoal-replication'), unpackUutils()]);
+    // The managers choose the nodes of the copies, so all hosts have uutils until the copies exist.
+    await Promise.all(shop.lab.hosts.map(installUutils));
     await shop.deploy('--volume-copies', '2', 'db');
     shop.startWriting();
     await shop.bothCurrent();
+    [renamed, withUutils] = await shop.roles();
+    await Promise.all(shop.lab.hosts.filter((host) => host !== withUutils).map(removeUutils));
     await shop.writesSucceed();
   });
 
@@ -49,6 +58,9 @@ describe('lab: a replicated volume under faults', function () {
 
   for (const [at, name] of (count > 0 ? randomFaults() : usual).entries()) {
     it(`fault ${at + 1}: ${name} loses no acknowledged row, and leaves equal copies`, async () => {
+      assert.match((await withUutils.exec('sync', '--version')).stdout, /uutils/);
+      // Each new connection of the copies renews DRBD's configuration, so one rename would affect only one fault.
+      await shop.rename(renamed);
       await faults[name]!(shop);
       await shop.bothCurrent();
       await shop.writesSucceed();

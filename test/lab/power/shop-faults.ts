@@ -1,5 +1,5 @@
 /** The faults that a replicated volume must survive. Each returns when its cause is gone. */
-import { leaderHost } from '../cluster.ts';
+import { nodesSeenBy } from '../cluster.ts';
 import { type LabHost, waitClosely, waitFor } from '../lab.ts';
 import { patienceMs, type Shop } from './shop.ts';
 
@@ -8,8 +8,9 @@ type Victim = 'primary' | 'secondary' | 'leader';
 type Fault = (shop: Shop, whileBroken: () => Promise<unknown>) => Promise<void>;
 
 async function hostOf(shop: Shop, victim: Victim): Promise<LabHost> {
-  if (victim === 'leader') return leaderHost(shop.lab, shop.manager);
-  return (await shop.roles())[victim === 'primary' ? 0 : 1];
+  if (victim !== 'leader') return (await shop.roles())[victim === 'primary' ? 0 : 1];
+  const leader = (await nodesSeenBy(shop.manager)).find((node) => node.ManagerStatus?.Leader);
+  return shop.hostNamed(leader!.Description.Hostname);
 }
 
 const powerCut =

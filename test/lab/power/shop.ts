@@ -1,4 +1,4 @@
-/** A Compose project with a web service, a route and PostgreSQL, on three managers with their own kernels and DRBD. */
+/** A Compose project with PostgreSQL, on three managers with their own kernels and DRBD. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -16,24 +16,8 @@ export const patienceMs = 180_000;
 export const dataVolume = 'shop_db';
 const drbdPackage = join(repositoryRoot, 'deploy/engine/drbd');
 
-/** The web service inserts the row in its query string. The small headroom keeps the first copy short. */
+/** The small headroom keeps the first copy short. */
 const composeFile = `services:
-  web:
-    image: postgres:lab
-    restart: unless-stopped
-    depends_on: [db]
-    deploy: { labels: { shoal.route: shop.lab.test=80 } }
-    stop_signal: SIGKILL
-    command:
-      - sh
-      - -ec
-      - |
-        mkdir -p /www/cgi-bin; cd /www
-        cat > cgi-bin/add <<'END'
-        #!/bin/sh
-        PGCONNECT_TIMEOUT=2 timeout 3 psql -q -U postgres -h db -c "insert into rows values ($$QUERY_STRING)" && printf '\\r\\nsaved\\n'
-        END
-        chmod +x cgi-bin/add; exec httpd -f -p 80
   db:
     image: postgres:lab
     restart: unless-stopped
@@ -63,6 +47,7 @@ export class Shop {
   /** The hosts that are off or cut off. */
   readonly away = new Set<LabHost>();
   #writer: ChildProcess | undefined;
+  #renames = 0;
 
   constructor(lab: Lab) {
     this.lab = lab;
@@ -80,10 +65,24 @@ export class Shop {
     return this.lab.hosts.find((host) => !this.away.has(host))!;
   }
 
+  /** The project's directory. */
+  get folder(): string {
+    return `/var/lib/${this.lab.name}/shop`;
+  }
+
+  /** Returns the host of a node's name, which may come from `rename`. */
+  hostNamed(nodeName: string): LabHost {
+    return this.lab.hosts.find(({ name }) => name === nodeName.split('-')[0])!;
+  }
+
+  /** Gives the host a name that it has never had. A reboot brings back the first name. */
+  async rename(host: LabHost): Promise<void> {
+    await host.exec('hostname', `${host.name}-name${++this.#renames}`);
+  }
+
   async compose(...words: string[]): Promise<void> {
-    const folder = `/var/lib/${this.lab.name}/shop`;
-    writeFiles(folder, { 'compose.yaml': composeFile });
-    const { status, stderr } = await shoalCompose(this.manager.shoalSocket, folder, words);
+    writeFiles(this.folder, { 'compose.yaml': composeFile });
+    const { status, stderr } = await shoalCompose(this.manager.shoalSocket, this.folder, words);
     assert.equal(status, 0, stderr);
   }
 
@@ -101,16 +100,8 @@ export class Shop {
   /** Returns the hosts of the primary and the secondary, and the third host. */
   async roles(): Promise<[LabHost, LabHost, LabHost]> {
     const { Node, Mirrors = [] } = await this.volume();
-    const names = new Set([
-      Node,
-      ...Mirrors.map((one) => one.Node),
-      ...this.lab.hosts.map(({ name }) => name),
-    ]);
-    return [...names].map((name) => this.lab.hosts.find((host) => host.name === name)!) as [
-      LabHost,
-      LabHost,
-      LabHost,
-    ];
+    const copies = [Node, ...Mirrors.map((one) => one.Node)].map((name) => this.hostNamed(name));
+    return [...new Set([...copies, ...this.lab.hosts])] as [LabHost, LabHost, LabHost];
   }
 
   /** Runs a command in the database's container, and repeats it until it succeeds. */
