@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# build-servers.sh NAME - makes a docker-archive with the tag NAME:lab for mariadb or rabbitmq, with the functions of build.sh.
+# shellcheck disable=SC2154,SC2034 # build.sh sets and reads these variables.
+# build-servers.sh NAME - makes a docker-archive with the tag NAME:lab for mariadb, rabbitmq or python, with the functions of build.sh.
 # It prints the path of the result. Results are kept until this file or build.sh changes.
 set -euo pipefail
 server=${1:?usage: build-servers.sh NAME}
@@ -74,6 +75,18 @@ exec /usr/local/bin/setpriv --reuid 999 --regid 999 --clear-groups "$@"
 SCRIPT
   environment=',"HOME=/var/lib/rabbitmq","RABBITMQ_LOGS=-","LANG=C.UTF-8"'
   config='"Entrypoint":["docker-entrypoint.sh"],"Cmd":["rabbitmq-server"],"Volumes":{"/var/lib/rabbitmq":{}},"ExposedPorts":{"5672/tcp":{}}'
+}
+
+server_python() {
+  # Names the libraries' dependencies for the same reason.
+  unpack python3.11-minimal libpython3.11-{minimal,stdlib} \
+    python3-{psycopg2,redis,tornado,async-timeout,deprecated,packaging,typing-extensions,wrapt}
+  (cd "$packages" && cp -a --parents usr/bin/python3.11 usr/lib/python3{,.11} "$root")
+  ln -s python3.11 "$root/usr/bin/python3"
+  add_libraries "$root"/usr/{bin/python3.11,lib/python3.11/lib-dynload/_{ssl,hashlib}.*.so,lib/python3/dist-packages/psycopg2/*.so}
+  # Debian compiles modules when it installs them. The archive resets the files' times, so the compiled files must not depend on those.
+  chroot "$root" /usr/bin/python3 -m compileall -q --invalidation-mode unchecked-hash -x /test/ /usr/lib/python3{,.11}
+  config='"Cmd":["python3"]'
 }
 
 # build.sh caches a result under its argument, so the argument includes this file's hash. It tags the image with $name.

@@ -8,6 +8,7 @@
  * - mariadb: port 3306, data in /var/lib/mysql; needs MARIADB_ROOT_PASSWORD, MARIADB_DATABASE, MARIADB_USER and MARIADB_PASSWORD,
  *   and imports /docker-entrypoint-initdb.d/*.sql at its first start; has mariadb, mariadb-admin and mariadb-dump.
  * - rabbitmq: port 5672, user guest, data in /var/lib/rabbitmq; has amqp-declare-queue, amqp-publish and amqp-get.
+ * - python: has python3 with psycopg2, redis and tornado.
  * - glibc-client, musl-client: `resolve NAME` prints the addresses from getaddrinfo, and `resolve NAME COUNT` the median
  *   latency in microseconds. glibc-client also has kdig.
  */
@@ -28,8 +29,8 @@ export function realImage(name: RealImageName): Promise<string> {
   return build(name);
 }
 
-/** Like `realImage`, for the servers whose entrypoints imitate those of the official images. */
-export function serverImage(name: 'mariadb' | 'rabbitmq'): Promise<string> {
+/** Like `realImage`, for the large images that few tests need. */
+export function serverImage(name: 'mariadb' | 'rabbitmq' | 'python'): Promise<string> {
   return build(name, 'build-servers.sh');
 }
 
