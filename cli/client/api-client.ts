@@ -11,6 +11,7 @@ import { request as httpsRequest } from 'node:https';
 import { join } from 'node:path';
 import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
+import type { ListedNode } from '../../proto/api/docker.ts';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
@@ -130,7 +131,8 @@ export class ApiClient {
         throw signal.reason ?? error;
       }
     };
-    return jsonOf(await this.#inTurn(() => withTimeout({ clock: realClock }, timeoutMs, late, exchange)));
+    const answer = await this.#inTurn(() => withTimeout({ clock: realClock }, timeoutMs, late, exchange));
+    return jsonOf(path, answer);
   }
 
   /** Sends a POST request. Bytes and streams are sent unchanged. If the body's stream fails, the request is aborted. */
@@ -154,7 +156,10 @@ export class ApiClient {
     headers: Headers = {},
   ): Promise<T> {
     const url = this.#urlOf(path, query);
-    return jsonOf(await this.#inTurn(async () => readResponse(await this.#send(method, url, body, headers))));
+    return jsonOf(
+      path,
+      await this.#inTurn(async () => readResponse(await this.#send(method, url, body, headers))),
+    );
   }
 
   /** Sends a request whose response is a stream. Resolves with the response once its headers report success. */
@@ -378,9 +383,22 @@ async function readResponse(response: IncomingMessage) {
   return { response, text: await readText(response) };
 }
 
-function jsonOf<T>({ response, text }: { response: IncomingMessage; text: string }): T {
+function jsonOf<T>(path: string, { response, text }: { response: IncomingMessage; text: string }): T {
   if (!isSuccess(response)) throw errorOf(response, text);
-  return (text === '' ? undefined : JSON.parse(text)) as T;
+  const value = text === '' ? undefined : JSON.parse(text);
+  return path === '/nodes' ? value.map(withEngineLabels) : value;
+}
+
+/**
+ * Like Docker's API, Shoal's omits empty engine labels: those of most stock engines, and of nodes that have never registered. The rules that clients
+ * share with managers expect them.
+ */
+function withEngineLabels(node: ListedNode): ListedNode {
+  const Engine = node.Description?.Engine;
+  return {
+    ...node,
+    Description: { ...node.Description, Engine: { ...Engine, Labels: Engine?.Labels ?? {} } },
+  };
 }
 
 function isSuccess({ statusCode = 0 }: IncomingMessage): boolean {

@@ -8,7 +8,13 @@ import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, findingOf, remedies } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
-import { movedManagerFindings, nonVoterFindings, withoutMovedManagers } from './machine-findings.ts';
+import {
+  hasRegistered,
+  movedManagerFindings,
+  nonVoterFindings,
+  unregisteredFinding,
+  withoutMovedManagers,
+} from './machine-findings.ts';
 import { unencryptedNotes } from './nat-findings.ts';
 
 /** `checks` has the measurements from the hosts, or the reason why there are none. */
@@ -18,9 +24,10 @@ export function examine(
   checks: HostChecks | string,
 ): Finding[] {
   const hasFailed = typeof checks === 'string';
-  const measured = hasFailed
-    ? [failureFinding(checks)]
-    : hostFindings(nodes, withoutMovedManagers(nodes, checks));
+  const measured = [
+    ...nodes.filter((node) => !hasRegistered(node)).map(unregisteredFinding),
+    ...(hasFailed ? [failureFinding(checks)] : hostFindings(nodes, withoutMovedManagers(nodes, checks))),
+  ];
   const listed = problems.map(findingOf);
   const isSame = (one: Finding) => (other: Finding) => one.where === other.where && one.kind === other.kind;
   // Prefer measured clocks. Stored clock problems are relative to the leader's clock, which may itself be wrong.
@@ -46,7 +53,7 @@ export function needsAttention({ planned, where, note }: Finding): boolean {
 /** Returns a note on the nodes that don't support host checks, or undefined when all nodes do. */
 export function uncheckedNote(nodes: readonly ListedNode[]): string | undefined {
   const unable = nodes.filter(
-    ({ Description }) => !hasCapability(Description.Engine.Labels ?? {}, 'maintenance'),
+    (node) => hasRegistered(node) && !hasCapability(node.Description.Engine.Labels, 'maintenance'),
   );
   if (unable.length === 0) return undefined;
   return `UDP ports, clocks and disks are not checked on stock engines and older versions of shoald: ${shortList(unable.map(nodeName))}`;

@@ -1,4 +1,4 @@
-/** Finds machines whose address has changed, and managers that have not got their vote. Pure. */
+/** Finds machines whose address has changed, nodes that have never connected, and managers that have not got their vote. Pure. */
 
 import { isIP } from 'node:net';
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
@@ -37,6 +37,25 @@ export function withoutMovedManagers(nodes: readonly ListedNode[], checks: HostC
   });
   const isExplained = ({ To, Use }: PortPath) => Use === 'cluster' && moved.some(({ ID }) => ID === To);
   return { ...checks, BlockedPorts: checks.BlockedPorts.filter((path) => !isExplained(path)) };
+}
+
+/** A node gets its host name with its first session. */
+export function hasRegistered({ Description }: ListedNode): boolean {
+  return Description.Hostname !== '';
+}
+
+export function unregisteredFinding({ ID, Spec, CreatedAt }: ListedNode): Finding {
+  const demote = Spec.Role === 'manager' ? `shoal node demote ${ID} && ` : '';
+  return {
+    where: ID,
+    what: 'this node got a certificate to join the cluster, but has never connected',
+    kind: 'node-down',
+    since: CreatedAt,
+    ...remedies(
+      { Text: 'if a machine is still joining, let it reach the managers’ port (2377/tcp by default)' },
+      { Text: 'if its join failed, or it has joined again', Command: `${demote}shoal node rm ${ID}` },
+    ),
+  };
 }
 
 export function nonVoterFindings(node: ListedNode): Finding[] {

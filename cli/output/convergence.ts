@@ -104,9 +104,8 @@ export function lostReason(task: ListedTask | undefined, nodes: readonly Cluster
 export function whyUnreachable(
   service: Service,
   progress: ServiceProgress,
-  listed: readonly ClusterNode[],
+  nodes: readonly ClusterNode[],
 ): string | undefined {
-  const nodes = listed.map(withEngineLabels);
   const networks = (service.Endpoint.VirtualIPs ?? []).map(({ NetworkID }) => NetworkID);
   for (const { task } of progress.slots) {
     const node =
@@ -121,15 +120,6 @@ export function whyUnreachable(
     .map((port) => whyUnpublished(nodes, service.ID, port, networks))
     .find((one) => one !== undefined);
   return reason && `the tasks are running, but ${reason}`;
-}
-
-/** Fills in empty engine labels, which the API omits. */
-function withEngineLabels(node: ClusterNode): ClusterNode {
-  const { Engine } = node.Description;
-  return {
-    ...node,
-    Description: { ...node.Description, Engine: { ...Engine, Labels: Engine.Labels ?? {} } },
-  };
 }
 
 /** The tasks of each slot or node in order of creation, without the tasks that are to be removed. */
