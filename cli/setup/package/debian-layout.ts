@@ -7,6 +7,7 @@ import { type Release, releaseArchive } from './release.ts';
 
 const home = 'usr/lib/shoal';
 const documents = 'usr/share/doc/shoal';
+const needrestartPath = 'etc/needrestart/conf.d/shoal.conf';
 export const emptyFolders = ['etc/shoal'];
 
 /** Where the release's files are installed unchanged. The first pattern that matches applies. */
@@ -43,6 +44,7 @@ export function installedFiles(release: Release, node: NodeBuild): Files {
     .set(`${documents}/copyright`, fileOf(copyright))
     .set(`${documents}/third-party-licences.txt.gz`, compressed(licences))
     .set(`${documents}/changelog.gz`, compressed(changelog(release)))
+    .set(needrestartPath, fileOf(needrestartSettings))
     .set('usr/share/lintian/overrides/shoal', fileOf(lintianOverrides));
 }
 
@@ -54,6 +56,7 @@ export function controlFiles(release: Release, architecture: Architecture, insta
     .map((path) => `${createHash('md5').update(installed.get(path)!.data).digest('hex')}  ${path}\n`);
   return new Map([
     ['control', fileOf(control(release, architecture, sizeKiB))],
+    ['conffiles', fileOf(`/${needrestartPath}\n`)],
     ['md5sums', fileOf(sums.join(''))],
     ...['postinst', 'prerm', 'postrm'].map(
       (name) => [name, fileOf(release.text(`deploy/package/${name}`), true)] as const,
@@ -90,6 +93,11 @@ function changelog({ version, mtime }: Release): string {
  -- ${maintainer}  ${date}
 `;
 }
+
+const needrestartSettings = `# Automatic updates reach all managers at about the same time. With autolock, a
+# restart would lock them all, so needrestart only reports that shoald needs one.
+$nrconf{override_rc}{qr(^shoald\\.service$)} = 0;
+`;
 
 const lintianOverrides = `# This is the unchanged build of the Node.js project.
 shoal: embedded-library * [usr/lib/shoal/bin/node]

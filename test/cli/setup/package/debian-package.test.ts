@@ -16,6 +16,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileOf, packFiles } from '../../../../cli/setup/package/archives.ts';
+import { controlFiles, installedFiles } from '../../../../cli/setup/package/debian-layout.ts';
 import { describePackage } from '../../../../cli/setup/package/debian-package.ts';
 import { cachedPackage, type Pin } from '../../../../cli/setup/package/node-build.ts';
 
@@ -60,6 +61,25 @@ describe('Debian packages', function () {
       await assert.rejects(describePackage(join(folder, 'c.deb')), /c\.deb.*no such file/);
       await assert.rejects(describePackage(join(folder, 'tree/DEBIAN/control')), /not a Debian package/);
     });
+  });
+
+  it('keep needrestart from restarting shoald, in a configuration file that leaves other entries alone', () => {
+    const release = {
+      version: '1.0.0',
+      archive: Buffer.of(),
+      files: new Map(),
+      mtime: new Date(0),
+      text: () => '',
+    };
+    const installed = installedFiles(release, { binary: Buffer.of(), licence: '' });
+    const path = 'etc/needrestart/conf.d/shoal.conf';
+    assert.equal(String(controlFiles(release, 'amd64', installed).get('conffiles')!.data), `/${path}\n`);
+    // needrestart evaluates the file as Perl, and matches each unit against the keys of this hash.
+    const program = `use strict; my %nrconf = (override_rc => { qr(^docker) => 0 }); eval join '', <STDIN>; die $@ if $@;
+      for my $unit (@ARGV) { print "$unit " if grep { $unit =~ /$_/ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}} }`;
+    const units = ['docker.service', 'shoald.service', 'ssh.service'];
+    const exempt = execFileSync('perl', ['-e', program, ...units], { input: installed.get(path)!.data });
+    assert.equal(String(exempt), 'docker.service shoald.service ');
   });
 
   describe('get Node with npm', () => {
