@@ -18,7 +18,7 @@ const firewalldTable = 'inet firewalld';
 /** The engine's own tables, when it uses nftables. */
 const engineTable = / docker-bridges$/;
 /** Chains with these names identify a table that iptables manages. */
-const iptablesChain = /^(INPUT|FORWARD|POSTROUTING)$/;
+const iptablesChain = /^(INPUT|FORWARD|OUTPUT|POSTROUTING)$/;
 const dropsAll = /^(counter packets \d+ bytes \d+ |log( prefix "[^"]*")?( level \w+)? )*(drop|reject)\b/;
 
 /** Returns the tables in the output of `nft list tables` that handle IP packets and don't belong to Shoal. */
@@ -88,7 +88,7 @@ function nftTable(table: string, listing: string): Table {
 function droppingChains(table: string, listing: string): DroppingChain[] {
   return chainsOf(listing).flatMap(({ name, lines }): DroppingChain[] => {
     const head = lines.find((line) => line.startsWith('type filter hook ')) ?? '';
-    const Hook = (['input', 'forward'] as const).find((hook) => head.includes(` hook ${hook} `));
+    const Hook = (['input', 'forward', 'output'] as const).find((hook) => head.includes(` hook ${hook} `));
     if (Hook === undefined || iptablesChain.test(name)) return [];
     if (!head.includes('policy drop') && !dropsAll.test(lines.at(-1) ?? '')) return [];
     const accepts = (pattern: RegExp) => lines.some((line) => pattern.test(line) && /\baccept\b/.test(line));
@@ -98,7 +98,7 @@ function droppingChains(table: string, listing: string): DroppingChain[] {
         Hook,
         // Ignore rules for port 53, because a DNS query has been redirected to another port before it reaches this chain.
         AcceptsBridges: accepts(/^(?!.*dport 53 ).*iifname .*"shoal\*"/),
-        AcceptsTunnels: accepts(/iifname .*"shwg\*"/),
+        AcceptsTunnels: accepts(Hook === 'output' ? /oifname .*"shwg\*"/ : /iifname .*"shwg\*"/),
       },
     ];
   });

@@ -1,7 +1,14 @@
 /** Finds the part of a host's firewall that explains a failure, and the command that lets the traffic through. Pure. */
 
+import type { Remedy } from '../../proto/api/problems.ts';
 import { vrrpProtocol } from '../../proto/networks/entry-address.ts';
-import type { DroppingChain, FailedProbe, HostFirewall, PortPath } from '../../proto/objects/host-checks.ts';
+import type {
+  DroppingChain,
+  FailedProbe,
+  HostCheck,
+  HostFirewall,
+  PortPath,
+} from '../../proto/objects/host-checks.ts';
 import { dnsServerPort } from '../../proto/options/ports.ts';
 
 export interface Cause {
@@ -41,6 +48,23 @@ export function openPortCommand(
     commands.join(' && ') ||
     `${program} -I INPUT -p ${Protocol} --dport ${Port}${sources ? ` -s ${sources.join(',')}` : ''} -j ACCEPT`
   );
+}
+
+/** Returns the commands for those senders of `paths`, which lead to one port, whose firewall drops outgoing packets by default. */
+export function senderRemedies(
+  paths: readonly PortPath[],
+  hosts: readonly HostCheck[],
+  names: ReadonlyMap<string, string>,
+): Remedy[] {
+  return hosts.flatMap(({ NodeID, Firewall }) => {
+    const path = paths.find(({ From }) => From === NodeID);
+    if (!path) return [];
+    return chainsAt(Firewall, 'output', path.Address.includes(':') ? 'ip6' : 'ip').map((chain) => ({
+      Text: `to let the packets leave the nftables chain "${chain.Name}", which drops by default`,
+      Command: insert(chain, `${path.Protocol} dport ${path.Port} accept`),
+      Host: names.get(NodeID) ?? NodeID,
+    }));
+  });
 }
 
 /** Returns the command that accepts VRRP from `sources`. ufw and firewalld need none, because they accept those packets as replies. */
@@ -90,13 +114,13 @@ function dnsCauses(firewall: HostFirewall): Cause[] {
 }
 
 function tunnelCauses(firewall: HostFirewall, vxlanPort: number): Cause[] {
-  return chainsAt(firewall, 'input', 'ip6')
+  return [...chainsAt(firewall, 'input', 'ip6'), ...chainsAt(firewall, 'output', 'ip6')]
     .filter(({ AcceptsTunnels }) => !AcceptsTunnels)
-    .map((chain) =>
-      chainCause(chain, 'traffic from the WireGuard tunnels', [
-        `iifname "shwg*" udp dport ${vxlanPort} accept`,
-      ]),
-    );
+    .map((chain) => {
+      const [direction, match] = chain.Hook === 'input' ? ['from', 'iifname'] : ['to', 'oifname'];
+      const rule = `${match} "shwg*" udp dport ${vxlanPort} accept`;
+      return chainCause(chain, `traffic ${direction} the WireGuard tunnels`, [rule]);
+    });
 }
 
 function forwardCauses(firewall: HostFirewall): Cause[] {

@@ -103,8 +103,8 @@ export interface HostFirewall {
 export interface DroppingChain {
   /** The chain's family, table and name in nft syntax, such as `inet filter input`. */
   readonly Name: string;
-  readonly Hook: 'input' | 'forward';
-  /** Whether the chain has a rule that accepts packets from the networks' bridges, and from WireGuard tunnels. */
+  readonly Hook: 'input' | 'forward' | 'output';
+  /** Whether the chain has a rule that accepts packets from the networks' bridges, and from WireGuard tunnels (in an output chain, to them). */
   readonly AcceptsBridges: boolean;
   readonly AcceptsTunnels: boolean;
 }

@@ -30,6 +30,22 @@ describe('the parser of firewall listings', () => {
     );
   });
 
+  it('finds output chains, which need a rule for packets to the tunnels', () => {
+    const head = 'type filter hook output priority filter; policy drop;';
+    const { DroppingChains } = read({
+      'inet a': chain('out', head, 'iifname "shwg*" accept'),
+      'inet b': chain('out', head, 'oifname "shwg*" udp dport 4789 accept'),
+      'ip6 filter': chain('OUTPUT', head),
+    });
+    assert.deepEqual(
+      DroppingChains.map(({ Name, Hook, AcceptsTunnels }) => [Name, Hook, AcceptsTunnels]),
+      [
+        ['inet a out', 'output', false],
+        ['inet b out', 'output', true],
+      ],
+    );
+  });
+
   it('draws no conclusion about NAT when another program’s rules may perform NAT', () => {
     assert.deepEqual(read({}, engineRule).MasqueradedSubnets, ['10.9.0.0/24']);
     assert.deepEqual(read({}).MasqueradedSubnets, []);

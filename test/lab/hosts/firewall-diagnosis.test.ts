@@ -122,6 +122,15 @@ describe('lab: diagnosis of firewalls', function () {
     });
   });
 
+  it('doctor prints the missing rule when an nftables output chain drops IPv6, which the tunnels carry', async () => {
+    await withDroppingChain('output', 'meta nfproto ipv4 accept;', async () => {
+      await repair(
+        /^h2: .* \(network secret\), .* "inet host output" drops traffic to the WireGuard tunnels$/,
+      );
+      await waitUntilHealthy();
+    });
+  });
+
   it('doctor prints the missing rules when an nftables forward chain drops everything', async () => {
     await withDroppingChain('forward', '', async () => {
       const { stdout } = await trace('web.h1', 'web:80');
