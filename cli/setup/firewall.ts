@@ -1,5 +1,5 @@
 /** Works out the commands that open a host's firewall for the other nodes. Pure. */
-import { wireguardPorts } from '../../proto/options/ports.ts';
+import { tunnelPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { openPortCommand } from '../diagnosis/firewall-remedies.ts';
@@ -35,7 +35,7 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts, hidden: readonly
       (hasOuter(other) ? hidden.includes(other) : hasOuter(host)) &&
       !ownAddresses(other).some((one) => isIn(host.networks, one)),
   );
-  const udpPorts = [cluster?.dataPathPort ?? defaultDataPathPort, ...wireguardPorts].sort((a, b) => a - b);
+  const udpPorts = [cluster?.dataPathPort ?? defaultDataPathPort, ...tunnelPorts].sort((a, b) => a - b);
   const families = [false, true].map((wanted) => [...addresses].filter((one) => isIpv6(one) === wanted));
   const openings: Opening[] = families
     .filter((sources) => sources.length > 0)
@@ -44,7 +44,7 @@ function openingsOf(host: HostFacts, { hosts, cluster }: Facts, hidden: readonly
       { protocol: 'udp', ports: udpPorts, sources },
     ]);
   if (hasUnknownSource)
-    openings.push({ protocol: 'tcp', ports: [clusterPort] }, { protocol: 'udp', ports: wireguardPorts });
+    openings.push({ protocol: 'tcp', ports: [clusterPort] }, { protocol: 'udp', ports: tunnelPorts });
   return [...openings, { protocol: 'tcp', ports: [httpPort, httpsPort] }];
 }
 

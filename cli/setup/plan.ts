@@ -2,7 +2,7 @@
 
 import { firstEncryptingVersion } from '../../proto/networks/cluster-encryption.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import { wireguardPorts } from '../../proto/options/ports.ts';
+import { tunnelPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
@@ -46,7 +46,7 @@ export interface Plan {
   readonly encrypts: boolean;
 }
 
-const ports = `${clusterPort}/tcp and ${wireguardPorts.join(',')}/udp`;
+const ports = `${clusterPort}/tcp and ${tunnelPorts.join(',')}/udp`;
 
 export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wishes): Plan {
   const { hosts } = facts;

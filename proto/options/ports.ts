@@ -8,7 +8,9 @@ export const wireguardPorts = [51840, 51841] as const;
 /** The WireGuard interface and port of replicated volumes. Encrypted networks have other interfaces, whose addresses change with their keys. */
 export const mirrorTunnel = 'shdrbd0';
 export const mirrorTunnelPort = 51842;
-/** Inside that tunnel, DRBD connects to one port, which a rule redirects to the other. firewalld accepts redirected connections, so it needs no rule. */
+/** The UDP ports of all WireGuard tunnels. */
+export const tunnelPorts = [...wireguardPorts, mirrorTunnelPort] as const;
+/** Inside the tunnel of replicated volumes, DRBD connects to one port, which a rule redirects to the other. firewalld accepts redirected connections, so it needs no rule. */
 export const mirrorDialedPort = 24377;
 export const mirrorListeningPort = 24378;
 
@@ -23,6 +25,14 @@ export const addressProbePort = 61054;
 /** The size of such a probe. It is too small for an Ethernet frame, so a probe can't inject traffic into a network. */
 export const addressProbeBytes = 20;
 
+/** Releases before 0.5.0 let every user publish these ports, so stored services may have them. */
+export const formerlyFreePorts: readonly number[] = [
+  mirrorDialedPort,
+  mirrorListeningPort,
+  dnsServerPort,
+  addressProbePort,
+];
+
 /** The default ports of ssh, the API, the cluster, vxlan, metrics and the dashboard, plus the ports defined above. */
 export const usualHostPorts: readonly number[] = [
   22,
@@ -33,10 +43,6 @@ export const usualHostPorts: readonly number[] = [
   9323,
   9443,
   gossipPort,
-  ...wireguardPorts,
-  mirrorTunnelPort,
-  mirrorDialedPort,
-  mirrorListeningPort,
-  dnsServerPort,
-  addressProbePort,
+  ...tunnelPorts,
+  ...formerlyFreePorts,
 ];

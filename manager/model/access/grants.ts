@@ -1,9 +1,10 @@
 /** Grants say what a user with the role `deploy` may do beyond that user's stacks. This file finds the grants that a spec needs. */
 
+import { portKey } from '../../../proto/networks/published-ports.ts';
 import { hostGrants, sharedKinds } from '../../../proto/objects/access.ts';
 import { daemonPortsLabel } from '../../../proto/objects/node-labels.ts';
-import type { Mount, NetworkSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { usualHostPorts } from '../../../proto/options/ports.ts';
+import type { Mount, NetworkSpec, PortConfig, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { formerlyFreePorts, usualHostPorts } from '../../../proto/options/ports.ts';
 import { grantsFor, privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import { parseHostName } from '../../../proto/routes/route.ts';
 import { httpPort, httpsPort } from '../../../proto/routes/settings.ts';
@@ -44,7 +45,7 @@ export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
   );
   const label = Object.keys(Labels).find((name) => reservedLabel.test(name));
   const port = spec.EndpointSpec?.Ports?.find(
-    ({ PublishedPort }) => PublishedPort && isHostPort(view, PublishedPort),
+    (one) => one.PublishedPort && isHostPort(view, one.PublishedPort) && !mayKeep(view, spec.Name, one),
   );
   return [
     ...Mounts.flatMap(hostAccessOfMount),
@@ -78,6 +79,13 @@ function isHostPort(view: View, port: number): boolean {
         ManagerStatus?.Addr.endsWith(`:${port}`) ||
         Description.Engine.Labels[daemonPortsLabel]?.split(',').includes(String(port)),
     );
+}
+
+/** Without this exception, an upgrade would take a service from the user who deployed it. */
+function mayKeep(view: View, serviceName: string, port: PortConfig): boolean {
+  if (!formerlyFreePorts.includes(port.PublishedPort ?? 0)) return false;
+  const [stored] = view.find('service', 'name', serviceName);
+  return stored?.Spec.EndpointSpec?.Ports?.some((one) => portKey(one) === portKey(port)) ?? false;
 }
 
 function isDefault(settings: unknown): boolean {

@@ -227,7 +227,7 @@ describe('the plan of shoal setup', () => {
     const { faults, openings, joins } = planOf(facts, ({ to }) => to !== 'h1', { opensPorts: true });
     const commands = [
       'ufw allow from 10.0.0.2 to any port 2377 proto tcp',
-      'ufw allow from 10.0.0.2 to any port 4789,51840,51841 proto udp',
+      'ufw allow from 10.0.0.2 to any port 4789,51840,51841,51842 proto udp',
       'ufw allow 80,443/tcp',
     ];
     assert.deepEqual([faults, openings, joins], [[], [{ host: 'h1', commands }], undefined]);
@@ -235,11 +235,19 @@ describe('the plan of shoal setup', () => {
     assert.deepEqual(firewallCommands(opened, withCluster([opened], bare(2))), []);
   });
 
+  it('names the ports of networks and of replicated volumes for a provider’s firewall', () => {
+    const { notes } = planOf(factsOf([cloud(1), cloud(2)]), internet);
+    assert.match(
+      notes.join('\n'),
+      /provider’s firewall must let 2377\/tcp and 51840,51841,51842\/udp through/,
+    );
+  });
+
   it('opens only authenticated ports to everyone for a machine behind a home router', () => {
     const server = bare(1, { sshAddress: '203.0.113.1', networks: ['203.0.113.1/32'], firewall: ufw });
     assert.deepEqual(firewallCommands(server, factsOf([server, home(2)])), [
       'ufw allow 2377/tcp',
-      'ufw allow 51840,51841/udp',
+      'ufw allow 51840,51841,51842/udp',
       'ufw allow 80,443/tcp',
     ]);
   });
@@ -248,8 +256,8 @@ describe('the plan of shoal setup', () => {
     const server = { ...rented(1), firewall: ufw };
     const commandsFor = (network: Network) =>
       planOf(factsOf([server, cloud(2)]), network, { opensPorts: true }).openings[0]!.commands;
-    assert.ok(commandsFor(() => false).includes('ufw allow 51840,51841/udp'));
-    assert.ok(!commandsFor(({ to }) => to === 'h2').includes('ufw allow 51840,51841/udp'));
+    assert.ok(commandsFor(() => false).includes('ufw allow 51840,51841,51842/udp'));
+    assert.ok(!commandsFor(({ to }) => to === 'h2').includes('ufw allow 51840,51841,51842/udp'));
   });
 });
 

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { refusalOfExec } from '../../../../manager/model/access/change-rights.ts';
 import { inventoryOfWire } from '../../../../manager/volumes/reported-inventory.ts';
 import { daemonPortsLabel } from '../../../../proto/objects/node-labels.ts';
 import { testTask } from '../host.ts';
@@ -17,9 +18,11 @@ const spec = (container: object, task: object = {}) => serviceSpec('shop_new', '
 const mount = (Type: string, Source: string, more: object = {}) =>
   spec({ Mounts: [{ Type, Source, Target: '/m', ...more }] });
 const labelled = (labels: object) => ({ ...spec({}), Labels: { ...labelsOf('shop'), ...labels } });
-const publishing = (PublishedPort: number) => ({
+const publishing = (...ports: number[]) => ({
   ...spec({}),
-  EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort, PublishMode: 'host' }] },
+  EndpointSpec: {
+    Ports: ports.map((PublishedPort) => ({ TargetPort: 80, PublishedPort, PublishMode: 'host' })),
+  },
 });
 const network = (more: object) => ({
   Name: 'shop_new',
@@ -87,6 +90,15 @@ describe('access: grants', () => {
     ["the dashboard's port", publishing(9443), 'host-network'],
     ["a manager's own cluster port", publishing(12377), 'host-network'],
     ["a daemon's own API port", publishing(12376), 'host-network'],
+    ['the port that DRBD connects to', publishing(24377), 'host-network'],
+    ['the port on which DRBD listens', publishing(24378), 'host-network'],
+    ["the DNS server's port", publishing(61053), 'host-network'],
+    ['the port of address probes', publishing(61054), 'host-network'],
+    [
+      'a range with such a port',
+      publishing(...Array.from({ length: 20 }, (_, at) => 24370 + at)),
+      'host-network',
+    ],
     ['another port', publishing(1237)],
     ["the engines' default network", spec({}, { Networks: [{ Target: 'bridge' }] }), 'network:bridge'],
     ['an existing volume with options', mount('volume', 'shop_nfs1'), 'bind-mounts'],
@@ -129,6 +141,21 @@ describe('access: grants', () => {
       (await client.post('/tasks/shop_web.1/exec', { Cmd: ['sh'], Privileged: true })).status,
       403,
     );
+  });
+
+  it('a user’s service keeps a port that older releases did not reserve, but can’t add one', async () => {
+    const { local, host } = cluster;
+    const client = await cluster.user({ Stacks: ['shop'] });
+    const { ID } = (await succeeds(local.post('/services/create', publishing(24378)))).json;
+    const caller = { Name: 'ci', Role: 'deploy' as const, Stacks: ['shop'], Grants: [] };
+    assert.equal(refusalOfExec(host.store, caller, testTask(host, ID), false), undefined);
+    const path = () => `/services/shop_new/update?version=${cluster.service('shop_new').Version.Index}`;
+    await succeeds(client.post(path(), { ...publishing(24378, 8080), ...spec({ Image: 'web:2' }) }));
+    assert.match((await client.post(path(), publishing(24378, 24377))).json.message, /publishes port 24377/);
+    await succeeds(client.post(path(), publishing(8080)));
+    assert.equal((await client.post(path(), publishing(24378))).status, 403);
+    await succeeds(local.post(path(), publishing(2377)));
+    assert.equal((await client.post(path(), publishing(2377))).status, 403);
   });
 
   it('a user can’t send a service’s stored credentials to another registry by changing the image', async () => {
