@@ -13,6 +13,7 @@ import type { HostEntry, HostFirewall } from '../../proto/objects/host-checks.ts
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { ClockAndLog } from '../../proto/runtime/runtime.ts';
+import { type FaultyKernel, kernelFaultLabelValue } from '../../proto/volumes/drbd-kernel.ts';
 import { readDiskUse } from '../engine/disk-use.ts';
 import type { Engine, EngineDirectories } from '../engine/engine.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
@@ -27,6 +28,8 @@ const callTimeoutMs = 10_000;
 /** A host that the daemon can reboot. */
 export interface RebootableHost {
   readonly bootId: string;
+  /** Why the kernel of the next boot can't keep copies of replicated volumes, if that is known. */
+  nextKernelFault(): Promise<FaultyKernel | undefined>;
   /** Resolves when the shutdown has begun. */
   reboot(): Promise<void>;
 }
@@ -84,10 +87,12 @@ export class HostMaintenance {
     const { clock, dataPlane, identity, routeLog, entry, rebootableHost, log } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
     if (request.read_state) {
+      const kernelFault = await rebootableHost?.nextKernelFault();
       return {
         disks: await this.#disks(),
         unmeasured_disk: (await this.#cleaner?.unmeasuredDirectory()) ?? '',
         certificate_pem: identity().certificatePem,
+        next_kernel_fault: kernelFault ? kernelFaultLabelValue(kernelFault) : '',
       };
     }
     if (request.plan_cleanup)

@@ -4,6 +4,7 @@ import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import { entryInterfaceLabel } from '../../proto/networks/entry-address.ts';
 import type { DroppingChain } from '../../proto/objects/host-checks.ts';
 import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
+import { type FaultyKernel, faultOfModules, type KernelFault } from '../../proto/volumes/drbd-kernel.ts';
 
 export type Firewall =
   | { readonly kind: 'ufw' | 'firewalld'; readonly rules: readonly string[] }
@@ -26,6 +27,8 @@ export interface HostFacts {
   readonly freeBytes: number;
   /** Programs, and other things that the script looks for. */
   readonly has: readonly string[];
+  /** Why the running kernel can't keep copies of replicated volumes. */
+  readonly kernelFault?: FaultyKernel | undefined;
   /** Undefined without an engine, or if its installation was interrupted. */
   readonly dockerVersion: string | undefined;
   readonly shoal: { readonly version: string; readonly isComplete: boolean } | undefined;
@@ -71,6 +74,7 @@ export function parseFacts(
   };
   const portsOf = (protocol: string) =>
     rows(protocol).map(([, local = '']) => `${Number.parseInt(local.split(':')[1] ?? '', 16)}/${protocol}`);
+  const fault = kernelFaultOf(all('module'), one('drbd'));
   return {
     ...known,
     user: one('user'),
@@ -83,8 +87,18 @@ export function parseFacts(
     machineId: one('machine'),
     clockAheadMs: Number(one('time')) * 1000 - nowMs,
     freeBytes: Number(rows('disk').at(-1)?.[3]) * 1024,
-    // In some releases, the program of this package has another name.
-    has: [...all('has'), ...(packageOf('wireguard-go')?.isComplete ? ['wireguard-go'] : [])],
+    has: [
+      ...all('has'),
+      ...(all('module').includes('/wireguard.ko') ? ['kernel-wireguard'] : []),
+      // In some releases, the program of this package has another name.
+      ...(packageOf('wireguard-go')?.isComplete ? ['wireguard-go'] : []),
+    ],
+    kernelFault: fault && {
+      fault,
+      release: one('kernel'),
+      system: one('system'),
+      systemVersion: one('release'),
+    },
     dockerVersion:
       packageOf('docker.io')?.isComplete === false ? undefined : /\d+\.\d+/.exec(one('docker'))?.[0],
     shoal: packageOf('shoal'),
@@ -97,6 +111,13 @@ export function parseFacts(
     usedPorts: [...portsOf('tcp'), ...portsOf('udp')],
     firewall: firewallOf(all),
   };
+}
+
+/** `loaded` is the first line of /proc/drbd. A DRBD that is loaded counts, whatever is installed now. */
+function kernelFaultOf(modules: readonly string[], loaded: string): KernelFault | undefined {
+  if (loaded === '') return faultOfModules(modules.join());
+  if (!loaded.startsWith('version: 8.4')) return 'drbd-9';
+  return modules.includes('/wireguard.ko') ? undefined : 'no-wireguard';
 }
 
 function firewallOf(all: (key: string) => string[]): Firewall | undefined {

@@ -38,7 +38,10 @@ for program in haproxy keepalived rsync restic drbdadm mkfs.ext4 wg wireguard-go
 [ -S /var/run/docker.sock ] && echo has docker-socket
 [ -e /var/lib/docker/swarm/docker-state.json ] && echo has swarm
 say docker dockerd --version
-{ [ -d /sys/module/wireguard ] || grep -qs /wireguard.ko /lib/modules/"$(uname -r)"/modules.dep /lib/modules/"$(uname -r)"/modules.builtin; } && echo has kernel-wireguard
+say kernel uname -r
+say module grep -ohE '/(drbd|drbd_transport_tcp|wireguard)[.]ko' /lib/modules/"$(uname -r)"/modules.dep /lib/modules/"$(uname -r)"/modules.builtin
+[ -d /sys/module/wireguard ] && echo module /wireguard.ko
+say drbd head -n 1 /proc/drbd
 [ -e /dev/net/tun ] && echo has tun
 if has ip; then say link ip -o -4 address show up scope global; else say addresses hostname -I; fi
 say tcp grep -h ' 0A ' /proc/net/tcp /proc/net/tcp6

@@ -3,10 +3,12 @@
 import { firstEncryptingVersion } from '../../proto/networks/cluster-encryption.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { tunnelPorts } from '../../proto/options/ports.ts';
+import { remedyLine } from '../../proto/problems/remedies.ts';
 import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import { joinHostPort } from '../../proto/syntax/host-port.ts';
 import { compareVersions } from '../../proto/syntax/release.ts';
 import { counted, shortList } from '../../proto/syntax/wording.ts';
+import { kernelFaultText, kernelRemedy } from '../../proto/volumes/drbd-kernel.ts';
 import {
   candidatesOf,
   canProbe,
@@ -91,7 +93,7 @@ export function planSetup(facts: Facts, answered: readonly Probe[], wishes: Wish
     faults: [...faults, ...(layout?.faults ?? [])],
     notes: [
       ...(layout?.notes ?? []),
-      ...hosts.flatMap((host) => hostNotes(host, wishes.release)),
+      ...hosts.flatMap((host) => [...hostNotes(host, wishes.release), ...kernelNotes(host)]),
       ...walled
         .filter((one) => isGrowing && !opened.includes(one) && !closed.includes(one))
         .map((one) => `${one.host.name}: its firewall may lack rules. If so, ${advice(one)}`),
@@ -139,6 +141,15 @@ function hostNotes(host: HostFacts, { version }: Release): string[] {
       'another program uses port 80 or 443, so this host can’t serve routes',
     system === 'ubuntu' && release === '22.04' && 'routes need HAProxy 2.6, and Ubuntu 22.04 has 2.4',
   ].flatMap((note) => (note ? `${name}: ${note}` : []));
+}
+
+/** This is no fault, because a cluster works without replicated volumes. */
+function kernelNotes({ name, kernelFault }: HostFacts): string[] {
+  if (!kernelFault) return [];
+  const remedy = remedyLine(kernelRemedy(kernelFault));
+  return [
+    `${name}: it can’t keep copies of replicated volumes, because its ${kernelFaultText(kernelFault)}. If you need them, ${remedy}`,
+  ];
 }
 
 function planJoins(facts: Facts, reach: Reach, wishes: Wishes) {

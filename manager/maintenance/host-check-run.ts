@@ -85,7 +85,8 @@ export class HostCheckRun {
 
   async #read(NodeID: NodeId, mayHoldEntry: boolean): Promise<HostCheck> {
     const { entry_json } = mayHoldEntry ? await this.#ask(NodeID, { read_entry: true }) : {};
-    const { disks = [], unmeasured_disk, certificate_pem } = await this.#ask(NodeID, { read_state: true });
+    const state = await this.#ask(NodeID, { read_state: true });
+    const { disks = [], unmeasured_disk, certificate_pem, next_kernel_fault } = state;
     const askedAtMs = this.#clock.monotonicMs();
     const { now_ms = 0 } = await this.#ask(NodeID, { read_clock: true });
     const WithinMs = Math.ceil((this.#clock.monotonicMs() - askedAtMs) / 2);
@@ -95,6 +96,7 @@ export class HostCheckRun {
       // Uses the certificate that the node reports, because the node may have failed to save the last issued certificate.
       Certificate: lifetimeOf(certificate_pem),
       ...(entry_json ? { Entry: JSON.parse(entry_json) } : {}),
+      ...(next_kernel_fault ? { NextKernelFault: next_kernel_fault } : {}),
       ...(unmeasured_disk ? { UnmeasuredDisk: unmeasured_disk } : {}),
       Disks: disks.map((disk) => ({
         Path: disk.path ?? '',

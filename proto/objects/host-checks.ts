@@ -38,6 +38,8 @@ export interface HostCheck {
   readonly ProbeError?: string | undefined;
   /** Present if the node may hold an entry address. */
   readonly Entry?: HostEntry | undefined;
+  /** Present if the node knows that the kernel of its next boot can't keep copies of replicated volumes. It has the format of kernelFaultLabel. */
+  readonly NextKernelFault?: string | undefined;
 }
 
 export interface HostEntry {

@@ -13,6 +13,7 @@ import { print, printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { warnOfWaitingServices } from '../volume/volume-notes.ts';
 import { HostReboot, type RebootOptions, readScene } from './host-reboot.ts';
+import { requireUsableKernels } from './kernel-check.ts';
 import { rebootOrder, warnings } from './plan.ts';
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -22,6 +23,7 @@ interface RebootFlags {
   readonly dryRun?: boolean;
   readonly yes?: boolean;
   readonly force?: boolean;
+  readonly skipKernelCheck?: boolean;
   readonly timeout: string;
 }
 
@@ -34,6 +36,7 @@ export function addReboot(node: Command, context: Context): void {
     .option('--dry-run', 'only show the order, and which services will stop')
     .option('-y, --yes', 'do not ask before the first reboot')
     .option('-f, --force', 'reboot a manager even if the cluster has no quorum meanwhile')
+    .option('--skip-kernel-check', 'reboot a host even if its next kernel can’t keep its replicated volumes')
     .option('--timeout <duration>', 'the longest wait for a drain, a host or its services', '15m')
     .action(async (names: string[], { all = false, force = false, ...flags }: RebootFlags) => {
       if (all === names.length > 0) throw new UsageError('either name the nodes to reboot, or use --all');
@@ -41,10 +44,14 @@ export function addReboot(node: Command, context: Context): void {
       if (timeoutMs <= 0) throw new UsageError('--timeout must be longer than 0s');
       const ownBootId = await readBootId();
       const order = rebootOrder(await selectNodes(context, names, force), ownBootId);
+      const checkKernels = async (nodes: readonly ListedNode[]) => {
+        if (!flags.skipKernelCheck) await requireUsableKernels(context.client(), nodes);
+      };
+      await checkKernels(order);
       await printPlan(context, order, ownBootId);
       if (flags.dryRun) return;
       if (!flags.yes) await confirm('Reboot?', 'reboot', 'nothing was rebooted');
-      await rebootInTurn({ ...context, force, timeoutMs, ownBootId }, order);
+      await rebootInTurn({ ...context, force, timeoutMs, ownBootId }, order, checkKernels);
     });
 }
 
@@ -84,6 +91,7 @@ async function printPlan(
 async function rebootInTurn(
   options: Omit<RebootOptions, 'signal'>,
   order: readonly ListedNode[],
+  checkKernels: (nodes: readonly ListedNode[]) => Promise<void>,
 ): Promise<void> {
   const interruption = new AbortController();
   const { signal } = interruption;
@@ -93,6 +101,8 @@ async function rebootInTurn(
   try {
     for (const node of order) {
       left.shift();
+      // During the earlier reboots, the host may have got a new kernel or a copy.
+      if (node !== order[0]) await checkKernels([node]);
       await new HostReboot({ ...options, signal }, await readScene(options, node.ID)).run();
       print(nodeName(node));
     }

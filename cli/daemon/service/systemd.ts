@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { existsSync, fstatSync } from 'node:fs';
 import { promisify } from 'node:util';
 import type { RebootableHost } from '../../../agent/maintenance/maintenance.ts';
+import { nextKernelFault } from '../../../agent/maintenance/next-kernel.ts';
 import type { OrderlyEnd } from '../../../agent/shutdown-announcement.ts';
 import { readBootId } from '../../../proto/runtime/boot-id.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -59,7 +60,7 @@ export function isSystemService({
 /** Returns undefined unless the daemon is a service of its host. */
 export async function findRebootableHost(): Promise<RebootableHost | undefined> {
   const bootId = isSystemService(process) ? await readBootId() : undefined;
-  return bootId === undefined ? undefined : { bootId, reboot };
+  return bootId === undefined ? undefined : { bootId, reboot, nextKernelFault };
 }
 
 async function reboot(): Promise<void> {

@@ -1,11 +1,15 @@
 /** Tests `shoal node reboot` against three managers and a worker in this process. A reboot stops a daemon and starts it with another boot id. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { realClock } from '../../../cli/runtime.ts';
+import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { type ApiListener, listen } from '../../../manager/api/listeners.ts';
 import { createApi } from '../../../manager/api/server.ts';
+import { newVolume } from '../../../manager/model/volumes/records.ts';
+import { newId } from '../../../proto/objects/ids.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import type { FaultyKernel } from '../../../proto/volumes/drbd-kernel.ts';
 import { waitFor } from '../../agent/wait.ts';
+import { testPair } from '../../manager/volumes/replication/pair-examples.ts';
 import { freePort, runProgram, runShoal } from './daemon.ts';
 import { clusterOf, Hosts } from './hosts.ts';
 
@@ -18,6 +22,8 @@ describe('shoal node reboot', function () {
   let outcome: 'returns' | 'stays-off' | 'refuses' = 'returns';
   let api: ApiListener | undefined;
   let boots = 0;
+  let onReboot: (() => void) | undefined;
+  const faultyKernels = new Map<string, FaultyKernel>();
 
   const address = () => `unix://${join(hosts.folder, 'm1.sock')}`;
   const shoal = (words: string) => runShoal(['-H', address(), ...words.split(' ')]);
@@ -34,9 +40,11 @@ describe('shoal node reboot', function () {
     const reboot = async () => {
       if (outcome === 'refuses') throw new Error('Operation inhibited by "backup"');
       rebooted.push(name);
+      onReboot?.();
       void shutDown(name).then(() => (outcome === 'returns' ? boot(name) : undefined));
     };
-    const rebootableHost = canReboot ? { bootId: `boot-${++boots}`, reboot } : undefined;
+    const nextKernelFault = async () => faultyKernels.get(name);
+    const rebootableHost = canReboot ? { bootId: `boot-${++boots}`, reboot, nextKernelFault } : undefined;
     const daemon = await hosts.start(ports.get(name)!, realClock, silentLog, {
       hostname: name,
       rebootableHost,
@@ -85,6 +93,41 @@ describe('shoal node reboot', function () {
     for (const words of ['', ' --all w1', ' --timeout 0s w1'])
       assert.equal((await shoal(`node reboot${words}`)).status, 2);
     assert.deepEqual([rebooted, specOf('w1')], [[], untouched]);
+  });
+
+  it('reboots no host while one with a replicated volume would boot a kernel without DRBD', async () => {
+    const cluster = () => clusterOf(hosts.running.get(ports.get('m1')!)!);
+    const m2 = nodes().find(({ Description }) => Description.Hostname === 'm2')!;
+    const Pair = testPair({ Primary: m2.ID, Secondary: undefined, State: 'outdated', Link: undefined });
+    const object = { ...newVolume(newId(realRandom), 'db', undefined, m2), Copies: 2 as const, Pair };
+    const kernel = {
+      fault: 'no-drbd',
+      release: '6.8.0-52-generic',
+      system: 'ubuntu',
+      systemVersion: '24.04',
+    } as const;
+    faultyKernels.set('w1', kernel);
+    await cluster().propose([{ op: 'create', kind: 'volume', object }]);
+    try {
+      // w1 has no copy, and m2 gets its new kernel while w1 reboots.
+      onReboot = () => faultyKernels.set('m2', kernel);
+      assert.match(
+        (await shoal('node reboot -y w1 m2')).stderr,
+        /Error: can't reboot m2: its copy of volume db/,
+      );
+      const { status, stderr } = await shoal('node reboot --all --yes --force');
+      assert.match(
+        stderr,
+        /^Error: can't reboot m2: .* 6.8.0-52-generic has no DRBD\n.* linux-image-extra-virtual\n/,
+      );
+      assert.deepEqual([status, rebooted, specOf('m2').Availability], [1, ['w1'], 'active']);
+      await succeed('node reboot -y --skip-kernel-check m2');
+      assert.deepEqual(rebooted, ['w1', 'm2']);
+    } finally {
+      onReboot = undefined;
+      faultyKernels.clear();
+      await cluster().propose([{ op: 'remove', kind: 'volume', id: object.ID }]);
+    }
   });
 
   it('undoes the drain when the user interrupts it', async () => {

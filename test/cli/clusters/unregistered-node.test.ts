@@ -29,7 +29,7 @@ describe('a cluster with nodes that never registered', function () {
   const shoal = (words: string) => runShoal(['-H', address(), ...words.split(' ')]);
 
   before(async () => {
-    const rebootableHost = { bootId: 'boot', reboot: async () => {} };
+    const rebootableHost = { bootId: 'boot', reboot: async () => {}, nextKernelFault: async () => undefined };
     const daemon = await hosts.start(await freePort(), realClock, silentLog, {
       hostname: 'm1',
       rebootableHost,
@@ -68,7 +68,6 @@ describe('a cluster with nodes that never registered', function () {
       `node ps ${worker}`,
       `node drain ${worker}`,
       'node reboot --dry-run --force m1',
-      'swarm update --cleanup-after 168h --dry-run',
       'swarm update --encrypt',
       'volume ls',
       'info',
@@ -78,7 +77,11 @@ describe('a cluster with nodes that never registered', function () {
     }
   });
 
-  it('refuses to reboot such a node', async () => {
+  it('says that such a node can’t be rebooted or asked', async () => {
+    assert.match(
+      (await shoal('swarm update --cleanup-after 168h --dry-run')).stderr,
+      /2 of 3 nodes could not be queried/,
+    );
     assert.match(
       (await shoal('node reboot --all --force')).stderr,
       new RegExp(`reboot ${worker}: it is unknown`),

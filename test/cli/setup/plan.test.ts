@@ -273,6 +273,34 @@ describe('the facts of shoal setup', () => {
     assert.deepEqual(parse('Welcome!', ...links).networks, ['10.0.0.11/16']);
   });
 
+  const [drbd, wireguard] = ['module /drbd.ko', 'module /wireguard.ko'];
+  const ubuntu = (kernel: string) => ['system ubuntu', 'release 24.04', `kernel ${kernel}`];
+  const debian = ['system debian', 'release 12', 'kernel 6.1.0-59-cloud-amd64'];
+  const kernels: [string, string[], RegExp][] = [
+    [
+      'Ubuntu’s base modules',
+      [...ubuntu('6.8.0-51-generic'), wireguard],
+      /^h1: it can’t keep copies .* kernel 6.8.0-51-generic has no DRBD.* linux-modules-extra-6.8.0-51-generic linux-image-extra-virtual$/,
+    ],
+    ['Ubuntu on AWS', [...ubuntu('6.8.0-1021-aws'), wireguard], / linux-modules-extra-aws$/],
+    ['Debian’s cloud kernel', [...debian, drbd, wireguard], /^$/],
+    ['a built-in DRBD', [...debian, 'drbd version: 8.4.11 (api:1/proto:86-101)', wireguard], /^$/],
+    ['no WireGuard', [...debian, drbd], /has no WireGuard/],
+    ['the modules of DRBD 9', [...debian, drbd, 'module /drbd_transport_tcp.ko', wireguard], /has DRBD 9/],
+    [
+      'a loaded DRBD 9',
+      [...debian, drbd, wireguard, 'drbd version: 9.3.0 (compat 8.4)'],
+      /boot the previous kernel/,
+    ],
+  ];
+  for (const [what, lines, expected] of kernels)
+    it(`lets the plan say whether a kernel can keep replicated volumes: ${what}`, () => {
+      const { kernelFault, has } = parse(...lines);
+      const { faults, notes } = planOf(factsOf([bare(1, { kernelFault })]));
+      assert.deepEqual([faults, has.includes('kernel-wireguard')], [[], lines.includes(wireguard)]);
+      assert.match(notes.filter((note) => note.startsWith('h1:')).join(), expected);
+    });
+
   it('treats packages whose installation was interrupted as missing', () => {
     const { dockerVersion, shoal } = parse(
       'docker Docker version 26.1.5+dfsg1, build 411e817',
