@@ -1,8 +1,10 @@
 /** Reads which images of a replicated volume's services its two nodes have. Pure. */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { MemberImage } from '../../../proto/objects/node.ts';
-import type { Service, Volume } from '../../../proto/objects/objects.ts';
+import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { isRollingOut } from '../../../proto/objects/service.ts';
+import { isActive } from '../../../proto/objects/task-state.ts';
 import { nodeNameById, type View } from '../view.ts';
 import { servicesWith } from './pairs.ts';
 
@@ -11,6 +13,13 @@ export function startedServices(view: View, { Spec }: Volume): Service[] {
   return servicesWith(view, Spec.Name).filter(
     (service) => !service.IsStopped && service.Spec.Mode.Replicated?.Replicas !== 0,
   );
+}
+
+/** Returns the tasks that run or are to run. A service that has done its work, such as a migration, has none. */
+export function wantedTasks(view: View, { ID }: Service): Task[] {
+  return view
+    .find('task', 'service', ID)
+    .filter((task) => isActive(task) && task.Status.State !== 'complete');
 }
 
 /** Returns undefined while the leader has not asked the node, as a leader of 0.4.0 never does. */
@@ -42,17 +51,19 @@ export function refusalOfImages(view: View, volume: Volume): string | undefined 
   return failures.every(Boolean) ? failures[0] : undefined;
 }
 
-/** Whether a service doesn't run because the node `lacking` can't get its image, while the node `other` has the images of all services. */
+/** Whether a service can't start because the node `lacking` can't get its image, while the node `other` has the images of all services. */
 export function startsOnlyOn(
   view: View,
   volume: Volume,
   { other, lacking }: Record<'other' | 'lacking', NodeId | undefined>,
 ): boolean {
   const services = startedServices(view, volume);
-  const runs = ({ ID }: Service) =>
-    view.find('task', 'service', ID).some(({ Status }) => Status.State === 'running');
+  const waits = (service: Service) => {
+    const tasks = wantedTasks(view, service);
+    return tasks.length > 0 && tasks.every(({ Status }) => Status.State !== 'running');
+  };
   return (
-    services.some((service) => failedPullOn(view, lacking, service) && !runs(service)) &&
+    services.some((service) => failedPullOn(view, lacking, service) && waits(service)) &&
     services.every((service) => imageOn(view, other, service)?.IsPresent)
   );
 }

@@ -1,13 +1,15 @@
 /** Lists what would let the services of a replicated volume run on its second node. Pure. */
+
 import type { Remedy } from '../../../proto/api/problems.ts';
 import { isClusterImage } from '../../../proto/images/cluster-images.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import type { View } from '../../model/view.ts';
 import { ownerName } from '../../model/volumes/copies.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
-import { failedPullOn, startedServices } from '../../model/volumes/member-images.ts';
+import { failedPullOn, startedServices, wantedTasks } from '../../model/volumes/member-images.ts';
 import { volumesPlacedWith } from '../../model/volumes/users.ts';
 
 export function failoverAdvice(view: View, volume: Volume): Remedy[] {
@@ -30,7 +32,7 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
         Command: `shoal service update --constraint-rm '${constraint.replaceAll("'", "'\\''")}' ${Name}`,
       });
     if (failedPullOn(view, node.ID, service)) remedies.push(imageRemedy(service));
-    if (lacksRestarts(service))
+    if (lacksRestarts(view, service))
       remedies.push({
         Text: `give ${Name} "restart: unless-stopped" in its compose file, or run`,
         Command: `shoal service update --restart-condition any ${Name}`,
@@ -39,8 +41,10 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
   return remedies;
 }
 
-export function lacksRestarts({ Spec }: Service): boolean {
-  return Spec.Mode.Replicated !== undefined && Spec.TaskTemplate.RestartPolicy?.Condition === 'none';
+export function lacksRestarts(view: View, service: Service): boolean {
+  const { Mode, TaskTemplate } = service.Spec;
+  const isNeverRestarted = Mode.Replicated !== undefined && TaskTemplate.RestartPolicy?.Condition === 'none';
+  return isNeverRestarted && wantedTasks(view, service).some(({ Status }) => !isTerminal(Status.State));
 }
 
 export function imageRemedy({ Spec }: Service): Remedy {

@@ -137,13 +137,8 @@ export class ImageKeeper {
     return this.#writes(async () => {
       const stored = store.get('node', id)?.MemberImages ?? [];
       const needed = new Set(this.#needs.filter(({ nodeId }) => nodeId === id).map((need) => need.image));
-      const MemberImages = [...needed].sort().flatMap(
-        (image) =>
-          next(
-            stored.find(({ Image }) => Image === image),
-            image,
-          ) ?? [],
-      );
+      const byImage = new Map(stored.map((entry) => [entry.Image, entry]));
+      const MemberImages = [...needed].sort().flatMap((image) => next(byImage.get(image), image) ?? []);
       if (!this.#isStopped && !isDeepStrictEqual(MemberImages, stored))
         await propose([{ op: 'merge', kind: 'node', id, fields: { MemberImages } }]);
     });

@@ -46,25 +46,19 @@ export function replicationProblems(view: View, sinceMs: number): Problem[] {
 
 function findingOf(view: View, volume: Volume): Finding | undefined {
   const isUp = view.get('node', volume.NodeID)?.Status.State === 'ready';
-  if (isUp && volume.Pair) return lackOfProtection(view, volume);
+  if (!volume.Pair)
+    return withFailingSteps(view, volume, isUp && !volume.IsReserved ? ofPlain(view, volume) : undefined);
+  if (isUp) return lackOfProtection(view, volume);
   // A primary that is down is another problem. This problem says why the secondary doesn't take over.
-  if (volume.Pair)
-    return withFailingSteps(
-      view,
-      volume,
-      isSecondaryCurrent(view, volume) ? ofRefusal(view, volume) : undefined,
-    );
-  return withFailingSteps(view, volume, isUp && !volume.IsReserved ? ofPlain(view, volume) : undefined);
+  const refusal = isSecondaryCurrent(view, volume) ? ofRefusal(view, volume) : undefined;
+  return withFailingSteps(view, volume, refusal);
 }
 
 /** Returns why a volume with `Copies` could not continue on its secondary now, or undefined if it is protected. */
 export function lackOfProtection(view: View, volume: Volume): Finding | undefined {
   const isCurrent = isSecondaryCurrent(view, volume) && listedMirrors(view, volume)[0]?.State === 'current';
-  return withFailingSteps(
-    view,
-    volume,
-    isCurrent ? ofRefusal(view, volume, lackOnSecondary(view, volume)) : ofCopies(view, volume),
-  );
+  const found = isCurrent ? ofRefusal(view, volume, lackOnSecondary(view, volume)) : ofCopies(view, volume);
+  return withFailingSteps(view, volume, found);
 }
 
 function isSecondaryCurrent(view: View, volume: Volume): boolean {
@@ -118,7 +112,7 @@ function lackOnSecondary(view: View, volume: Volume): string | undefined {
     const { Name } = service.Spec;
     if (imageOn(view, node.ID, service)?.IsPresent === false)
       return failedPullOn(view, node.ID, service) ?? `it is still pulling the image of service ${Name}`;
-    return lacksRestarts(service) ? `service ${Name} has no restart policy` : undefined;
+    return lacksRestarts(view, service) ? `service ${Name} has no restart policy` : undefined;
   };
   return refusalOfMirrors(node) ?? startedServices(view, volume).map(lackOf).find(Boolean);
 }

@@ -1,6 +1,8 @@
 /** Tests how images, free space and the headroom affect a pair. The service db uses the volume `data`, whose primary is on n1 and whose secondary is on n2. */
+
 import assert from 'node:assert/strict';
 import { acceptServiceSpec } from '../../../../manager/api/validation/spec-validation.ts';
+import { Maintenance } from '../../../../manager/maintenance/maintenance.ts';
 import { listedVolume } from '../../../../manager/model/volume-descriptions.ts';
 import { headroomOf } from '../../../../manager/model/volumes/pairs.ts';
 import { ImageKeeper } from '../../../../manager/volumes/replication/image-keeper.ts';
@@ -151,7 +153,7 @@ describe('the images of a replicated volume’s services', () => {
   });
 
   it('bring the volume to the only node that has them, unless the service runs', () => {
-    const world = new PairWorld().stock(n1, failed);
+    const world = new PairWorld().settle().stock(n1, failed);
     assert.deepEqual(
       [pulling, failed].map((state) => wantsHandover(world.stock(n2, state))),
       [false, false],
@@ -160,10 +162,35 @@ describe('the images of a replicated volume’s services', () => {
     assert.equal(wantsHandover(new PairWorld().run().stock(n1, failed).stock(n2, present)), false);
   });
 
+  it('move nothing for a service that has done its work, which needs no restart policy either', () => {
+    const world = new PairWorld().run();
+    const TaskTemplate = {
+      ContainerSpec: { Image: 'migrate:1', Mounts: [mount('data')] },
+      RestartPolicy: { Condition: 'none' as const },
+    };
+    world.createService('migrate', makeSpec({ Name: 'migrate', TaskTemplate })).run();
+    assert.match(world.problems(), /service migrate has no restart policy/);
+    world.report(world.running('migrate')[0]!.ID, 'complete').settle();
+    const { Image } = world.db.Spec.TaskTemplate.ContainerSpec;
+    world.node(n1, { MemberImages: [{ Image: 'migrate:1', ...failed }] });
+    world.node(n2, { MemberImages: [Image, 'migrate:1'].map((one) => ({ Image: one, ...present })) });
+    assert.deepEqual([wantsHandover(world), world.copies()], [false, 'n1, n2']);
+  });
+
+  it('are kept by the cleanup of a node that runs no task', () => {
+    const world = new PairWorld();
+    const images = [world.db.Spec.TaskTemplate.ContainerSpec.Image];
+    const { images: kept } = new Maintenance(world.store, new VirtualClock()).needed({
+      images: [...images, 'other:1'],
+    });
+    assert.deepEqual(kept, images);
+  });
+
   it('keep a volume that has already gone there from following the first volume back', () => {
     const world = new PairWorld().addPair('log', { Primary: n2, Secondary: n1 });
     world
       .add('both', [mount('data'), mount('log')])
+      .settle()
       .stock(n1, failed)
       .stock(n2, present);
     assert.deepEqual([wantsHandover(world), wantsHandover(world, 'log')], [true, false]);
