@@ -386,7 +386,7 @@ async function readResponse(response: IncomingMessage) {
 function jsonOf<T>(path: string, { response, text }: { response: IncomingMessage; text: string }): T {
   if (!isSuccess(response)) throw errorOf(response, text);
   const value = text === '' ? undefined : JSON.parse(text);
-  return path === '/nodes' ? value.map(withEngineLabels) : value;
+  return path === '/nodes' && Array.isArray(value) ? (value.map(withEngineLabels) as T) : value;
 }
 
 /**

@@ -40,8 +40,8 @@ export function withoutMovedManagers(nodes: readonly ListedNode[], checks: HostC
 }
 
 /** A node gets its host name with its first session. */
-export function hasRegistered({ Description }: ListedNode): boolean {
-  return Description.Hostname !== '';
+export function hasRegistered({ Description, Status }: ListedNode): boolean {
+  return Status.State === 'ready' || Description.Hostname !== '';
 }
 
 export function unregisteredFinding({ ID, Spec, CreatedAt }: ListedNode): Finding {
