@@ -21,6 +21,8 @@ describe('lab: an encrypted network', () => {
     const missing = labMissing();
     if (missing) return this.skip();
     lab = await Lab.up(3, 'shoal-lab-secret');
+    // These are the rules of ufw with IPV6=no.
+    await lab.host(2).exec('sh', '-c', 'ip6tables -P OUTPUT DROP && ip6tables -A OUTPUT -o lo -j ACCEPT');
     await formCluster(lab, 1, { flags: rotation });
     const nodes = await nodesSeenBy(lab.host(1));
     const label = 'shoal.dataplane.encryption';
