@@ -217,21 +217,15 @@ describe('the steps of a mirror on the host', () => {
       `${overwrite}; for size in 64M 8M 1M; do while fallocate -l $size "$(mktemp -p disk)"; do :; done || true; done; sync -f disk; ${overwrite}`,
     );
 
-    const warningOf = async (one: MirrorEntry, checks: number) => {
-      await drbd.look(one);
-      await waitFor(() => calls().split('checked').length > checks, patienceMs);
-      await drbd.look(one);
-      return (await drbd.look(one))?.warning;
-    };
-    program('lsattr', `/usr/bin/lsattr "$@"; echo checked >>${root}/calls`);
-    assert.equal(await warningOf(entry, 1), undefined);
+    await drbd.look(entry);
+    const warningOf = async (one: MirrorEntry): Promise<string> =>
+      (await drbd.look(one))?.warning ?? warningOf(one);
     sh('rm disk/tmp.*; sync -f disk; mkdir disk/old; fallocate -l 1M disk/old/data');
-    assert.match(
-      (await warningOf({ ...entry, id: 'old', folder: join(root, 'disk/old') }, 2))!,
-      /not reserved, because btrfs/,
-    );
-    program('stat', `echo 2fc12fc1; echo checked >>${root}/calls`);
-    assert.match((await warningOf({ ...entry, id: 'zfs' }, 3))!, /not reserved, because ZFS/);
+    const old = { ...entry, id: 'old', folder: join(root, 'disk/old') };
+    assert.match(await warningOf(old), /not reserved, because btrfs/);
+    program('stat', 'echo 2fc12fc1');
+    assert.match(await warningOf({ ...entry, id: 'zfs' }), /not reserved, because ZFS/);
+    assert.equal((await drbd.look(entry))?.warning, undefined);
   });
 
   it('say why they fail', async () => {
