@@ -10,6 +10,7 @@ import {
 } from '../../../proto/options/ports.ts';
 import { backoffMs } from '../../../proto/runtime/backoff.ts';
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
+import { bytesPerInode, mirrorSpareBytes } from '../../../proto/volumes/mirror-requests.ts';
 import type { DeviceState, DeviceStep, DiskState, MirrorEntry } from './devices.ts';
 
 export type ScriptStep = DeviceStep | 'look' | 'kill' | 'check-reservation';
@@ -20,9 +21,6 @@ const prefix = 'fd73:686f:616d';
 /** Minors are taken from this number on, far from those that administrators choose. */
 const firstMinor = 100_000;
 const minors = 900_000;
-/** The space that stays free on the host's disk, for the engine and the Raft log. */
-const spareBytes = 256 * 2 ** 20;
-const bytesPerInode = 8192;
 /** The metadata needs one bit for 4 KiB of data, besides its header and activity log. Its sparse file never has to grow for volumes below 16 TiB. */
 const metadata = { dataBytesPerByte: 8 * 4096, headerBytes: 2 ** 20, fileBytes: 512 * 2 ** 20 };
 
@@ -128,7 +126,7 @@ export function variablesOfHost(root: string): Record<string, string> {
     LOCKS: join(root, 'run/shoal-mirrors'),
     PROC_DRBD: join(root, 'proc/drbd'),
     MAJOR: String(drbdMajor),
-    SPARE_BYTES: String(spareBytes),
+    SPARE_BYTES: String(mirrorSpareBytes),
     BYTES_PER_INODE: String(bytesPerInode),
     META_BYTES: String(metadata.fileBytes),
     TUNNEL: mirrorTunnel,

@@ -186,7 +186,7 @@ step_unmount() {
 }
 
 step_abort() {
-  drbdsetup disconnect --force "$RESOURCE" 2>/dev/null || true
+  adm disconnect --force 2>/dev/null || true
   adm detach --force
   adm resume-io
 }

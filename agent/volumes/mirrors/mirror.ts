@@ -177,8 +177,7 @@ export class Mirror {
       const awaitsTerm = this.#failure?.step === 'connect' && entry.pair?.State === 'behind';
       if (!step && !awaitsTerm) this.#failure = undefined;
       const status = statusOf({ ...facts, wantedBytes: Math.max(entry.bytes, this.#neededBytes) });
-      const warning = device?.warning && { Warning: device.warning };
-      this.status = { ...status, ...warning, Inquiry: inquiry, Error: this.error };
+      this.status = { ...status, Inquiry: inquiry, Error: this.error, Warning: device?.warning };
       // DRBD has no events for the progress of catching up, or for a resize by the peer.
       const isChanging = status.Percent !== undefined || (device?.isMounted && device.bytes < entry.bytes);
       this.#lookAtMs = step || isChanging ? 0 : clock.monotonicMs() + lookEveryMs;

@@ -160,6 +160,9 @@ describe('the steps of a mirror on the host', () => {
       /drbdsetup\S* disconnect ipv6:\S+fd73:686f:616d:0480:\S+:24378 ipv6:\S+:24377 --force/,
     );
 
+    await run('abort');
+    assert.equal(calls().match(/ disconnect ipv6:/g)?.length, 2);
+
     const settings = () =>
       sh(`${drbdadm} -c ${entry.folder}/config dump all | grep -v '^ *#'`).replace(
         /loop1|\/\S+\/alone/g,
