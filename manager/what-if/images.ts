@@ -8,6 +8,7 @@ import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import type { View } from '../model/view.ts';
+import { imageOn } from '../model/volumes/member-images.ts';
 import type { HostProbes } from '../model/what-if-question.ts';
 
 export interface ImageVerdict {
@@ -34,7 +35,11 @@ export async function imageVerdict(
     return managers.some((id) => id !== lost.ID) ? {} : { obstacle: lostLayers(Image), isAwaited: true };
   }
   const name = withoutDigest(Image);
-  const { refusal, doubt } = await probes.askRegistry(Image, PullOptions?.RegistryAuth);
+  // The nodes of a replicated volume have already tried to pull its services' images.
+  const failure = imageOn(view, task.NodeID, service)?.Error;
+  const { refusal, doubt } = failure
+    ? { refusal: failure, doubt: undefined }
+    : await probes.askRegistry(Image, PullOptions?.RegistryAuth);
   if (refusal && isPresent === false) {
     const push = shellLine(['shoal', 'image', 'push', name]);
     const update = shellLine(['shoal', 'service', 'update', '--image', name, service.Spec.Name]);

@@ -1,5 +1,5 @@
 /** Explains why a rehearsal has not replaced a lost task, and which commands would change that. Pure. */
-import type { Problem, Remedy } from '../../proto/api/problems.ts';
+import type { Remedy } from '../../proto/api/problems.ts';
 import { mirrorText } from '../../proto/api/volumes.ts';
 import type { Obstacle } from '../../proto/api/what-if.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/objects.ts';
@@ -8,7 +8,6 @@ import { optionLabel, serviceOption } from '../../proto/options/service-options.
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
-import { shellLine } from '../../proto/syntax/shell-line.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import { slotKey } from '../model/tables.ts';
 import { describeUnmetDependencies, explainTask } from '../model/task-reason.ts';
@@ -16,14 +15,16 @@ import type { View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
 import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
 import { wantsTwoCopies } from '../model/volumes/pairs.ts';
-import { volumesPlacedWith } from '../model/volumes/users.ts';
+import { namesPlacedWith } from '../model/volumes/users.ts';
 import { mayRestart } from '../orchestrator/slot/restart-policy.ts';
 import type { ServiceContext } from '../orchestrator/slot/service-context.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
 import type { NodeTable } from '../scheduler/node-table.ts';
 import { refusalOfConversion } from '../volumes/replication/conversion.ts';
+import { directoryRemedy } from '../volumes/replication/failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/placement.ts';
-import { placementAdvice, updateCommand } from './placement-advice.ts';
+import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
+import { placementAdvice, updateCommand, whyRemedy } from './placement-advice.ts';
 
 export interface Scene {
   readonly before: View;
@@ -31,8 +32,6 @@ export interface Scene {
   readonly after: View;
   readonly lost: ClusterNode;
   readonly table: () => NodeTable;
-  /** The problems that the volumes have before the loss. */
-  readonly volumeProblems: () => readonly Problem[];
 }
 
 /** `task` ran on the lost node. `image` is the obstacle that its replacements met, if any. */
@@ -48,8 +47,8 @@ export function obstaclesOf(
   const found = [...policyObstacles(context, slot, task), ...dataObstacles(scene, service, task)];
   if (found.length > 0) return found;
   if (image && last.Status.State !== 'pending') return [image];
-  if (last.DesiredState === 'ready' && describeUnmetDependencies(view, service).length > 0)
-    return [{ Cause: 'dependency', Reason: describeUnmetDependencies(view, service)[0]!, Advice: [] }];
+  const [unmet] = last.DesiredState === 'ready' ? describeUnmetDependencies(view, service) : [];
+  if (unmet) return [{ Cause: 'dependency', Reason: unmet, Advice: [whyRemedy(service)] }];
   const Reason = task.Slot === undefined ? 'it runs on no other node' : explainTask(view, last, now);
   const owner = claimsOfTask(view, task).map((name) => volumeNamed(view, name)?.NodeID)[0];
   const Advice = placementAdvice(view, scene.table(), service, owner);
@@ -83,12 +82,13 @@ function policyObstacles(context: ServiceContext, slot: readonly Task[], task: T
 /** Volumes that are mounted together get their copies together, so one of them is enough to explain. A directory holds back all others. */
 function dataObstacles(scene: Scene, service: Service, task: Task): Obstacle[] {
   const { before, after, lost } = scene;
-  const name = claimsOfTask(after, task).find((one) => (volumeNamed(after, one) ?? task).NodeID === lost.ID);
+  const claims = claimsOfTask(after, task);
+  const name = claims.find((one) => (volumeNamed(after, one) ?? task).NodeID === lost.ID);
   if (name === undefined) return [];
   const volume = volumeNamed(before, name);
-  const group = volume ? volumesPlacedWith(before, volume) : [];
+  const group = namesPlacedWith(before, name).flatMap((one) => volumeNamed(before, one) ?? []);
   const directories = group.filter(({ Path }) => Path);
-  if (directories.length > 0) return directories.map((one) => directoryObstacle(scene, one));
+  if (directories.length > 0) return directories.map((one) => directoryObstacle(before, one));
   if (isSlotPin(name)) {
     const label = optionLabel('volume.sticky');
     const Text = 'to let it start elsewhere, without the files of that node';
@@ -99,19 +99,9 @@ function dataObstacles(scene: Scene, service: Service, task: Task): Obstacle[] {
   return [lagging ? copyObstacle(scene, service, lagging) : singleCopy(name)];
 }
 
-function directoryObstacle({ before, lost }: Scene, { Path, Spec }: Volume): Obstacle {
-  const name = Spec.Name.replace(/\.at-\w+$/, '');
-  const { reference } = namedNodes(before.list('node')).find(({ node }) => node.ID === lost.ID)!;
-  const Command = `shoal compose stop && shoal volume export ${Spec.Name} - | shoal volume import --node ${reference} ${name} -`;
-  const Text = `then mount the named volume ${name.slice(name.indexOf('_') + 1)} instead of the directory in the compose file, and run`;
-  return {
-    Cause: 'directory',
-    Reason: `the directory ${Path} can't have a second copy`,
-    Advice: [
-      { Text: 'to copy it into a volume', Command },
-      { Text, Command: 'shoal compose up -d --volume-copies 2' },
-    ],
-  };
+function directoryObstacle(view: View, directory: Volume): Obstacle {
+  const Reason = `the directory ${directory.Path} can't have a second copy`;
+  return { Cause: 'directory', Reason, Advice: [directoryRemedy(view, directory)] };
 }
 
 function singleCopy(name: string, refusal?: string): Obstacle {
@@ -124,31 +114,35 @@ function singleCopy(name: string, refusal?: string): Obstacle {
 export function copyObstacle(scene: Scene, service: Service, volume: Volume): Obstacle {
   const { before, after } = scene;
   const { Name } = volume.Spec;
-  if (!volume.Pair && !wantsTwoCopies(before, volume))
-    return singleCopy(Name, refusalOfConversion(before, volume, 2));
-  const problem = scene.volumeProblems().find((one) => one.Object.Name === Name);
   const inspect = `shoal volume inspect --pretty ${Name}`;
   const [, second] = listedMirrors(before, volume);
-  const isFilling = second
-    ? ['connecting', 'catching-up'].includes(second.State) && !second.Error
-    : !problem || (volume.Pair && secondaryCandidates(before, volume).some(({ refusal }) => !refusal));
-  if (isFilling) {
-    const Reason = `the second copy of volume ${Name} is not complete yet${second ? ` on ${mirrorText(second)}` : ''}`;
-    return {
-      Cause: 'unfinished-copy',
-      Reason,
-      Advice: [readOnly('wait for it; to see how far it is', inspect)],
-    };
+  const lack = volume.Pair && lackOfProtection(before, volume);
+  if (isBeingFilled(before, volume)) {
+    const where = second ? ` on ${mirrorText(second)}` : '';
+    const Reason = `the second copy of volume ${Name} is not complete yet${where}`;
+    const Advice = [readOnly('wait for it; to see how far it is', inspect), ...(lack?.advice ?? [])];
+    return { Cause: 'unfinished-copy', Reason, Advice };
   }
-  const target = second?.State === 'current' ? volume.Pair?.Secondary : undefined;
-  const cause = problem?.Cause ?? refusalOfFailover(after, volumeNamed(after, Name) ?? volume);
-  const Advice = [
-    ...(target ? placementAdvice(after, scene.table(), service, target) : []),
-    ...(problem?.Advice ?? [readOnly('to see its copies', inspect)]),
-  ];
-  const fixes = Advice.filter(({ IsReadOnly }) => !IsReadOnly);
-  const Reason = `volume ${Name}: ${cause ?? 'its other copy is not known to be current'}`;
-  return { Cause: 'copies', Reason, Advice: fixes.length > 0 ? fixes : Advice };
+  if (!volume.Pair) return singleCopy(Name, refusalOfConversion(before, volume, 2));
+  // Other tasks of the lost node may have taken the room on the secondary.
+  const cause = lack?.cause ?? refusalOfFailover(after, volumeNamed(after, Name) ?? volume);
+  const target = second?.State === 'current' ? volume.Pair.Secondary : undefined;
+  const placement = target ? placementAdvice(after, scene.table(), service, target) : [];
+  const fixes = placement.length > 0 ? placement : (lack?.advice ?? []);
+  const Advice = fixes.some(({ Command }) => Command)
+    ? fixes
+    : [...fixes, readOnly('to see its copies', inspect)];
+  return { Cause: 'copies', Reason: `volume ${Name}: ${cause ?? 'no copy is known to be current'}`, Advice };
+}
+
+/** Whether the volume will have a second current copy without anyone's help. */
+function isBeingFilled(view: View, volume: Volume): boolean {
+  const [, second] = listedMirrors(view, volume);
+  if (second) return ['connecting', 'catching-up'].includes(second.State) && !second.Error;
+  if (volume.Operation) return volume.Operation.Kind === 'conversion' && wantsTwoCopies(view, volume);
+  if (volume.Pair) return secondaryCandidates(view, volume).some(({ refusal }) => !refusal);
+  const hasFailed = volume.Outcome?.Kind === 'conversion' && volume.Outcome.Error !== undefined;
+  return wantsTwoCopies(view, volume) && !hasFailed && !refusalOfConversion(view, volume, 2);
 }
 
 export function quorumObstacle(view: View, now: number): Obstacle {
@@ -164,8 +158,7 @@ export function isolationObstacle(service: Service): Obstacle {
   return { Cause: 'isolation', Reason: 'its tasks stop when no manager leads (stop-on-isolation)', Advice };
 }
 
-export function notRunning(view: View, task: Task, name: string, now: number): Obstacle {
+export function notRunning(view: View, service: Service, task: Task, now: number): Obstacle {
   const Reason = task.Private.Failures?.Last.Text ?? (explainTask(view, task, now) || 'it has not started');
-  const Advice = [readOnly('to see why', shellLine(['shoal', 'service', 'why', name]))];
-  return { Cause: 'not-running', Reason, Advice };
+  return { Cause: 'not-running', Reason, Advice: [whyRemedy(service)] };
 }

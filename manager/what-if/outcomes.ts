@@ -2,8 +2,9 @@
 import { type AffectedService, type Obstacle, staysDown } from '../../proto/api/what-if.ts';
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../proto/objects/objects.ts';
+import { membersOf } from '../../proto/objects/pair.ts';
 import { isLive } from '../../proto/objects/task-state.ts';
-import { dependencyNames } from '../../proto/options/service-options.ts';
+import { namesOfDependency, serviceOption } from '../../proto/options/service-options.ts';
 import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { lostSince } from '../model/services/failures.ts';
@@ -11,6 +12,7 @@ import { slotKey } from '../model/tables.ts';
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, mayBeRecorded, volumeNamed } from '../model/volumes/claims.ts';
 import { isExternal } from '../model/volumes/copies.ts';
+import { mirrorOn } from '../model/volumes/pairs.ts';
 import { isFenced } from '../orchestrator/slot/partition-policy.ts';
 import { makeContext } from '../orchestrator/slot/service-context.ts';
 import { slotStates } from '../problems/slot-states.ts';
@@ -47,7 +49,7 @@ export function alreadyDown(view: View, service: Service, now: number): Affected
   );
   if (!slot) return [];
   const { Name } = service.Spec;
-  const Obstacles = [notRunning(view, slot.task, Name, now)];
+  const Obstacles = [notRunning(view, service, slot.task, now)];
   return [{ Name, Outcome: 'down', Before: 0, After: 0, To: [], DelayMs: 0, Obstacles, Notes: [] }];
 }
 
@@ -56,7 +58,7 @@ export async function outcomesOf(
   loss: Loss,
   running: ReadonlyMap<Service, readonly Task[]>,
 ): Promise<AffectedService[]> {
-  const paired = pairedWith(loss.before, loss.lost.ID);
+  const paired = pairedWith(loss.before, loss.lost.ID).filter((one) => awaitsPeer(loss.before, one));
   const outcomes = new Map<string, AffectedService>();
   for (const [service, tasks] of running) {
     outcomes.set(service.Spec.Name, outcomeOf(loss, paired, service, tasks));
@@ -65,6 +67,12 @@ export async function outcomesOf(
   return [...outcomes.values()]
     .map((one) => withDependencies(loss.before, outcomes, one))
     .filter((one) => one.Outcome !== 'runs' || one.After < one.Before || one.Notes.length > 0);
+}
+
+/** Whether the primary's writes wait for the secondary. They don't while the secondary is being filled. */
+function awaitsPeer(view: View, volume: Volume): boolean {
+  const [primary, secondary] = membersOf(volume.Pair!).map((id) => mirrorOn(view, id, volume));
+  return primary?.Link === 'equal' || (primary?.Link === 'lagging' && secondary?.Disk !== 'partial');
 }
 
 function outcomeOf(
@@ -145,9 +153,10 @@ function withDependencies(
   outcomes: ReadonlyMap<string, AffectedService>,
   outcome: AffectedService,
 ): AffectedService {
-  const [service] = view.find('service', 'name', outcome.Name);
-  const down = dependencyNames(service!.Spec.Labels)
-    .flatMap((name) => outcomes.get(name) ?? [])
+  const { Labels } = view.find('service', 'name', outcome.Name)[0]!.Spec;
+  const exists = (name: string) => view.find('service', 'name', name).length > 0;
+  const down = serviceOption(Labels, 'dependsOn')
+    .flatMap((dependency) => outcomes.get(namesOfDependency(Labels, dependency).find(exists) ?? '') ?? [])
     .filter(({ After }) => After === 0);
   if (down.length === 0) return outcome;
   const Reason = `it depends on ${shortList(down.map(({ Name }) => Name))}`;

@@ -21,6 +21,10 @@ export function updateCommand({ Spec }: Service, ...flags: string[]): string {
   return shellLine(['shoal', 'service', 'update', ...flags, Spec.Name]);
 }
 
+export function whyRemedy({ Spec }: Service): Remedy {
+  return readOnly('to see why', `shoal service why ${Spec.Name}`);
+}
+
 /** With `only`, the service's volumes allow no other node. Returns nothing if that node is suitable already. */
 export function placementAdvice(view: View, table: NodeTable, service: Service, only?: NodeId): Remedy[] {
   const spec = placedSpec(view, service.ID, service.Spec);
@@ -35,8 +39,7 @@ export function placementAdvice(view: View, table: NodeTable, service: Service, 
     const { reference } = namedNodes(view.list('node')).find(({ node }) => node.ID === ID)!;
     return shellLine(['shoal', 'node', 'update', ...flags, reference]);
   };
-  const why = readOnly('to see its state', `shoal service why ${spec.Name}`);
-  if (nodeWithout([])) return only ? [] : [why];
+  if (nodeWithout([])) return only ? [] : [whyRemedy(service)];
   const resting = nodeWithout([], entries.map(activated));
   if (resting)
     return [{ Text: 'to use that node', Command: updateNode(resting, '--availability', 'active') }];

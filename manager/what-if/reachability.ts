@@ -5,6 +5,7 @@ import { obstaclesOf, whyCannotHold } from '../../proto/networks/entry-address.t
 import { withAddresses } from '../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { entryAddressesOf, servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { type NamedNode, namedNodes, startRemedy } from '../model/named-nodes.ts';
@@ -32,8 +33,7 @@ export async function reachabilityWithout(
   const entries = await Promise.all(addresses.map((one) => entryWithout(view, others, one, probes)));
   const serves = (node: ClusterNode) =>
     isUp(node) && isRouteServer(view, node) && node.RouteServer?.IsServing !== false;
-  const isOnlyServer = serves(lost) && !others.some(({ node }) => serves(node));
-  const routes = isOnlyServer ? [routeObstacle(view, others)] : [];
+  const routes = others.some(({ node }) => serves(node)) ? [] : [routeObstacle(view, others)];
   const notes = addresses.length > 0 ? entries.flatMap((one) => one.notes) : [noEntryAddress];
   return ({ Spec }) => {
     const hasOpenPort = withAddresses(Spec).some((port) => isIngressPort(port) && !port.HostIP);
@@ -69,22 +69,26 @@ async function entryWithout(
     Host: name,
   });
   const excluded = others.filter((one) => !candidates.includes(one)).map(({ node }) => node);
-  const [best = { Text: 'add a node on its LAN', Command: 'shoal swarm join-token worker' }] = [
+  const [best] = [
     ...up.map(install),
     ...candidates.map(({ node }) => startRemedy(node)),
     ...serverAdvice(
       view,
       others.filter(({ node }) => !whyCannotHold(node, address)),
     ),
-    ...obstaclesOf(excluded, address).map((Text) => ({ Text })),
   ];
   const Reason = `no other node can hold the entry address ${address}`;
-  return { obstacles: [{ Cause: 'entry-address', Reason, Advice: [best] }], notes: [] };
+  const Advice = best
+    ? [best]
+    : [
+        ...obstaclesOf(excluded, address).map((Text) => ({ Text })),
+        readOnly('to add a node on its LAN', 'shoal swarm join-token worker'),
+      ];
+  return { obstacles: [{ Cause: 'entry-address', Reason, Advice }], notes: [] };
 }
 
 function routeObstacle(view: View, others: readonly NamedNode[]): Obstacle {
-  const [best = { Text: 'to see what the other nodes lack', Command: 'shoal doctor', IsReadOnly: true }] =
-    serverAdvice(view, others);
+  const [best = readOnly('to see what the other nodes lack', 'shoal doctor')] = serverAdvice(view, others);
   return { Cause: 'routes', Reason: 'no other node serves routes', Advice: [best] };
 }
 

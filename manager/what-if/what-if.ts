@@ -10,17 +10,16 @@ import { absentManagers } from '../../proto/options/reboot.ts';
 import { isOneOff } from '../../proto/options/service-options.ts';
 import type { Clock, Runtime } from '../../proto/runtime/runtime.ts';
 import { BufferAssembler, pause, runInSlices } from '../event-loop/time-slicing.ts';
-import { namedNodes } from '../model/named-nodes.ts';
+import { type NamedNode, namedNodes } from '../model/named-nodes.ts';
 import type { View } from '../model/view.ts';
-import type { WhatIfQuestion } from '../model/what-if-question.ts';
+import type { HostProbes, WhatIfQuestion } from '../model/what-if-question.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { Store } from '../store/store.ts';
-import { replicationProblems } from '../volumes/replication/replication-problems.ts';
 import { imageVerdict } from './images.ts';
 import { quorumObstacle } from './obstacles.ts';
 import { alreadyDown, outcomesOf, workingTasks } from './outcomes.ts';
 import { reachabilityWithout } from './reachability.ts';
-import { Rehearsal } from './rehearsal.ts';
+import { Rehearsal, type RehearsalOptions } from './rehearsal.ts';
 
 /** The same as a turn of the leader's reconcile loop. */
 const sliceMs = 20;
@@ -56,29 +55,36 @@ export async function whatIf(before: View, question: WhatIfQuestion, tools: Tool
     else AlreadyDown.push(...alreadyDown(before, service, now));
     await pauseIfDue();
   }
-  const volumeProblems = once(() => replicationProblems(before, now));
-  const nodes = before.list('node');
-  const asked = namedNodes(nodes).filter(({ node }) => nodeIds.length === 0 || nodeIds.includes(node.ID));
+  const asked = namedNodes(before.list('node'))
+    .filter(({ node }) => nodeIds.length === 0 || nodeIds.includes(node.ID))
+    .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
   const Losses: NodeLoss[] = [];
-  for (const { node: lost, name } of asked.sort((a, b) =>
-    a.name.localeCompare(b.name, 'en', { numeric: true }),
-  )) {
-    const imageOf = (view: View, task: Task) => imageVerdict(probes, lost, view, task);
-    const rehearsal = new Rehearsal({ before, lost, now, newId: makeId, imageOf, pause: pauseIfDue });
-    const after = rehearsal.view;
-    const ids = new Set(before.find('task', 'node', lost.ID).map(({ ServiceID }) => ServiceID));
-    const hit = [...running].filter(([{ ID, Spec }]) => ids.has(ID) && !Spec.Mode.Global);
-    // Without a quorum, the rehearsal still shows what else would keep a service down.
-    await rehearsal.run(() => hit.every(([one, tasks]) => workingTasks(after, one).length >= tasks.length));
-    const NoQuorum = absentManagers(lost, nodes) && quorumObstacle(before, now);
-    const scene = { before, after, lost, volumeProblems, table: once(() => NodeTable.build(after)) };
-    const reach = await reachabilityWithout(before, lost, probes);
-    const loss = { ...scene, rehearsal, now, newId: makeId, noQuorum: NoQuorum, reach, pause: pauseIfDue };
-    const IsDown = lost.Status.State === 'down';
-    const Services = await outcomesOf(loss, running);
-    Losses.push({ NodeID: lost.ID, Node: name, IsDown, ...(NoQuorum && { NoQuorum }), Services });
-  }
+  for (const one of asked)
+    Losses.push(await lossOf(one, running, probes, { before, now, newId: makeId, pause: pauseIfDue }));
   return { Services: [...running.keys()].map(({ Spec }) => Spec.Name), AlreadyDown, Losses };
+}
+
+/** `running` has the working tasks of the services that the answer is about. */
+async function lossOf(
+  { node: lost, name }: NamedNode,
+  running: ReadonlyMap<Service, readonly Task[]>,
+  probes: HostProbes,
+  shared: Omit<RehearsalOptions, 'lost' | 'imageOf'>,
+): Promise<NodeLoss> {
+  const { before, now } = shared;
+  const imageOf = (view: View, task: Task) => imageVerdict(probes, lost, view, task);
+  const rehearsal = new Rehearsal({ ...shared, lost, imageOf });
+  const after = rehearsal.view;
+  const ids = new Set(before.find('task', 'node', lost.ID).map(({ ServiceID }) => ServiceID));
+  const hit = [...running].filter(([{ ID, Spec }]) => ids.has(ID) && !Spec.Mode.Global);
+  // Without a quorum, the rehearsal still shows what else would keep a service down.
+  await rehearsal.run(() => hit.every(([one, tasks]) => workingTasks(after, one).length >= tasks.length));
+  const noQuorum = absentManagers(lost, before.list('node')) && quorumObstacle(before, now);
+  const reach = await reachabilityWithout(before, lost, probes);
+  const table = once(() => NodeTable.build(after));
+  const Services = await outcomesOf({ ...shared, lost, after, table, rehearsal, noQuorum, reach }, running);
+  const IsDown = lost.Status.State === 'down';
+  return { NodeID: lost.ID, Node: name, IsDown, ...(noQuorum && { NoQuorum: noQuorum }), Services };
 }
 
 /** Returns a function that pauses when a time slice is used up, and throws when the client has left. */

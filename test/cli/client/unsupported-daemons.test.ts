@@ -5,19 +5,24 @@ import { createServer, type Server } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { makeProgram } from '../../../cli/commands/commands.ts';
+import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 
 describe('client: unsupported daemons', () => {
   let folder: string;
   let daemon: Server;
   let server: string;
   let requests: string[];
+  const sendsCodes = () => server.startsWith('Shoal/0.4');
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'shoal-unsupported-'));
     daemon = createServer(({ method, url = '' }, response) => {
       requests.push(method!);
-      const isUnknown = /\/swarm\/(volumes|images|webhooks|problems|overview)/.test(url);
-      response.writeHead(isUnknown ? 404 : 200, { Server: server });
+      const isUnknown = /\/swarm\/(volumes|images|webhooks|problems|overview|what-if)/.test(url);
+      response.writeHead(isUnknown ? 404 : 200, {
+        Server: server,
+        ...(isUnknown && sendsCodes() && { [errorCodeHeader]: 'not-found' }),
+      });
       const [Name, Version] = server.split(/[/ ]/);
       const body = url.endsWith('/version') ? { Components: [{ Name, Version }] } : [];
       response.end(JSON.stringify(isUnknown ? { message: 'page not found' } : body));
@@ -62,6 +67,11 @@ describe('client: unsupported daemons', () => {
   it('creates no cluster with --encrypt when the daemon is Shoal 0.3.0, which would not encrypt', async () => {
     server = 'Shoal/0.3.0 (linux)';
     await assertRefused('swarm init --encrypt', /needs Shoal 0\.4\.0, and the daemon runs 0\.3\.0: upgrade/);
+  });
+
+  it('says that node what-if needs a newer manager than 0.4.0', async () => {
+    server = 'Shoal/0.4.0 (linux)';
+    await assertRefused('node what-if', /upgrade it to Shoal 0\.5\.0/);
   });
 
   it('says that the command needs Shoal when the daemon is Docker', async () => {

@@ -236,6 +236,17 @@ describe('shoal compose', function () {
     assert.match((await compose(`${up} plain`)).stderr, /copies_plain stays stopped when its node fails/);
   });
 
+  it('up --volume-copies 2 says what would not survive, and succeeds all the same', async () => {
+    const db = { image: 'db', restart: 'always', volumes: ['data:/data'] };
+    project = new ProjectFolder('fragile', { 'compose.yaml': { services: { db }, volumes: { data: {} } } });
+    const { status, stderr } = await compose('up -d --volume-copies 2');
+    assert.equal(status, 0, stderr);
+    assert.match(stderr, /Without node-1:\n.*no quorum\n {2}stay down: +fragile_db\n\n/);
+    assert.match(stderr, /volume fragile_data has only one copy\n.*drbd-utils/);
+    assert.doesNotMatch(stderr, /volume ls/);
+    assert.doesNotMatch((await compose('up -d')).stderr, /Without/);
+  });
+
   it('says that the Docker socket shows one node, unless the service is global', async () => {
     const watcher = { image: 'web', volumes: ['/var/run/docker.sock:/var/run/docker.sock'] };
     project = new ProjectFolder('watch', {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ListedImage } from '../../../proto/api/images.ts';
+import type { WhatIf } from '../../../proto/api/what-if.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { dockerFolder } from '../../cli/compose/plugin.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
@@ -169,6 +170,40 @@ describe('lab: builds without a registry', () => {
     assert.equal((await version('run', '--build')).stdout, '3\n');
     assert.equal((await serviceOf(lab.host(1), 'notes_app')).NextImage, 'build');
     await notes('compose', 'down', '-v', '--yes');
+  });
+
+  it('what-if finds an image that only one node has, and its commands let the service move', async () => {
+    const h1 = lab.host(1);
+    const setOthers = async (availability: string) => {
+      for (const name of ['h2', 'h3']) await h1.shoal('node', 'update', '--availability', availability, name);
+    };
+    const outcome = async () => {
+      const { Losses } = await clientOf(h1).get<WhatIf>('/swarm/what-if', { nodes: 'h1' });
+      return Losses[0]!.Services.find(({ Name }) => Name === 'single');
+    };
+    for (const host of [h1, laptop.host])
+      await host.engine('tag', 'busybox:lab', 'registry.lab.test/single:1');
+    await setOthers('pause');
+    await h1.shoal(
+      'service',
+      'create',
+      '--name',
+      'single',
+      '--init',
+      'registry.lab.test/single:1',
+      'sleep',
+      '1d',
+    );
+    await setOthers('active');
+    const { Outcome, Obstacles } = (await outcome())!;
+    assert.deepEqual([Outcome, Obstacles[0]!.Cause], ['down', 'image']);
+    assert.match(Obstacles[0]!.Reason, /can't pull it: .*registry\.lab\.test/);
+    await setOthers('pause');
+    await laptop.run('.', 'env', `SHOAL_HOST=${sshHost}`, 'sh', '-c', Obstacles[0]!.Advice[0]!.Command!);
+    await setOthers('active');
+    const { Outcome: afterwards, Notes } = (await outcome())!;
+    assert.deepEqual([afterwards, Notes], ['moves', []]);
+    await h1.shoal('service', 'rm', 'single');
   });
 
   it('a new node gets the image although both the build host and the leader are off', async () => {

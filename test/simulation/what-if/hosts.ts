@@ -23,6 +23,8 @@ interface Host {
 }
 
 export class Hosts {
+  /** Whether second copies never become complete, like those of very large volumes. */
+  readonly fillsForever: boolean;
   readonly #cluster: SimulatedCluster;
   readonly #hosts = new Map<Machine, Host>();
   #writes = 0;
@@ -31,6 +33,7 @@ export class Hosts {
   constructor(cluster: SimulatedCluster, random: SeededRandom) {
     const { clock, network, trace, machines, scope } = cluster;
     this.#cluster = cluster;
+    this.fillsForever = random.integer(6) === 0;
     const note = (what: string) => trace.note(what);
     const world: DrbdWorld = { clock, network, random, hosts: [], note, onPromoted: () => {} };
     const holder = random.integer(scope.managers);
@@ -54,7 +57,10 @@ export class Hosts {
       };
     }
     const tick = () => {
-      for (const host of world.hosts) host.tick();
+      for (const host of world.hosts) {
+        for (const device of this.fillsForever ? host.devices.values() : []) device.syncEndsAtMs = Infinity;
+        host.tick();
+      }
       clock.after(tickMs, tick);
     };
     tick();
@@ -94,6 +100,7 @@ export class Hosts {
     machine.isOff = true;
     machine.killManager();
     machine.killAgent(() => false);
+    machine.engine.recover({ containersSurvive: false });
     machine.engine.crash();
   }
 

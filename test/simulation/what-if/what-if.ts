@@ -60,8 +60,12 @@ export class WhatIfRun {
     if (integer(6) === 0 && (scope.managers > 2 || !earlier.manager)) await this.#lose(earlier);
     if (integer(8) === 0) await this.#pause(machines[integer(machines.length)]!);
     const up = machines.filter(({ isOff }) => !isOff);
-    const lost = up[integer(up.length)]!;
     const before = this.#working();
+    // Busy machines are lost more often, and so are those whose loss leaves a quorum, because more can happen then.
+    const busy = before.flat().map((name) => cluster.machine(name));
+    const hasQuorum = up.filter(({ manager }) => manager).length > 2;
+    const likely = [...up, ...busy].flatMap((one) => (hasQuorum || !one.manager ? [one, one, one] : [one]));
+    const lost = likely[integer(likely.length)]!;
     const answer = await this.#ask(lost, plant);
     cluster.trace.note(`what-if ${lost.name}: ${JSON.stringify(answer)}`);
     await this.#lose(lost);
@@ -83,7 +87,12 @@ export class WhatIfRun {
       await this.#propose((view) => this.#creation(view, spec));
     }
     this.#services = storeOf()!.list('service');
-    await this.#rest(restMs.deploy);
+    const isFilling = () =>
+      storeOf()!
+        .list('volume')
+        .some(({ Pair }) => Pair?.State === 'behind');
+    do await this.#rest(restMs.deploy);
+    while (isFilling() && !this.#hosts.fillsForever && cluster.clock.monotonicMs() < boundMs);
   }
 
   #settings(view: View): Change[] {

@@ -1,0 +1,158 @@
+/** Tests GET /swarm/what-if: what users see, what it asks nodes and registries, and that it lets a manager go on. */
+import assert from 'node:assert/strict';
+import type { ManagedCluster } from '../../../../manager/api/api-host.ts';
+import { newVolume } from '../../../../manager/model/volumes/records.ts';
+import type { AffectedService, WhatIf } from '../../../../proto/api/what-if.ts';
+import { newId } from '../../../../proto/objects/ids.ts';
+import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { directoryName, projectServiceLabel } from '../../../../proto/syntax/host-directory.ts';
+import { largeCluster, markDown } from '../../../cli/dashboard/large-cluster.ts';
+import { serviceSpec, succeeds, TwoStacks } from '../access/two-stacks.ts';
+import { FakeEngine } from '../fake-engine.ts';
+import { TestApi, testNode, testTask } from '../host.ts';
+
+const digest = `@sha256:${'a'.repeat(64)}`;
+
+describe('api: what-if', () => {
+  it('shows a limited user only the services of their stacks', async () => {
+    const cluster = await TwoStacks.start();
+    try {
+      const user = await cluster.user({ Role: 'view', Stacks: ['shop'] });
+      const { json, text } = await succeeds(user.get('/swarm/what-if'));
+      assert.equal((json as WhatIf).Losses[0]!.Services[0]!.Name, 'shop_web');
+      assert.doesNotMatch(text, /bank/);
+      assert.equal((await user.get('/swarm/what-if?stack=bank')).status, 404);
+      assert.match((await cluster.local.get('/swarm/what-if')).text, /bank_web/);
+    } finally {
+      await cluster.close();
+    }
+  });
+
+  it('answers for the moment of the question, and serves other requests meanwhile', async function () {
+    this.timeout(120_000);
+    const api = await largeCluster(100);
+    try {
+      const { store } = api.host;
+      let [isAnswered, pings] = [false, 0];
+      const asked = api.get('/swarm/what-if').finally(() => {
+        isAnswered = true;
+      });
+      for (; !isAnswered; pings += 1) {
+        await succeeds(api.get('/swarm/problems'));
+        if (pings === 3) for (const node of store.list('node').slice(1)) markDown(api.host, node);
+      }
+      assert.ok(pings > 3, `only ${pings} requests were served meanwhile`);
+      const workers = ((await asked).json as WhatIf).Losses.filter(({ NoQuorum }) => !NoQuorum);
+      assert.equal(workers.length, 99);
+      for (const { Services } of workers)
+        assert.deepEqual(
+          Services.map(({ Outcome }) => Outcome),
+          Array(10).fill('moves'),
+        );
+    } finally {
+      await api.close();
+    }
+  });
+
+  describe('for a service on a worker, which only the manager could take over', () => {
+    let api: TestApi;
+    let engine: FakeEngine;
+    /** Whether the manager's engine has the image, or undefined if it doesn't answer. */
+    let isPresent: boolean | undefined;
+    let status: number;
+    let lookUps: { path: string; auth: unknown }[];
+
+    beforeEach(async () => {
+      [isPresent, status, lookUps] = [false, 200, []];
+      engine = await FakeEngine.http(({ url = '', headers }, response) => {
+        if (url.includes('/distribution/'))
+          lookUps.push({ path: decodeURIComponent(url), auth: headers['x-registry-auth'] });
+        response.writeHead(status).end('{"message":"the registry says no"}');
+      });
+      api = await TestApi.start();
+      const { host } = api;
+      host.engineSocket = engine.socketPath;
+      host.apply([{ op: 'create', kind: 'node', object: testNode(newId(host.random), 'w1', 'worker') }]);
+      Object.assign((host.membership() as { cluster: ManagedCluster }).cluster.volumeHosts, {
+        request: async () =>
+          isPresent === undefined ? assert.fail() : { paths: isPresent ? [] : undefined },
+      });
+    });
+    afterEach(async () => {
+      await api.close();
+      await engine.close();
+    });
+
+    async function outcomeOf(container: object, labels = {}): Promise<AffectedService> {
+      const { host } = api;
+      const spec = { ...serviceSpec('web', undefined, container), Labels: labels };
+      await api.send('DELETE', '/services/web');
+      const { json } = await succeeds(api.post('/services/create', spec, { 'X-Registry-Auth': 'e30=' }));
+      const NodeID = host.store.find('node', 'name', 'w1')[0]!.ID;
+      host.apply([{ op: 'create', kind: 'task', object: testTask(host, json.ID, { NodeID }) }]);
+      return (await succeeds(api.get('/swarm/what-if?nodes=w1'))).json.Losses[0].Services[0];
+    }
+
+    it('asks the registry once, with the login, and only if the new node lacks the image', async () => {
+      const container = { Image: 'registry.example.com/web:1' };
+      status = 404;
+      const { Outcome, Obstacles } = await outcomeOf(container);
+      assert.deepEqual([Outcome, Obstacles[0]!.Cause], ['down', 'image']);
+      assert.match(Obstacles[0]!.Reason, /the registry says no/);
+      isPresent = true;
+      assert.equal((await outcomeOf(container)).Outcome, 'moves');
+      assert.deepEqual(lookUps, [{ path: '/distribution/registry.example.com/web:1/json', auth: 'e30=' }]);
+    });
+
+    it('says when it can’t tell whether the image arrives', async () => {
+      const noteOf = async (Image: string) => {
+        const { Outcome, Notes } = await outcomeOf({ Image });
+        assert.equal(Outcome, 'moves');
+        return Notes.join();
+      };
+      assert.equal(await noteOf('registry.example.com/web:1'), '');
+      assert.match(await noteOf('w1:5000/web:1'), /the registry may be on the lost node/);
+      status = 429;
+      assert.match(await noteOf('registry.example.com/web:1'), /may fail: the registry says no/);
+      [status, isPresent] = [404, undefined];
+      assert.match(await noteOf('registry.example.com/web:1'), /its new node can't be asked/);
+    });
+
+    it('does not use up the pulls that Docker Hub allows', async () => {
+      assert.match((await outcomeOf({ Image: `web:1${digest}` })).Notes[0]!, /Docker Hub was not asked/);
+      for (const _ of [1, 2]) await outcomeOf({ Image: 'web:1' });
+      assert.equal(lookUps.length, 1);
+    });
+
+    it('names the commands that get a project’s directory into a volume', async () => {
+      const { host } = api;
+      const node = host.store.find('node', 'name', 'w1')[0]!;
+      const name = directoryName('misc', '/srv/media');
+      const object = { ...newVolume(newId(host.random), name, 'misc', node), Path: '/srv/media' };
+      host.apply([{ op: 'create', kind: 'volume', object }]);
+      const Mounts = [
+        { Type: 'volume', Source: 'misc_conf', Target: '/conf' },
+        { Type: 'bind', Source: '/srv/media', Target: '/media' },
+      ];
+      const labels = { [stackLabel]: 'misc', [projectServiceLabel]: 'web', 'shoal.volume.copies': '2' };
+      const { Outcome, Obstacles } = await outcomeOf({ Mounts }, labels);
+      assert.deepEqual([Outcome, ...Obstacles.map(({ Cause }) => Cause)], ['down', 'directory']);
+      assert.match(
+        Obstacles[0]!.Advice[0]!.Command!,
+        /export misc_srv-media\.at-\w+ - \| shoal volume import/,
+      );
+    });
+
+    it('says how long the managers wait, and which data stays behind', async () => {
+      isPresent = true;
+      const Mounts = [
+        { Type: 'bind', Source: '/srv/media', Target: '/media' },
+        { Type: 'volume', Source: 'cache', Target: '/cache' },
+      ];
+      const labels = { 'shoal.partition': 'wait:10m', 'shoal.volume.sticky': 'false' };
+      const { To, DelayMs, Notes } = await outcomeOf({ Mounts }, labels);
+      assert.deepEqual([To, DelayMs], [['m1'], 600_000]);
+      assert.match(Notes.join(), /volume cache does not move.*must have \/srv\/media/);
+    });
+  });
+});
