@@ -41,7 +41,11 @@ export function runWarm(commandLine: CommandLine, limitMs: number): Promise<Comm
   free.delete(child);
   return new Promise((resolve) => {
     const output = { stdout: '', stderr: '' };
-    const limit = setTimeout(() => child.kill('SIGKILL'), limitMs);
+    // Doesn't wait for the killed child, because nothing would keep this process alive until it has exited.
+    const limit = setTimeout(() => {
+      child.kill('SIGKILL');
+      finish(null);
+    }, limitMs);
     const finish = (status: number | null): void => {
       clearTimeout(limit);
       for (const stream of [child.stdout!, child.stderr!]) stream.removeAllListeners('data');

@@ -104,8 +104,10 @@ async function deploy(shop: Shop): Promise<void> {
   for (const file of ['app.py', 'compose.override.yaml'])
     copyFileSync(join(repositoryRoot, 'test/bench/volumes/survival', file), join(shop.folder, file));
   await shop.manager.shoal('swarm', 'update', '--entry-address', entryAddress);
-  await shop.deploy('--volume-copies', '2');
+  // Two steps keep each command within its time limit on a busy machine.
+  await shop.deploy('--volume-copies', '2', 'db', 'queue');
   await shop.sql('create table booked (id bigint primary key); create table ledger as select 1');
+  await shop.compose('up', '-d', '--no-resolve-image', '--volume-copies', '2');
 }
 
 async function allCurrent(shop: Shop): Promise<void> {
