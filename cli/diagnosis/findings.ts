@@ -3,13 +3,12 @@
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
-import { nodeName } from '../../proto/objects/node.ts';
+import { hasRegistered, nodeName } from '../../proto/objects/node.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { type Finding, findingOf, remedies } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
 import {
-  hasRegistered,
   movedManagerFindings,
   nonVoterFindings,
   unregisteredFinding,

@@ -10,7 +10,7 @@ import { expiryOf, spanOf } from '../../proto/syntax/duration.ts';
 import { shortList } from '../../proto/syntax/wording.ts';
 import { entryFindings } from './entry-findings.ts';
 import { type Finding, remedies } from './finding.ts';
-import { openPortCommand } from './firewall-remedies.ts';
+import { openPortCommand, senderRemedies } from './firewall-remedies.ts';
 import { natFindings } from './nat-findings.ts';
 import { probeFindings } from './probe-findings.ts';
 
@@ -89,6 +89,7 @@ function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<st
       what: `${Port}/${Protocol} (${portUses[Use]}) at ${Address} can’t be reached from ${senders}`,
       ...remedies(
         { Text: 'to open the port', Command: openPortCommand(firewall, paths[0]!, sources), Host: where },
+        ...senderRemedies(paths, Hosts, names),
         { Text: 'allow it permanently in the firewalls of these hosts and of your provider' },
       ),
     };

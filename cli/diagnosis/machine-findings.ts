@@ -39,11 +39,6 @@ export function withoutMovedManagers(nodes: readonly ListedNode[], checks: HostC
   return { ...checks, BlockedPorts: checks.BlockedPorts.filter((path) => !isExplained(path)) };
 }
 
-/** A node gets its host name with its first session. */
-export function hasRegistered({ Description, Status }: ListedNode): boolean {
-  return Status.State === 'ready' || Description.Hostname !== '';
-}
-
 export function unregisteredFinding({ ID, Spec, CreatedAt }: ListedNode): Finding {
   const demote = Spec.Role === 'manager' ? `shoal node demote ${ID} && ` : '';
   return {

@@ -195,6 +195,11 @@ export function nodeName(node: { ID: string; Description: { Hostname: string } }
   return node.Description.Hostname || node.ID;
 }
 
+/** False for a node that got its certificate, but has never had a session. A failed join leaves such a node. */
+export function hasRegistered({ Description, Status }: Pick<ClusterNode, 'Description' | 'Status'>): boolean {
+  return Status.State === 'ready' || Description.Hostname !== '';
+}
+
 /** Non-voting members of the Raft group have the reachability `unknown`. */
 export function hasVote({ ManagerStatus }: Pick<ClusterNode, 'ManagerStatus'>): boolean {
   return ManagerStatus !== undefined && ManagerStatus.Reachability !== 'unknown';

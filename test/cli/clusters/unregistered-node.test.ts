@@ -9,6 +9,8 @@ import { createApi } from '../../../manager/api/server.ts';
 import { newNode } from '../../../manager/ca/bootstrap.ts';
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { needsCompose } from '../compose/plugin.ts';
+import { ProjectFolder, shoalCompose } from '../compose/project-folder.ts';
 import {
   browserMissing,
   launchBrowser,
@@ -25,7 +27,8 @@ describe('a cluster with nodes that never registered', function () {
   const hosts = new Hosts();
   const [worker, manager] = [newId<NodeId>(realRandom), newId<NodeId>(realRandom)];
   let api: ApiListener | undefined;
-  const address = () => `unix://${join(hosts.folder, 'm1.sock')}`;
+  const socket = () => join(hosts.folder, 'm1.sock');
+  const address = () => `unix://${socket()}`;
   const shoal = (words: string) => runShoal(['-H', address(), ...words.split(' ')]);
 
   before(async () => {
@@ -91,6 +94,22 @@ describe('a cluster with nodes that never registered', function () {
   it('prints such a node as the API has it', async () => {
     const [{ Description }] = JSON.parse((await shoal(`node inspect ${worker}`)).stdout);
     assert.deepEqual(Description.Engine, { EngineVersion: '', Plugins: [] });
+  });
+
+  describe('with shoal compose', () => {
+    needsCompose();
+    it('creates a new volume without asking such a node for it', async () => {
+      const services = { db: { image: 'db', volumes: ['data:/data'] } };
+      const project = new ProjectFolder('shop', { 'compose.yaml': { services, volumes: { data: {} } } });
+      try {
+        for (const words of ['up -d', 'ps', 'down']) {
+          const { status, stderr } = await shoalCompose(socket(), project.path, words.split(' '));
+          assert.equal(status, 0, `${words}: ${stderr}`);
+        }
+      } finally {
+        project.remove();
+      }
+    });
   });
 
   it('shows such a node in the dashboard', async function () {

@@ -235,6 +235,36 @@ describe('shoal doctor', () => {
     assert.match(told(nodes, [], 'no leader').join(), /^cluster: .* could not be checked: no leader/);
   });
 
+  it('names the output chain of a node whose packets don’t arrive', () => {
+    const nodes = managers(3);
+    const [From, To] = [nodes[0]!.ID, nodes[1]!.ID];
+    const chain = (Name: string) => ({
+      Name,
+      Hook: 'output' as const,
+      AcceptsBridges: false,
+      AcceptsTunnels: false,
+    });
+    const Firewall = {
+      HasUfw: false,
+      UserRules: [],
+      DroppingChains: [chain('inet host out'), chain('ip6 host out')],
+    };
+    const path = {
+      From,
+      FromAddress: '10.0.0.1',
+      To,
+      Address: '10.0.0.2',
+      Port: 51840,
+      Protocol: 'udp',
+      Use: 'wireguard',
+    } as const;
+    const Hosts = nodes.map(({ ID }) => ({ NodeID: ID, Firewall }));
+    const [found] = told(nodes, [], { ...healthy, Hosts, BlockedPorts: [path] });
+    assert.deepEqual(found!.match(/on \w+: nft .*/g), [
+      "on m1: nft 'insert rule inet host out udp dport 51840 accept'",
+    ]);
+  });
+
   it('reports a manager that other nodes can’t reach, and stuck updates', () => {
     const lost: Change = (one) => ({ ...one, ManagerStatus: { Reachability: 'unreachable', Addr: '' } });
     const [quorum, unreachable] = told([...managers(2), node('m3', 'manager', lost)]);

@@ -4,7 +4,7 @@
  * The decisions are in cli/compose/project-mounts/.
  */
 import type { ListedNode } from '../../../../proto/api/docker.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
+import { hasRegistered, nodeName } from '../../../../proto/objects/node.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { directoryName } from '../../../../proto/syntax/host-directory.ts';
@@ -83,8 +83,10 @@ async function withCluster(context: Context, own: Survey, names: ProjectNames): 
   return wanted.every((path) => asked.includes(path)) ? survey : ask(wanted);
 }
 
+/** A node that has never registered has run no task, and can't be asked. */
 function hostsOf(nodes: readonly ListedNode[], reports: readonly NodeReport[]): Host[] {
   return nodes
+    .filter(hasRegistered)
     .flatMap((node) => {
       const report = reports.find(({ NodeID }) => NodeID === node.ID);
       return report ? [{ id: node.ID, name: nodeName(node), node, report }] : [];
