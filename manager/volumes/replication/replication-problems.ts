@@ -154,7 +154,7 @@ function ofCopies(view: View, volume: Volume): Finding {
     ...(lagging.State === 'connecting'
       ? [
           {
-            Text: `if this lasts, let ${mirrorTunnelPort}/udp pass between ${primary!.Node} and ${secondary.Node}. An nftables input chain that drops by default also needs the rule 'iifname "${mirrorTunnel}" accept'`,
+            Text: `if this lasts, let ${mirrorTunnelPort}/udp pass between ${primary!.Node} and ${secondary.Node}. An nftables input chain that drops by default also needs the rule 'iifname "${mirrorTunnel}" accept', and such an output chain 'oifname "${mirrorTunnel}" accept'`,
           },
         ]
       : []),
