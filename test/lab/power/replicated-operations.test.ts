@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import type { Problem } from '../../../proto/api/problems.ts';
 import { engineImageName } from '../../../proto/images/cluster-images.ts';
+import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { clientOf } from '../cluster.ts';
 import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 import { dataVolume, installDrbd, patienceMs, Shop, shopMissing } from './shop.ts';
@@ -26,6 +27,8 @@ describe('lab: operations on a replicated volume', function () {
 
   const shoal = async (...args: string[]) => (await shop.manager.shoal(...args)).stdout;
   const sh = async (host: LabHost, script: string) => (await host.exec('sh', '-ec', script)).stdout.trim();
+  const clientOn = (host: LabHost) =>
+    `node ${repositoryRoot}/dist/cli/shoal.js -H unix://${host.shoalSocket}`;
   const names = async () => (await shop.roles()).slice(0, 2).map(({ name }) => name);
   const addRow = () => shop.sql(`insert into rows values (${++rows}) on conflict do nothing`);
   const requireRows = async () => assert.equal(await shop.sql('select count(*) from rows'), String(rows));
@@ -46,6 +49,7 @@ describe('lab: operations on a replicated volume', function () {
     shop = await Shop.up('shoal-replicated', async (host) =>
       host.exec('sh', '-ec', 'mkdir /var/repository; sync'),
     );
+    await shop.lab.script('busybox');
     await shop.deploy('db');
     await addRow();
   });
@@ -136,29 +140,6 @@ describe('lab: operations on a replicated volume', function () {
     await assert.rejects(shoal('volume', 'move', dataVolume, secondary.name), /can't get the image/);
     await sh(secondary, 'docker tag kept postgres:lab; docker rmi kept');
     await waitFor('the protection', patienceMs, async () => !(await shop.volume()).Unprotected);
-  });
-
-  it('pulls a pruned image again, and makes room for an import', async () => {
-    const { manager } = shop;
-    await shop.lab.script('busybox');
-    const client = `node ${repositoryRoot}/dist/cli/shoal.js -H unix://${manager.shoalSocket}`;
-    const image = await sh(manager, `${client} image push -q busybox:lab`);
-    const flags = ['--volume-copies', '2', '--volume-headroom', '16m', '--mount', 'src=small,dst=/data'];
-    await shoal('service', 'create', '--name', 'small', '--init', ...flags, image, 'sleep', '1d');
-    await shop.bothCurrent('small');
-    const { Mirrors = [] } = await shop.volume('small');
-    const secondary = shop.lab.hosts.find(({ name }) => name === Mirrors[1]?.Node)!;
-    const pulled = () =>
-      waitFor('the image', patienceMs, () => sh(secondary, `docker inspect ${engineImageName(image)}`));
-    await pulled();
-    await sh(secondary, `docker rmi ${engineImageName(image)}`);
-    await pulled();
-    await sh(
-      manager,
-      `mkdir /var/dump; head -c 150M /dev/zero >/var/dump/file; ${client} volume import --force small /var/dump; rm -r /var/dump`,
-    );
-    await shoal('service', 'rm', 'small');
-    await waitFor('the removal', patienceMs, () => shoal('volume', 'rm', 'small'));
   });
 
   it('replicates while the daemons restart', async () => {
@@ -359,7 +340,7 @@ describe('lab: operations on a replicated volume', function () {
           primary,
           `cd /var; cp ${folder}/data copy && mount -o loop copy /mnt
           docker ps -aq --filter volume=${dataVolume} | xargs -r docker rm; docker volume rm ${dataVolume}
-          node ${repositoryRoot}/dist/cli/shoal.js -H unix://${primary.shoalSocket} volume import --force ${dataVolume} /mnt/_data`,
+          ${clientOn(primary)} volume import --force ${dataVolume} /mnt/_data`,
         );
         await shop.powerOn(secondary);
       }
@@ -368,6 +349,55 @@ describe('lab: operations on a replicated volume', function () {
       await sh(primary, `rm -r ${folder}`);
     });
   }
+
+  // The next two tests leave an old copy and a directory's record, which would disturb the tests above.
+  it('pulls a pruned image again, and makes room for an import', async () => {
+    const { manager } = shop;
+    const client = clientOn(manager);
+    const image = await sh(manager, `${client} image push -q busybox:lab`);
+    const flags = ['--volume-copies', '2', '--volume-headroom', '16m', '--mount', 'src=small,dst=/data'];
+    await shoal('service', 'create', '--name', 'small', '--init', ...flags, image, 'sleep', '1d');
+    await shop.bothCurrent('small');
+    const { Mirrors = [] } = await shop.volume('small');
+    const secondary = shop.lab.hosts.find(({ name }) => name === Mirrors[1]?.Node)!;
+    const pulled = () =>
+      waitFor('the image', patienceMs, () => sh(secondary, `docker inspect ${engineImageName(image)}`));
+    await pulled();
+    await sh(secondary, `docker rmi ${engineImageName(image)}`);
+    await pulled();
+    await sh(
+      manager,
+      `mkdir /var/dump; head -c 150M /dev/zero >/var/dump/file; ${client} volume import --force small /var/dump; rm -r /var/dump`,
+    );
+    await shoal('service', 'rm', 'small');
+    await waitFor('the removal', patienceMs, () => shoal('volume', 'rm', 'small'));
+  });
+
+  it('replicates a directory once the advice has copied it into a volume', async () => {
+    const { manager, lab } = shop;
+    const folder = `/var/lib/${lab.name}/misc`;
+    const compose = async (source: string, ...words: string[]) => {
+      const app = { image: 'busybox:lab', command: 'sleep 1d', init: true, restart: 'always' };
+      const deploy = { labels: { 'shoal.volume.headroom': '16m' } };
+      const services = { app: { ...app, deploy, volumes: [`${source}:/media`] } };
+      writeFiles(folder, { 'compose.yaml': JSON.stringify({ services, volumes: { 'var-media': {} } }) });
+      const { status, stderr } = await shoalCompose(manager.shoalSocket, folder, words);
+      assert.equal(status, 0, stderr);
+    };
+    const up = ['up', '-d', '--no-resolve-image', '--volume-copies', '2'];
+    await sh(manager, 'mkdir /var/media; echo kept >/var/media/file');
+    await compose('/var/media', ...up);
+    const [{ Text, Command } = { Text: '' }] = (await problem('replication', /directory \/var\/media/))
+      .Advice;
+    assert.match(Text, /mount the volume var-media in its place/);
+    await compose('/var/media', 'down');
+    await sh(manager, `shoal() { ${clientOn(manager)} "$@"; }; ${Command}`);
+    await compose('var-media', ...up);
+    await shop.bothCurrent('misc_var-media');
+    const read = `docker exec $(docker ps -q --filter volume=misc_var-media) cat /media/file`;
+    assert.equal(await waitFor('the file', patienceMs, () => sh(manager, read)), 'kept');
+    await compose('var-media', 'down', '-v', '--yes');
+  });
 
   it('removes both copies with the volume', async () => {
     await shop.compose('down', '-v', '--yes');

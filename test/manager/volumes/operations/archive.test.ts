@@ -13,6 +13,7 @@ import {
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
+import type { Mirrors } from '../../../../agent/volumes/mirrors/mirrors.ts';
 import { copyOn } from '../../../../manager/model/volumes/copies.ts';
 import { lastUseOfCopy } from '../../../../manager/model/volumes/records.ts';
 import { bytesPerInode } from '../../../../proto/volumes/mirror-requests.ts';
@@ -52,6 +53,18 @@ describe('importing and exporting a volume', () => {
     });
     await cluster.shoal('volume', 'import', '--force', 'data', local);
     assert.deepEqual([...sizes], [103 * bytesPerInode]);
+  });
+
+  it('an import that fills a replicated volume names the headroom instead of the disk', async function () {
+    if (process.getuid?.() !== 0) return this.skip();
+    await cluster.close();
+    cluster = await TransferCluster.start({ smallDisk: true });
+    cluster.target.start({ has: () => false, list: () => [], statusOf: () => ({}) } as unknown as Mirrors);
+    const large = join(cluster.folder, 'large');
+    mkdirSync(large);
+    writeFileSync(join(large, 'dump'), Buffer.alloc(40 * 2 ** 20, 1));
+    const { stderr } = await cluster.shoal('volume', 'import', '--force', '--node', 'n2', 'data', large);
+    assert.match(stderr, /faster than the replicated volume grew.*shoal.volume.headroom/);
   });
 
   it('an import replaces existing data only with --force, and keeps the former data', async () => {

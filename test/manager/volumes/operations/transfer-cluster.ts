@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { taskIdLabel } from '../../../../agent/engine/container-spec.ts';
 import { copyOf } from '../../../../agent/volumes/inventory.ts';
 import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
+import type { Mirrors } from '../../../../agent/volumes/mirrors/mirrors.ts';
 import { transferHandlers } from '../../../../agent/volumes/transfer/transfer.ts';
 import { ApiClient } from '../../../../cli/client/api-client.ts';
 import { realClock as clock } from '../../../../cli/runtime.ts';
@@ -81,12 +82,12 @@ export class TransferNode {
     this.start();
   }
 
-  start(): void {
+  start(mirrors?: Mirrors): void {
     const { engine } = this.engine;
     const directories = { dataDir: this.#runDir, runDir: this.#runDir };
     const own = { nodeId: () => this.id, identity: () => this.identity };
     const context = {
-      volumes: new LocalVolumes(engine),
+      volumes: new LocalVolumes(engine, undefined, mirrors),
       engine,
       ...directories,
       ...own,

@@ -44,6 +44,13 @@ describe('API: converting a volume', () => {
     }
   });
 
+  it('says in the list and in the details why a volume is not protected', async () => {
+    cluster.changeVolume('data', { Copies: 2 });
+    const [listed] = (await cluster.api.get('/swarm/volumes')).json;
+    assert.match(listed.Unprotected, /^it has only one copy, and no other node can have a second copy/);
+    assert.equal((await cluster.api.get('/swarm/volumes/data')).json.Unprotected, listed.Unprotected);
+  });
+
   it('refuses an unknown volume', async () => {
     assert.equal((await update({ Copies: 2 }, 'none')).status, 404);
   });
@@ -66,6 +73,12 @@ describe('API: converting a volume', () => {
       /on node h1, kernel 6.8.0-1021-aws has no DRBD \(.* linux-modules-extra-aws\)/,
     ],
     ['a lack of other nodes with DRBD', ['h1'], () => {}, /no other node can have .*node h2 needs "apt-get/],
+    [
+      'a second node without room for the headroom',
+      ['h1', 'h2'],
+      () => cluster.changeNode('h2', { FreeBytes: 2 ** 30 }),
+      /node h2 has 1024 MiB free, and 1280 MiB are needed/,
+    ],
     [
       'a too low feature version',
       ['h1', 'h2'],
