@@ -7,7 +7,7 @@ import { dataPlaneLabel } from '../../../proto/objects/node-labels.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
 import type { Machine } from '../cluster/machine.ts';
-import type { SeededRandom } from '../effects/random.ts';
+import { type SeededRandom, seededRandom } from '../effects/random.ts';
 import { DrbdHost, type DrbdWorld } from '../replication/drbd-model.ts';
 import { keptImage, localImage } from './random-cluster.ts';
 
@@ -35,7 +35,15 @@ export class Hosts {
     this.#cluster = cluster;
     this.fillsForever = random.integer(6) === 0;
     const note = (what: string) => trace.note(what);
-    const world: DrbdWorld = { clock, network, random, hosts: [], note, onPromoted: () => {} };
+    // DRBD has its own random numbers, so that its timing doesn't change which cluster a seed describes.
+    const world: DrbdWorld = {
+      clock,
+      network,
+      random: seededRandom(cluster.seed),
+      hosts: [],
+      note,
+      onPromoted: () => {},
+    };
     const holder = random.integer(scope.managers);
     for (const [at, machine] of machines.entries()) {
       const host: Host = {

@@ -25,7 +25,12 @@ interface Draft {
   EndpointSpec?: NonNullable<ServiceSpec['EndpointSpec']>;
 }
 
-export function drawServices(random: SeededRandom, machines: readonly Machine[]): ServiceSpec[] {
+/** With `hasScarceImages`, every service has an image that only some nodes can get. */
+export function drawServices(
+  random: SeededRandom,
+  machines: readonly Machine[],
+  hasScarceImages: boolean,
+): ServiceSpec[] {
   const { integer } = random;
   const oneIn = (count: number) => integer(count) === 0;
   const machine = () => machines[integer(machines.length)]!;
@@ -36,7 +41,7 @@ export function drawServices(random: SeededRandom, machines: readonly Machine[])
       Labels: { [stackLabel]: stack },
       Mounts: [],
       Constraints: [],
-      Image: oneIn(5) ? [keptImage, localImage][integer(2)]! : 'web:1',
+      Image: oneIn(5) || hasScarceImages ? [keptImage, localImage][integer(2)]! : 'web:1',
       Mode: { Replicated: { Replicas: 1 } },
       Condition: oneIn(7) ? 'none' : oneIn(5) ? 'on-failure' : 'any',
       MaxReplicas: 0,

@@ -25,8 +25,10 @@ import { Hosts } from './hosts.ts';
 import { drawServices, keptDigest, localImage, stack } from './random-cluster.ts';
 
 const entryAddress = '192.0.2.100';
-/** A cluster is at rest when no container has started or stopped for this long. After a loss, that is longer than any wait of the managers. */
-const restMs = { deploy: 2_000, loss: 11_000, fencedLoss: 22_000 };
+/** A cluster is at rest when no container has started or stopped for this long. A task needs about 1.3 s to give up a node that lacks its image. */
+const quietMs = { plain: 2_000, withRetries: 7_000 };
+/** The managers notice a loss and end their waits within this time. */
+const lossMs = { plain: 9_000, fenced: 20_000 };
 const boundMs = 90_000;
 
 export class WhatIfRun {
@@ -37,6 +39,8 @@ export class WhatIfRun {
   readonly #newId: NewId;
   readonly #hosts: Hosts;
   readonly #hasEntryAddress: boolean;
+  /** An image rarely decides on its own, so every tenth run is about images. */
+  readonly #isAboutImages: boolean;
   /** The machines that are not to serve routes. */
   readonly #excluded: readonly Machine[];
   #services: readonly Service[] = [];
@@ -46,6 +50,7 @@ export class WhatIfRun {
     this.#cluster = cluster;
     this.#random = random;
     this.#newId = <I extends Id<string>>() => newId<I>(random);
+    this.#isAboutImages = cluster.seed % 10 === 5;
     this.#hosts = new Hosts(cluster, random);
     this.#hasEntryAddress = random.integer(2) === 0;
     this.#excluded = random.integer(3) === 0 ? cluster.machines.filter(() => random.integer(2) === 0) : [];
@@ -65,7 +70,8 @@ export class WhatIfRun {
     const busy = before.flat().map((name) => cluster.machine(name));
     const hasQuorum = up.filter(({ manager }) => manager).length > 2;
     const likely = [...up, ...busy].flatMap((one) => (hasQuorum || !one.manager ? [one, one, one] : [one]));
-    const lost = likely[integer(likely.length)]!;
+    const holder = up.find((one) => this.#isAboutImages && hasQuorum && this.#hosts.of(one).hasLayers);
+    const lost = holder ?? likely[integer(likely.length)]!;
     const answer = await this.#ask(lost, plant);
     cluster.trace.note(`what-if ${lost.name}: ${JSON.stringify(answer)}`);
     await this.#lose(lost);
@@ -82,7 +88,7 @@ export class WhatIfRun {
     const storeOf = () => cluster.leader()?.manager.store;
     await cluster.passUntil(() => storeOf()?.cluster()?.FeatureVersion === latestFeatureVersion, boundMs);
     await this.#propose((view) => this.#settings(view));
-    for (const spec of drawServices(this.#random, cluster.machines)) {
+    for (const spec of drawServices(this.#random, cluster.machines, this.#isAboutImages)) {
       cluster.trace.note(`service ${JSON.stringify(spec)}`);
       await this.#propose((view) => this.#creation(view, spec));
     }
@@ -91,7 +97,7 @@ export class WhatIfRun {
       storeOf()!
         .list('volume')
         .some(({ Pair }) => Pair?.State === 'behind');
-    do await this.#rest(restMs.deploy);
+    do await this.#rest();
     while (isFilling() && !this.#hosts.fillsForever && cluster.clock.monotonicMs() < boundMs);
   }
 
@@ -165,17 +171,19 @@ export class WhatIfRun {
     return this.#services.map(({ ID }) => this.#hosts.working(ID));
   }
 
-  async #rest(quietMs: number): Promise<void> {
+  #hasRetries(): boolean {
+    return this.#services.some(({ Spec }) => Spec.TaskTemplate.ContainerSpec.Image === localImage);
+  }
+
+  async #rest(): Promise<void> {
+    const restMs = this.#hasRetries() ? quietMs.withRetries : quietMs.plain;
     const { clock, invariants } = this.#cluster;
     const stepMs = 500;
     let [state, sinceMs] = ['', clock.monotonicMs()];
     // Tasks whose image is missing are replaced without end, so the log never rests.
     const pairs = () =>
       (this.#cluster.leader()?.manager.store.list('volume') ?? []).flatMap(({ Pair }) => Pair?.Epoch ?? []);
-    for (
-      const endMs = sinceMs + boundMs;
-      clock.monotonicMs() - sinceMs < quietMs && !invariants.violation;
-    ) {
+    for (const endMs = sinceMs + boundMs; clock.monotonicMs() - sinceMs < restMs && !invariants.violation; ) {
       await this.#cluster.pass(stepMs);
       const next = JSON.stringify([this.#working(), pairs()]);
       if (next !== state) [state, sinceMs] = [next, clock.monotonicMs()];
@@ -187,8 +195,8 @@ export class WhatIfRun {
   async #lose(machine: Machine): Promise<void> {
     this.#hosts.cutPower(machine);
     const isFenced = this.#services.some(({ Spec }) => 'shoal.partition.stop-on-isolation' in Spec.Labels);
-    await this.#cluster.pass((isFenced ? restMs.fencedLoss : restMs.loss) - restMs.deploy);
-    await this.#rest(restMs.deploy);
+    await this.#cluster.pass(isFenced ? lossMs.fenced : lossMs.plain);
+    await this.#rest();
   }
 
   #ask(lost: Machine, plant: Plant | undefined): Promise<WhatIf> {
@@ -234,10 +242,7 @@ export class WhatIfRun {
     this.#count(before.includes(lost.name) ? `on the lost node, ${Outcome}` : `on other nodes, ${Outcome}`);
     for (const { Cause } of said.Obstacles) this.#count(`cause ${Cause}`);
     // A node is chosen by its number of tasks, which keeps changing while some task fails and is replaced.
-    const hasRetries = this.#services.some(
-      ({ Spec }) => Spec.TaskTemplate.ContainerSpec.Image === localImage,
-    );
-    const isExact = !hasRetries && To.length > 0;
+    const isExact = !this.#hasRetries() && To.length > 0;
     if (isExact) this.#count('new nodes compared');
     if (said.Outcome !== Outcome || said.After !== after.length || (isExact && `${said.To}` !== `${To}`))
       return `the answer is ${said.Outcome} with ${said.After} tasks to [${said.To}], but it is ${Outcome}: [${before}] became [${after}]`;
