@@ -122,7 +122,9 @@ async function checkUnlockKey({ api }: RemoteHost, key: string): Promise<void> {
 
 async function confirmLast({ name }: HostFacts, { questions, isConfirmed }: UpgradeOptions): Promise<void> {
   if (isConfirmed) return;
-  print(`${name} is the last manager with the old release. After its upgrade, only the backup leads back.`);
+  print(
+    `${name} is the last manager with the old release. If its upgrade raises the feature version, only the backup leads back.`,
+  );
   if (questions.hasTerminal && (await agrees('Upgrade it?'))) return;
   throw new ShoalError(
     'failed-precondition',
