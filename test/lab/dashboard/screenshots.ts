@@ -72,14 +72,6 @@ try {
   await page.getByRole('log').locator('div').nth(30).waitFor();
   await save('logs');
 
-  const [databaseNode] = (await h1.shoal('service', 'ps', '--format', '{{.Node}}', 'shop_db')).stdout.split(
-    '\n',
-  );
-  await show(page, 'nodes');
-  await page.getByRole('link', { name: databaseNode!, exact: true }).click();
-  await page.getByText('shoal volume update shop_db --copies 2').waitFor();
-  await save('what-if');
-
   const update = ['--update-parallelism', '2', '--update-delay', '1h', '--env-add', 'VERSION=2'];
   await h1.shoal('service', 'update', '--detach', ...update, 'shop_web');
   await show(page, 'services/shop_web');
