@@ -22,6 +22,7 @@ export function addWhatIf(node: Command, context: Context): void {
     .addOption(new Option('--format <format>', 'output format').choices(['json']))
     .action(async (nodes: string[], { stack, format }: { stack?: string; format?: string }) => {
       if (stack === '') throw new UsageError('--stack needs the name of a stack');
+      if (nodes.includes('')) throw new UsageError('a node needs a name or an ID');
       const answer = await fetchWhatIf(context, stack, nodes);
       if (format) printExact(JSON.stringify(answer, undefined, 2));
       else print(whatIfText(answer));

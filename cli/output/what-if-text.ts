@@ -25,7 +25,7 @@ export function whatIfText(answer: WhatIf): string {
   );
   const down = AlreadyDown.flatMap(({ Name, Obstacles }) =>
     Obstacles.flatMap(({ Reason, Advice }) => [
-      `${Name} is down already: ${Reason}`,
+      `${Name} does not run now: ${Reason}`,
       ...Advice.map((remedy) => `  ${remedyLine(remedy)}`),
     ]),
   );
@@ -68,10 +68,14 @@ function reasonLines(losses: readonly NodeLoss[]): string[] {
   statements.sort(
     (a, b) => Number(b.isDown) - Number(a.isDown) || Number(!a.advice[0]) - Number(!b.advice[0]),
   );
+  const shown = new Set<string>();
   return merged(statements).flatMap(({ nodes, services, first: { isDown, text }, advice }) => {
     const [one, many] = isDown ? ['stays down', 'stay down'] : ['lacks replicas', 'lack replicas'];
     const subject = `${shortList(services)} ${plural(services.length, one, many)}`;
-    return [`${subject} without ${either(nodes)}: ${text}`, ...advice.map((line) => `  ${line}`)];
+    const isRepeated = advice.length > 1 && shown.has(advice.join());
+    shown.add(advice.join());
+    const remedies = isRepeated ? ['the same remedies as above'] : advice;
+    return [`${subject} without ${either(nodes)}: ${text}`, ...remedies.map((line) => `  ${line}`)];
   });
 }
 

@@ -10,9 +10,10 @@ import { readOnly } from '../../proto/problems/remedies.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import { slotKey } from '../model/tables.ts';
-import { describeUnmetDependencies, explainTask } from '../model/task-reason.ts';
+import { describeUnmetDependencies, explain, explainTask } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
+import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
 import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
 import { wantsTwoCopies } from '../model/volumes/pairs.ts';
 import { namesPlacedWith } from '../model/volumes/users.ts';
@@ -106,8 +107,28 @@ function directoryObstacle(view: View, directory: Volume): Obstacle {
 
 function singleCopy(name: string, refusal?: string): Obstacle {
   const Text = refusal ? `${refusal}. Fix that, and then run` : 'to keep a second copy';
-  const Advice = [{ Text, Command: `shoal volume update ${name} --copies 2` }];
+  const Advice = [{ Text, Command: copyCommand(name) }];
   return { Cause: 'copies', Reason: `volume ${name} has only one copy`, Advice };
+}
+
+/** If no other node may run the service, that must change before the volume can get a second copy. */
+function unpairedObstacle({ before, after, table }: Scene, service: Service, volume: Volume): Obstacle {
+  const { Name } = volume.Spec;
+  const fixes = placementAdvice(after, table(), service).filter(({ IsReadOnly }) => !IsReadOnly);
+  // A node reports a new volume's data shortly after its first task has started, so that refusal ends by itself.
+  const hasData = mayHoldData(copyOn(before.get('node', volume.NodeID), Name));
+  if (fixes.length === 0)
+    return singleCopy(Name, hasData ? refusalOfConversion(before, volume, 2) : undefined);
+  const Advice = fixes.map(({ Text, Command }) => ({ Text, Command: `${Command} && ${copyCommand(Name)}` }));
+  return {
+    Cause: 'copies',
+    Reason: `volume ${Name} has only one copy, and no other node may run the service`,
+    Advice,
+  };
+}
+
+function copyCommand(name: string): string {
+  return `shoal volume update ${name} --copies 2`;
 }
 
 /** Explains why a volume has not failed over, or can't be written without its second copy. */
@@ -123,7 +144,7 @@ export function copyObstacle(scene: Scene, service: Service, volume: Volume): Ob
     const Advice = [readOnly('wait for it; to see how far it is', inspect), ...(lack?.advice ?? [])];
     return { Cause: 'unfinished-copy', Reason, Advice };
   }
-  if (!volume.Pair) return singleCopy(Name, refusalOfConversion(before, volume, 2));
+  if (!volume.Pair) return unpairedObstacle(scene, service, volume);
   // Other tasks of the lost node may have taken the room on the secondary.
   const cause = lack?.cause ?? refusalOfFailover(after, volumeNamed(after, Name) ?? volume);
   const target = second?.State === 'current' ? volume.Pair.Secondary : undefined;
@@ -159,6 +180,12 @@ export function isolationObstacle(service: Service): Obstacle {
 }
 
 export function notRunning(view: View, service: Service, task: Task, now: number): Obstacle {
-  const Reason = task.Private.Failures?.Last.Text ?? (explainTask(view, task, now) || 'it has not started');
+  const failure = task.Private.Failures?.Last.Text;
+  const reason = explain(view, task, now);
+  if (!failure && reason.kind === 'step') {
+    const Advice = [{ Text: 'wait until it runs, and ask again' }];
+    return { Cause: 'not-running', Reason: `it is starting (${reason.text})`, Advice };
+  }
+  const Reason = failure ?? (reason.kind === 'none' ? 'it has not started' : reason.text);
   return { Cause: 'not-running', Reason, Advice: [whyRemedy(service)] };
 }

@@ -6,7 +6,7 @@ import { membersOf } from '../../proto/objects/pair.ts';
 import { isLive } from '../../proto/objects/task-state.ts';
 import { namesOfDependency, serviceOption } from '../../proto/options/service-options.ts';
 import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
-import { shortList } from '../../proto/syntax/wording.ts';
+import { plural, shortList } from '../../proto/syntax/wording.ts';
 import { lostSince } from '../model/services/failures.ts';
 import { slotKey } from '../model/tables.ts';
 import { nodeNameById, type View } from '../model/view.ts';
@@ -159,9 +159,11 @@ function withDependencies(
     .flatMap((dependency) => outcomes.get(namesOfDependency(Labels, dependency).find(exists) ?? '') ?? [])
     .filter(({ After }) => After === 0);
   if (down.length === 0) return outcome;
-  const Reason = `it depends on ${shortList(down.map(({ Name }) => Name))}`;
+  const names = shortList(down.map(({ Name }) => Name));
+  const Reason = `its new task waits for ${names} (depends_on)`;
+  const note = `it depends on ${names}, which ${plural(down.length, 'stays', 'stay')} down`;
   if (!staysDown(outcome) && !outcome.Obstacles.some(({ Cause }) => Cause === 'dependency'))
-    return { ...outcome, Notes: [...outcome.Notes, `${Reason}, which stays down`] };
+    return { ...outcome, Notes: [...outcome.Notes, note] };
   const Advice = down
     .flatMap((one) => withDependencies(view, outcomes, one).Obstacles)
     .flatMap((one) => one.Advice);

@@ -61,7 +61,9 @@ async function entryWithout(
   if (answers.includes(undefined))
     return {
       obstacles: [],
-      notes: [`the nodes that could take over ${address} can't be asked for keepalived`],
+      notes: [
+        `the nodes that could take over ${address} have not said whether they have keepalived: ask again, or run "shoal doctor"`,
+      ],
     };
   const install = ({ name }: NamedNode): Remedy => ({
     Text: 'to install keepalived',

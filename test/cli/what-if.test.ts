@@ -75,6 +75,18 @@ describe('client: what-if', () => {
     ]);
   });
 
+  it('prints a list of remedies only once', () => {
+    const Advice = [{ Text: 'start h2' }, { Text: 'or replace it' }];
+    const [db, web] = [down('db', 'copies'), down('web', 'quorum')].map((one) => ({
+      ...one,
+      Obstacles: [{ ...one.Obstacles[0]!, Advice }],
+    }));
+    assert.match(
+      whatIfText(answerOf({ h1: [db!, web!] })),
+      /replace it\n.*quorum\n {2}the same remedies as above$/,
+    );
+  });
+
   it('compose up waits for second copies, but not for long', async () => {
     const filling = answerOf({ h1: [down('db', 'unfinished-copy')] });
     assert.match(await notesFor(filling, filling, answerOf({ h1: [] })), /^Waiting.*No service stays down/s);

@@ -61,8 +61,9 @@ export function directoryRemedy(view: View, directory: Volume): Remedy {
   const { Name, Labels } = directory.Spec;
   const name = Name.replace(/\.at-[0-9a-f]+$/, '');
   const key = name.replace(`${Labels[stackLabel]}_`, '');
+  const copy = `shoal volume export ${Name} - | shoal volume import --node ${ownerName(view, directory)} ${name} -`;
   return {
-    Text: `to replicate ${directory.Path}, run "shoal compose down" and copy it into a volume with this command. Then mount the volume ${key} in its place in the compose file, and run "shoal compose up -d --volume-copies 2"`,
-    Command: `shoal volume export ${Name} - | shoal volume import --node ${ownerName(view, directory)} ${name} -`,
+    Text: `to replicate ${directory.Path}, mount the volume ${key} in its place in the compose file, and add it to the file's "volumes". Then stop the project, copy the data and deploy`,
+    Command: `shoal compose down && ${copy} && shoal compose up -d --volume-copies 2`,
   };
 }

@@ -72,7 +72,7 @@ describe('shoal node what-if', function () {
       stdout,
       /db stays down without h2: volume data has only one copy\n.*volume update data --copies 2/,
     );
-    assert.match(stdout, /app stays down without h2: it depends on db\n/);
+    assert.match(stdout, /app stays down without h2: its new task waits for db \(depends_on\)\n/);
     assert.match(
       stdout,
       /first stays down without h1: the managers have no quorum.*\n.*shoal node promote h. h.\n/,
@@ -137,7 +137,7 @@ describe('shoal node what-if', function () {
     await out('service stop web');
     const { status, stdout } = await shoal('node what-if h3');
     assert.equal(status, 1);
-    assert.match(stdout, /nowhere is down already: no suitable node/);
+    assert.match(stdout, /nowhere does not run now: no suitable node/);
     assert.doesNotMatch(stdout, /\bweb\b/);
   });
 });

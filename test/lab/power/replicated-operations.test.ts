@@ -387,11 +387,14 @@ describe('lab: operations on a replicated volume', function () {
     const up = ['up', '-d', '--no-resolve-image', '--volume-copies', '2'];
     await sh(manager, 'mkdir /var/media; echo kept >/var/media/file');
     await compose('/var/media', ...up);
-    const [{ Text, Command } = { Text: '' }] = (await problem('replication', /directory \/var\/media/))
+    const [{ Text, Command = '' } = { Text: '' }] = (await problem('replication', /directory \/var\/media/))
       .Advice;
     assert.match(Text, /mount the volume var-media in its place/);
-    await compose('/var/media', 'down');
-    await sh(manager, `shoal() { ${clientOn(manager)} "$@"; }; ${Command}`);
+    // The host has no Compose, so the command's first and last parts run outside.
+    const [first, copy, last] = Command.split(' && ');
+    assert.deepEqual([first, last], ['shoal compose down', 'shoal compose up -d --volume-copies 2']);
+    await compose('var-media', 'down');
+    await sh(manager, `shoal() { ${clientOn(manager)} "$@"; }; ${copy}`);
     await compose('var-media', ...up);
     await shop.bothCurrent('misc_var-media');
     const read = `docker exec $(docker ps -q --filter volume=misc_var-media) cat /media/file`;

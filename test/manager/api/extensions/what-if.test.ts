@@ -83,9 +83,18 @@ describe('api: what-if', () => {
       await engine.close();
     });
 
-    async function outcomeOf(container: object, labels = {}): Promise<AffectedService> {
+    async function outcomeOf(
+      container: object,
+      labels = {},
+      Constraints: string[] = [],
+    ): Promise<AffectedService> {
       const { host } = api;
-      const spec = { ...serviceSpec('web', undefined, container), Labels: labels };
+      const plain = serviceSpec('web', undefined, container);
+      const spec = {
+        ...plain,
+        Labels: labels,
+        TaskTemplate: { ...plain.TaskTemplate, Placement: { Constraints } },
+      };
       await api.send('DELETE', '/services/web');
       const { json } = await succeeds(api.post('/services/create', spec, { 'X-Registry-Auth': 'e30=' }));
       const NodeID = host.store.find('node', 'name', 'w1')[0]!.ID;
@@ -141,6 +150,37 @@ describe('api: what-if', () => {
         Obstacles[0]!.Advice[0]!.Command!,
         /export misc_srv-media\.at-\w+ - \| shoal volume import/,
       );
+    });
+
+    it('removes a constraint before it asks for a second copy', async () => {
+      const { host } = api;
+      const object = newVolume(
+        newId(host.random),
+        'data',
+        undefined,
+        host.store.find('node', 'name', 'w1')[0]!,
+      );
+      host.apply([{ op: 'create', kind: 'volume', object }]);
+      const Mounts = [{ Type: 'volume', Source: 'data', Target: '/data' }];
+      const { Obstacles } = await outcomeOf({ Mounts }, {}, ['node.hostname==w1']);
+      assert.deepEqual(
+        Obstacles.flatMap(({ Advice }) => Advice.map(({ Command }) => Command)),
+        ['shoal service update --constraint-rm node.hostname==w1 web && shoal volume update data --copies 2'],
+      );
+    });
+
+    it('says that a service whose task is starting needs no remedy', async () => {
+      const { host } = api;
+      const { json } = await succeeds(api.post('/services/create', serviceSpec('web', undefined, {})));
+      const Status = {
+        Timestamp: new Date(host.clock.now()).toISOString(),
+        State: 'assigned',
+        Message: 'assigned',
+      } as const;
+      host.apply([{ op: 'create', kind: 'task', object: testTask(host, json.ID, { Status }) }]);
+      const [{ Reason, Advice }] = (await succeeds(api.get('/swarm/what-if'))).json.AlreadyDown[0].Obstacles;
+      assert.match(Reason, /^it is starting \(waiting for node m1/);
+      assert.deepEqual(Advice, [{ Text: 'wait until it runs, and ask again' }]);
     });
 
     it('says how long the managers wait, and which data stays behind', async () => {
