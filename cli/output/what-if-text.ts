@@ -50,7 +50,7 @@ function outcomeLines(answer: WhatIf, loss: NodeLoss): string[] {
   });
   return [
     ...(loss.IsDown ? ['  (down already)'] : []),
-    ...(loss.NoQuorum ? ['  the managers have no quorum'] : []),
+    ...(loss.NoQuorum ? ['  the managers would have no quorum'] : []),
     ...lines,
   ];
 }

@@ -3,15 +3,16 @@ import type { Remedy } from '../../proto/api/problems.ts';
 import { mirrorText } from '../../proto/api/volumes.ts';
 import type { Obstacle } from '../../proto/api/what-if.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/objects.ts';
-import { currentTask } from '../../proto/objects/task-state.ts';
+import { currentTask, isLive } from '../../proto/objects/task-state.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
 import { namedNodes } from '../model/named-nodes.ts';
+import { lostSince } from '../model/services/failures.ts';
 import { slotKey } from '../model/tables.ts';
-import { describeUnmetDependencies, explain, explainTask } from '../model/task-reason.ts';
-import type { View } from '../model/view.ts';
+import { describeUnmetDependencies, explainTask } from '../model/task-reason.ts';
+import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
 import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
@@ -19,6 +20,7 @@ import { wantsTwoCopies } from '../model/volumes/pairs.ts';
 import { namesPlacedWith } from '../model/volumes/users.ts';
 import { mayRestart } from '../orchestrator/slot/restart-policy.ts';
 import type { ServiceContext } from '../orchestrator/slot/service-context.ts';
+import { isAssigned } from '../orchestrator/slot/slot.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
 import type { NodeTable } from '../scheduler/node-table.ts';
 import { refusalOfConversion } from '../volumes/replication/conversion.ts';
@@ -68,7 +70,9 @@ function policyObstacles(context: ServiceContext, slot: readonly Task[], task: T
   const found: Obstacle[] = [];
   if (!mayRestart(context, slot, task)) {
     const isProject = projectServiceLabel in service.Spec.Labels;
-    const Text = isProject ? 'add "restart: unless-stopped" to its compose file, or run' : 'to restart it';
+    const Text = isProject
+      ? 'add "restart: unless-stopped" to its compose file; until the next deploy, this does the same'
+      : 'to restart it';
     const Advice = [{ Text, Command: updateCommand(service, '--restart-condition', 'any') }];
     found.push({ Cause: 'restart-policy', Reason: 'it has no restart policy', Advice });
   }
@@ -106,7 +110,9 @@ function directoryObstacle(view: View, directory: Volume): Obstacle {
 }
 
 function singleCopy(name: string, refusal?: string): Obstacle {
-  const Text = refusal ? `${refusal}. Fix that, and then run` : 'to keep a second copy';
+  const Text = refusal
+    ? `${refusal}. Fix that, and then run`
+    : 'to keep a second copy, which restarts the service';
   const Advice = [{ Text, Command: copyCommand(name) }];
   return { Cause: 'copies', Reason: `volume ${name} has only one copy`, Advice };
 }
@@ -181,11 +187,14 @@ export function isolationObstacle(service: Service): Obstacle {
 
 export function notRunning(view: View, service: Service, task: Task, now: number): Obstacle {
   const failure = task.Private.Failures?.Last.Text;
-  const reason = explain(view, task, now);
-  if (!failure && reason.kind === 'step') {
-    const Advice = [{ Text: 'wait until it runs, and ask again' }];
-    return { Cause: 'not-running', Reason: `it is starting (${reason.text})`, Advice };
-  }
-  const Reason = failure ?? (reason.kind === 'none' ? 'it has not started' : reason.text);
-  return { Cause: 'not-running', Reason, Advice: [whyRemedy(service)] };
+  const text = failure ?? (explainTask(view, task, now) || 'it has not started');
+  const isStarting =
+    !failure && isLive(task) && isAssigned(task) && lostSince(view, task.NodeID) === undefined;
+  if (!isStarting) return { Cause: 'not-running', Reason: text, Advice: [whyRemedy(service)] };
+  const Advice = [{ ...whyRemedy(service), Text: 'wait and ask again; if this lasts' }];
+  return {
+    Cause: 'not-running',
+    Reason: `it is starting on ${nodeNameById(view, task.NodeID!)}: ${text}`,
+    Advice,
+  };
 }

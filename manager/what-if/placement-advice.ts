@@ -1,7 +1,13 @@
 /** Finds the smallest change that gives a service a suitable node, by trying changes against the scheduler's filters. Pure. */
 import type { Remedy } from '../../proto/api/problems.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, Service, Task, TaskSpec } from '../../proto/objects/objects.ts';
+import {
+  type ClusterNode,
+  type Service,
+  stackLabel,
+  type Task,
+  type TaskSpec,
+} from '../../proto/objects/objects.ts';
 import { parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { shellLine } from '../../proto/syntax/shell-line.ts';
@@ -13,6 +19,7 @@ import { filtersFor } from '../scheduler/placement-filters.ts';
 
 /** A requirement of a service, with the flag of `service update` that drops it. */
 interface Requirement {
+  readonly name: string;
   readonly flag: readonly [name: string, value: string];
   readonly drop: (task: TaskSpec) => TaskSpec;
 }
@@ -53,9 +60,12 @@ export function placementAdvice(view: View, table: NodeTable, service: Service, 
   const Command = updateCommand(service, ...dropped.flatMap(({ flag }) => flag));
   const label = dropped.length === 1 ? labelFor(dropped[0]!) : undefined;
   const labelling = label && updateNode(nodeWithout(dropped)!, '--label-add', label);
+  const requirements = dropped.map(({ name }) => name).join(' and ');
+  // The next deploy would restore what only the command has removed.
+  const inFile = stackLabel in service.Spec.Labels ? ', remove that from its compose file, and run' : '';
   return [
     ...(labelling ? [{ Text: 'if that label is true of another node', Command: labelling }] : []),
-    { Text: 'if it can run without that requirement', Command },
+    { Text: `if it can run without ${requirements}${inFile}`, Command },
   ];
 }
 
@@ -74,6 +84,7 @@ function requirementsOf({ Placement }: TaskSpec): Requirement[] {
   });
   const constraints = (Placement?.Constraints ?? []).map(
     (constraint): Requirement => ({
+      name: `the constraint ${constraint}`,
       flag: ['--constraint-rm', constraint],
       drop: (task) =>
         placed(task, { Constraints: task.Placement!.Constraints!.filter((one) => one !== constraint) }),
@@ -81,9 +92,13 @@ function requirementsOf({ Placement }: TaskSpec): Requirement[] {
   );
   return [
     ...constraints,
-    { flag: ['--reserve-memory', '0'], drop: unreserved('MemoryBytes') },
-    { flag: ['--reserve-cpu', '0'], drop: unreserved('NanoCPUs') },
-    { flag: ['--replicas-max-per-node', '0'], drop: (task) => placed(task, { MaxReplicas: 0 }) },
+    { name: 'its reservation of memory', flag: ['--reserve-memory', '0'], drop: unreserved('MemoryBytes') },
+    { name: 'its reservation of CPUs', flag: ['--reserve-cpu', '0'], drop: unreserved('NanoCPUs') },
+    {
+      name: 'its limit of replicas per node',
+      flag: ['--replicas-max-per-node', '0'],
+      drop: (task) => placed(task, { MaxReplicas: 0 }),
+    },
   ];
 }
 

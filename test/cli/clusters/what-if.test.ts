@@ -63,7 +63,7 @@ describe('shoal node what-if', function () {
     const before = await tasks();
     const { status, stdout } = await shoal('node what-if');
     assert.equal(status, 1);
-    assert.match(stdout, /Without h1:\n {2}the managers have no quorum\n {2}stay down: +first\n/);
+    assert.match(stdout, /Without h1:\n {2}the managers would have no quorum\n {2}stay down: +first\n/);
     assert.match(
       stdout,
       /Without h2:\n {2}stay down: +app, db, once\n {2}move: +web to h3\n {2}keep running: first\n/,

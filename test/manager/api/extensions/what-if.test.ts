@@ -162,7 +162,11 @@ describe('api: what-if', () => {
       );
       host.apply([{ op: 'create', kind: 'volume', object }]);
       const Mounts = [{ Type: 'volume', Source: 'data', Target: '/data' }];
-      const { Obstacles } = await outcomeOf({ Mounts }, {}, ['node.hostname==w1']);
+      const { Obstacles } = await outcomeOf({ Mounts }, { [stackLabel]: 'shop' }, ['node.hostname==w1']);
+      assert.match(
+        Obstacles[0]!.Advice[0]!.Text,
+        /the constraint node.hostname==w1, remove that from its compose file/,
+      );
       assert.deepEqual(
         Obstacles.flatMap(({ Advice }) => Advice.map(({ Command }) => Command)),
         ['shoal service update --constraint-rm node.hostname==w1 web && shoal volume update data --copies 2'],
@@ -179,8 +183,8 @@ describe('api: what-if', () => {
       } as const;
       host.apply([{ op: 'create', kind: 'task', object: testTask(host, json.ID, { Status }) }]);
       const [{ Reason, Advice }] = (await succeeds(api.get('/swarm/what-if'))).json.AlreadyDown[0].Obstacles;
-      assert.match(Reason, /^it is starting \(waiting for node m1/);
-      assert.deepEqual(Advice, [{ Text: 'wait until it runs, and ask again' }]);
+      assert.match(Reason, /^it is starting on m1: /);
+      assert.match(Advice[0].Text, /^wait and ask again/);
     });
 
     it('says how long the managers wait, and which data stays behind', async () => {
