@@ -1,6 +1,7 @@
 /**
  * Takes the pictures in docs/images from a lab cluster that runs nginx, Node, PostgreSQL and Redis under load.
- * Run it as root: `node dist/test/lab/dashboard/screenshots.js`. test/cli/dashboard/page.test.ts takes the picture of 200 nodes.
+ * Run it as root: `node dist/test/lab/dashboard/screenshots.js`. test/cli/dashboard/page.test.ts takes the picture of 200 nodes,
+ * and test/lab/power/tutorial.test.ts that of what-if.
  */
 import { join } from 'node:path';
 import { launchBrowser, newPage, show, startDashboard } from '../../cli/dashboard/browser.ts';

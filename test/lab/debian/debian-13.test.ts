@@ -176,15 +176,22 @@ function tutorialTests(): void {
     await waitForNode(lost.name, 'Ready (Reachable|Leader)');
   });
 
-  it('the database waits while its host is off, and loses no recorded visit', async () => {
-    const [afterLoss, afterReturn] = reader.blocks(tutorial, "6. Lose the database's machine");
-    const lost = reader.hosts[1]!;
+  // These hosts have no DRBD. ../power/tutorial.test.ts follows the rest of this step.
+  it('a database with one copy waits while its host is off, as what-if says, and loses no recorded visit', async () => {
+    const [whatIf] = reader.blocks(tutorial, "6. Lose the database's machine");
+    const [first, lost] = reader.hosts as [DebianHost, DebianHost];
+    await assert.rejects(whatIf!(), new RegExp(`shop_db stays down without ${lost.name}`));
     await lost.powerOff();
     await waitForNode(lost.name, 'Down');
     await waitForWebWithout(lost);
-    assert.match(await afterLoss!(), new RegExp(`volume shop_db .*${lost.name}.* down`));
+    const visit = 'curl --connect-to ::127.0.0.1: https://shop.example.com';
+    assert.match(
+      await first.shell('shoal service why shop_db'),
+      new RegExp(`volume shop_db .*${lost.name}.* down`),
+    );
+    await reader.request(first, `${visit} # The database is unavailable`);
     await lost.powerOn();
-    await afterReturn!();
+    await reader.request(first, `${visit} # Visit 4`);
     reader.hosts = lab.hosts;
   });
 }

@@ -44,7 +44,7 @@ export class Reader {
   async #run(host: DebianHost, script: string): Promise<string> {
     let output = '';
     for (const part of script.split(/^(curl .*)\n/m).filter((text) => text.trim() !== '')) {
-      if (part.startsWith('curl ')) await this.#request(host, part);
+      if (part.startsWith('curl ')) await this.request(host, part);
       else output += await host.shell(this.#inLab(part));
     }
     this.#token = /SWMTKN\S+/.exec(output.split('To add a manager').at(-1)!)?.[0] ?? this.#token;
@@ -55,7 +55,7 @@ export class Reader {
    * Runs a request from the manual. The comment at the end of `line` is the expected response. Once the application has counted a request, the request
    * is not retried, because a retry would hide lost visits.
    */
-  async #request(host: DebianHost, line: string): Promise<void> {
+  async request(host: DebianHost, line: string): Promise<void> {
     const [command, expected] = line.split(/ +# /) as [string, string];
     const answer = await waitFor(`"${expected}" from ${command}`, 120_000, async () => {
       const text = await host.shell(`${command} -sS --max-time 30 --cacert ${this.#rootFile}`);
