@@ -63,7 +63,7 @@ describe('problems of replicated volumes', () => {
     [
       'a label on a host directory',
       { service, volume: { Path: '/srv/data' } },
-      /directory \/srv\/data of the host can't be replicated.*\n.*: shoal volume export data - \| shoal volume import/,
+      /directory \/srv\/data of the host can't be replicated.*\n.*: shoal compose down && shoal volume export data - \| shoal volume import/,
     ],
     [
       'a service without a restart policy',
