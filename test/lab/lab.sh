@@ -259,8 +259,10 @@ c_start() { lock; local h p; need sw >/dev/null
     if ! p=$(pid_of "$h"); then boot "$h"
     elif ! ping_engine "$h"; then run_engine "$h" "$p"; fi; done
   wait_engines "$@"; }
-c_freeze() { local h f; for h; do need "$h" >/dev/null; f=$CG/freezer/$LAB_NAME/$h/freezer.state; echo FROZEN >"$f"
-             until_ 10 "$h to freeze" grep -q FROZEN "$f"; done; }
+# A process that waits in the kernel for a frozen one keeps the group in FREEZING for ever. So the group continues for a moment between attempts.
+try_freeze() { local i; echo FROZEN >"$1"
+  for i in {1..25}; do [[ $(<"$1") != FROZEN ]] || return 0; sleep 0.02; done; echo THAWED >"$1"; return 1; }
+c_freeze() { local h; for h; do need "$h" >/dev/null; until_ 30 "$h to freeze" try_freeze "$CG/freezer/$LAB_NAME/$h/freezer.state"; done; }
 c_thaw()   { local h; for h; do need "$h" >/dev/null; thaw1 "$h"; done; }
 c_name() { lock; local name=${1:?usage: lab name NAME [ADDRESS...]} f=$LAB_DATA/sw/names address p; shift; p=$(need sw)
   { awk -v name="$name" '$2 != name' "$f"; for address; do echo "$address $name"; done; } >"$f.new"; mv "$f.new" "$f"
