@@ -39,7 +39,8 @@ describeReleases('a live backup', (current) => {
     fs.renameSync(inside, join(root, 'moved'));
     fs.symlinkSync(outside, inside);
     const listed = execFileSync('restic', ['--no-cache', 'ls', await saved], { env: repository.environment });
-    assert.match(String(listed), /of \[\/proc\/self\/cwd\/_data\].*uploads\/a1/s);
+    // restic reads a file's attributes by its path after it has opened the file, so each of the large files may be missing.
+    assert.match(String(listed), /of \[\/proc\/self\/cwd\/_data\].*\n\/_data\/uploads\n/s);
     assert.doesNotMatch(String(listed), /uploads\/file/);
   });
 });
