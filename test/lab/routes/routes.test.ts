@@ -344,7 +344,7 @@ function traefikTests(): void {
     );
     const { failures, succeeded, servers } = await load.finish();
     assert.match(updated, /converged/);
-    assert.deepEqual(failures, []);
+    assert.deepEqual(failures, [], JSON.stringify(failures.slice(0, 3)));
     assert.ok(succeeded > 200, JSON.stringify(servers));
     // Traefik keeps its few connections open, so it doesn't reach every task. A container's host name begins its id.
     const isOld = (server: string) =>
