@@ -212,7 +212,7 @@ describe('agent: the life cycle of a task', () => {
       load: () => [{ id: 'm1', name: 'replicated', labels: {}, folder: '/m1', owner: '0:0', ...sizes }],
       look: async () => ({
         ...{ isPrimary: true, isMounted: true, isFrozen: false, disk: 'up-to-date', bytes: sizes.bytes },
-        ...{ link: 'off', peerDisk: 'none', unsyncedBytes: 0, key: '' },
+        ...{ link: 'off', peerDisk: 'none', isPeerPrimary: false, unsyncedBytes: 0, key: '' },
       }),
       use: async () => ({ freeBytes: sizes.bytes, freeInodeShare: 1 }),
       save: async () => {},

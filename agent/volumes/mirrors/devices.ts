@@ -41,6 +41,7 @@ export interface DeviceState {
   /** `source` and `target` are the ends of a resynchronization. */
   readonly link: 'off' | 'connecting' | 'established' | 'source' | 'target';
   readonly peerDisk: DiskState;
+  readonly isPeerPrimary: boolean;
   readonly bytes: number;
   readonly unsyncedBytes: number;
   readonly isMounted: boolean;
@@ -57,6 +58,7 @@ export interface FileSystemUse {
 
 /**
  * - `abort` detaches a frozen primary's disk and ends its waiting writes. Some of them succeed, so their processes must have been killed.
+ * - `disconnect` freezes a primary only if its peer was up to date.
  * - `promote` needs a connected peer. `promote-alone` does not.
  */
 export type DeviceStep =

@@ -208,6 +208,7 @@ export function parseDevice(events: string): Omit<DeviceState, 'bytes' | 'isMoun
     disk: diskStates[field('device', 'disk')] ?? 'none',
     link: syncs[replication as keyof typeof syncs] ?? other,
     peerDisk: diskStates[field('peer-device', 'peer-disk')] ?? 'none',
+    isPeerPrimary: field('connection', 'role') === 'Primary',
     unsyncedBytes: 1024 * Number(field('peer-device', 'out-of-sync')),
   };
 }

@@ -117,6 +117,26 @@ remove_tunnel() {
   for_each_firewall_rule ip6tables -w -D
 }
 
+set_fencing() { drbdsetup disk-options "$MINOR" --fencing="$1"; }
+
+# DRBD 8.4 never reports the end of a flush that completes while the primary is frozen, so no flush may be in progress when a freeze begins.
+# A graceful disconnect is no way out, because it would let the primary continue without the managers.
+disconnect() {
+  case "$(drbdsetup role "$MINOR") $(drbdsetup dstate "$MINOR")" in
+    *Primary*' UpToDate/UpToDate')
+      # Writes now wait for the peer, and the flushes of earlier writes complete. The next connection removes the rule.
+      (flock -s 9; nft add rule ip6 shoal_mirrors shoal_guard ip6 daddr "$ADDRESS" drop; sleep 2) 9<.. || true
+      adm disconnect --force
+      ;;
+    'Primary/Secondary UpToDate/'*)
+      # Writes don't wait for such a peer. It can't take over either, so the primary needn't freeze.
+      set_fencing dont-care
+      adm disconnect --force && set_fencing resource-and-stonith
+      ;;
+    *) adm disconnect --force ;;
+  esac
+}
+
 create_data_directory() {
   [ -d mount/_data ] || { mkdir -m 755 mount/_data; chown "$OWNER" mount/_data; sync -f mount; }
 }
@@ -144,8 +164,9 @@ step_attach() {
 }
 
 step_connect() {
-  # A `promote-alone` that failed or was killed leaves this file, which would let the primary continue when it loses this peer.
+  # If `promote-alone` or `disconnect` has failed or was killed, the primary would otherwise continue when it loses this peer.
   rm -f alone
+  set_fencing resource-and-stonith
   write_config
   open_tunnel_to_peer
   adm connect ${DISCARD:+--discard-my-data}
@@ -153,7 +174,7 @@ step_connect() {
 
 # DRBD doesn't wait until its peer has flushed a write, so the peer flushes before it says that it has all writes.
 step_disconnect() {
-  adm disconnect --force || [ "$(drbdsetup cstate "$MINOR")" = StandAlone ]
+  disconnect || [ "$(drbdsetup cstate "$MINOR")" = StandAlone ]
   sync -d data
 }
 
@@ -197,8 +218,7 @@ step_demote() {
 }
 
 step_down() {
-  # A graceful disconnect would let the primary continue without the managers.
-  adm disconnect --force 2>/dev/null || true
+  disconnect 2>/dev/null || true
   drbdsetup down "$RESOURCE"
   remove_loop_devices
 }

@@ -46,7 +46,9 @@ export function nextStep(facts: MirrorFacts): Step | undefined {
     if (device.isMounted) return isOrderly ? 'unmount' : 'evict';
     return 'demote';
   }
-  if (hasFailed || isEnding) return 'down';
+  if (isEnding) return 'down';
+  // The primary disconnects first. If it lost this peer, it would freeze in the middle of its flushes, and DRBD would never end them.
+  if (hasFailed) return device.isPeerPrimary && isPeerEqual(device) ? undefined : 'down';
   if (entry.isUnproven && isProven(device)) return 'prove';
   if (mayConnect(entry, self)) return 'connect';
   return (serves ? servingStep(entry, device) : undefined) ?? growthStep(facts, device);

@@ -7,18 +7,7 @@ import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { clientOf } from '../cluster.ts';
 import { type LabHost, repositoryRoot, waitFor } from '../lab.ts';
 import { dataVolume, installDrbd, patienceMs, Shop, shopMissing } from './shop.ts';
-
-const stopShoald =
-  'pkill -f "[d]ist/cli/shoald"; while pgrep -f "[d]ist/cli/shoald" >/dev/null; do sleep 0.2; done';
-/** These hosts have no systemd. This stands in for it until the power is cut, and records DRBD's state before and after the daemon's end. */
-const serviceManager = `mkdir -p /var/bin; cd /var/bin
-  printf '#!/bin/sh\\necho N 6\\n' >runlevel
-  cat >systemctl <<'END'
-#!/bin/sh
-(drbdsetup events2 --now >/run/before; ${stopShoald}; drbdsetup events2 --now >/run/ending; mv /run/ending /run/after) >/dev/null 2>&1 &
-END
-  chmod +x runlevel systemctl`;
-const asService = ['setsid', '-f', 'sh', '-c', 'SYSTEMD_EXEC_PID=$$ PATH=/var/bin:$PATH exec "$@"', 'sh'];
+import { runAsService, shutDownCommand, stopShoald } from './shutdown.ts';
 
 describe('lab: operations on a replicated volume', function () {
   this.timeout(600_000);
@@ -123,8 +112,10 @@ describe('lab: operations on a replicated volume', function () {
     const fill = `cd $PGDATA; count=$(($(df -m . | awk 'END { print $4 }') / 20 + 2))
       for n in $(seq $count); do dd if=/dev/zero of=filler$n bs=1M count=20 conv=fsync; sleep 2; done; rm filler*`;
     const id = (await primary.engine('ps', '-q', '--filter', `volume=${dataVolume}`)).stdout.trim();
-    await primary.engine('exec', id, 'sh', '-ec', fill);
-    await problem('replication', /\(outdated\); on node h\d, .*has \d+ MiB free, and \d+ MiB are needed/);
+    await shop.whileFlushing(async () => {
+      await primary.engine('exec', id, 'sh', '-ec', fill);
+      await problem('replication', /\(outdated\); on node h\d, .*has \d+ MiB free, and \d+ MiB are needed/);
+    });
     await addRow();
     await sh(secondary, `rm ${filler}`);
     await shop.bothCurrent();
@@ -204,8 +195,7 @@ describe('lab: operations on a replicated volume', function () {
     it(`continues on the secondary after ${how}, and keeps unflushed files`, async () => {
       await shop.bothCurrent();
       const [primary, secondary] = await shop.roles();
-      await sh(primary, `${stopShoald}; ${serviceManager}`);
-      await primary.startShoald({ environment: asService });
+      await runAsService(primary);
       await shop.bothCurrent();
       const { Generation } = await shop.volume();
       await shop.inDatabase('sh', '-c', `echo ${how} > $PGDATA/unflushed`);
@@ -219,7 +209,7 @@ describe('lab: operations on a replicated volume', function () {
         await shop.powerOn(primary);
       };
       const reboot = async () => {
-        if (how !== 'node reboot') return void (await sh(primary, '/var/bin/systemctl reboot'));
+        if (how !== 'node reboot') return void (await sh(primary, shutDownCommand));
         await shoal('node', 'reboot', '--yes', primary.name);
         assert.equal(
           (await shop.volume()).Mirrors?.[1]?.State,

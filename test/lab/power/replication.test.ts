@@ -1,6 +1,7 @@
 /**
  * PostgreSQL on a volume with two copies, under a client that never stops inserting. SHOAL_FAULTS=N runs N random faults instead of the usual few,
- * from the seed SHOAL_SEED. The host of one copy has uutils instead of GNU's coreutils, and the other copy's host is renamed before each fault.
+ * from the seed SHOAL_SEED, and SHOAL_FAULT_NAMES=A,B runs those faults.
+ * The host of one copy has uutils instead of GNU's coreutils, and the other copy's host is renamed before each fault.
  */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../simulation/effects/random.ts';
@@ -12,6 +13,8 @@ import { installUutils, removeUutils, unpackUutils } from './uutils.ts';
 const count = Number(process.env.SHOAL_FAULTS ?? 0);
 /** The host with uutils takes over, and then loses its secondary while the volume is mounted. In the last fault, the renamed host takes over. */
 const usual = ['an isolated primary', 'a failed disk of the secondary', 'a power cut of the primary'];
+
+const named = process.env.SHOAL_FAULT_NAMES?.split(',') ?? usual;
 
 /** Shuffles all faults again and again, so that each of them occurs. */
 function randomFaults(): string[] {
@@ -49,14 +52,15 @@ describe('lab: a replicated volume under faults', function () {
   afterEach(async function () {
     if (!this.currentTest?.isFailed()) return;
     for (const host of shop.lab.hosts.filter((one) => !shop.away.has(one))) {
-      const script = `drbdsetup events2 --now; dmesg | grep drbd | tail -60; grep copy ${host.logPath} | tail -20`;
+      // drbdsetup would hang if a step hangs in the kernel.
+      const script = `cat /proc/drbd; dmesg | grep drbd | tail -60; grep copy ${host.logPath} | tail -20`;
       console.log(`${host.name}:\n${(await host.exec('sh', '-c', script)).stdout}`);
     }
   });
 
   after(() => shop?.down());
 
-  for (const [at, name] of (count > 0 ? randomFaults() : usual).entries()) {
+  for (const [at, name] of (count > 0 ? randomFaults() : named).entries()) {
     it(`fault ${at + 1}: ${name} loses no acknowledged row, and leaves equal copies`, async () => {
       assert.match((await withUutils.exec('sync', '--version')).stdout, /uutils/);
       // Each new connection of the copies renews DRBD's configuration, so one rename would affect only one fault.

@@ -2,6 +2,7 @@
 import { nodesSeenBy } from '../cluster.ts';
 import { type LabHost, waitClosely, waitFor } from '../lab.ts';
 import { patienceMs, type Shop } from './shop.ts';
+import { runAsService, shutDownCommand } from './shutdown.ts';
 
 type Victim = 'primary' | 'secondary' | 'leader';
 /** `whileBroken` is awaited before the cause is removed. */
@@ -46,10 +47,24 @@ const failedDisk =
         '-ec',
         `cd /sys/module/drbd/parameters; echo 127 >enable_faults; echo ${rate} >fault_rate`,
       );
-    await inject(100);
-    await whileBroken();
+    const fail = () => inject(100).then(whileBroken);
+    await (victim === 'secondary' ? shop.whileFlushing(fail) : fail());
     await inject(0);
   };
+
+const shutdownOfSecondary: Fault = async (shop, whileBroken) => {
+  const host = await hostOf(shop, 'secondary');
+  await runAsService(host);
+  await shop.bothCurrent();
+  shop.away.add(host);
+  await shop.whileFlushing(async () => {
+    await host.exec('sh', '-c', shutDownCommand);
+    await waitFor('the daemon to end', patienceMs, () => host.exec('cat', '/run/after'));
+    await shop.powerOff(host);
+  });
+  await whileBroken();
+  await shop.powerOn(host);
+};
 
 const firstFaults = {
   'a power cut of the primary': powerCut('primary'),
@@ -59,6 +74,7 @@ const firstFaults = {
   'a cut between the copies': partition('primary', 'peer'),
   'a primary that no node hears': partition('primary', 'all', '--oneway'),
   'a failed disk of the primary': failedDisk('primary'),
+  'a shutdown of the secondary': shutdownOfSecondary,
   'a failed disk of the secondary': failedDisk('secondary'),
 };
 

@@ -139,6 +139,19 @@ export class Shop {
     await waitFor('writes to succeed', patienceMs, async () => count() >= 10 || this.#fail());
   }
 
+  /** Keeps a flush in progress on the primary during `action`, and requires that all flushes end. DRBD loses one that ends while it is frozen. */
+  async whileFlushing(action: () => Promise<unknown>): Promise<void> {
+    const [primary] = await this.roles();
+    // Each write is flushed many times, because these disks flush much faster than real ones.
+    const writer = `while [ -e /run/flushing ]; do date >flushed$n; /bin/sync -d ${'flushed$n '.repeat(50)}; done`;
+    const script = `cd "$(docker volume inspect -f '{{.Options.device}}' ${dataVolume})"; touch /run/flushing
+      (for n in 1 2 3; do ${writer} & done; wait; touch /run/flushed) </dev/null >/dev/null 2>&1 &`;
+    await primary.exec('sh', '-ec', script);
+    await action();
+    await primary.exec('rm', '/run/flushing');
+    await waitFor('all flushes to end', patienceMs, () => primary.exec('rm', '/run/flushed'));
+  }
+
   async lostRows(): Promise<number[]> {
     const acknowledged = [...this.acknowledged.keys()];
     const stored = new Set((await this.sql('select id from rows')).split('\n').map(Number));

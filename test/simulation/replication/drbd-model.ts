@@ -30,7 +30,7 @@ interface Disk {
   fileBytes: number;
 }
 
-export interface Device extends Mutable<DeviceState> {
+export interface Device extends Mutable<Omit<DeviceState, 'isPeerPrimary'>> {
   readonly host: DrbdHost;
   readonly id: string;
   readonly name: string;
@@ -129,7 +129,11 @@ export class DrbdHost {
         later(() => {
           this.#entries = JSON.parse(JSON.stringify(entries));
         }),
-      look: ({ id }) => later(() => (this.devices.has(id) ? { ...this.devices.get(id)! } : undefined)),
+      look: ({ id }) =>
+        later(() => {
+          const device = this.devices.get(id);
+          return device && { ...device, isPeerPrimary: device.peer?.isPrimary === true };
+        }),
       use: async () => ({ freeBytes: this.isFull ? 0 : Number.POSITIVE_INFINITY, freeInodeShare: 1 }),
       run: async (step, entry, self) => {
         this.onStep(step);
@@ -214,7 +218,10 @@ export class DrbdHost {
       if (isRefused) throw new Error(`DRBD refuses to ${step}`);
     };
     if (step === 'connect') device.link = 'connecting';
-    if (step === 'disconnect' || step === 'abort' || step === 'down') this.#losePeer(device, 'off');
+    const isUnfenced =
+      step === 'disconnect' && device.disk === 'up-to-date' && device.peerDisk !== 'up-to-date';
+    if (step === 'disconnect' || step === 'abort' || step === 'down')
+      this.#losePeer(device, 'off', isUnfenced);
     if (step === 'promote' || step === 'promote-alone') {
       refuseIf(device.disk === 'none' || (!data.isConsistent && entry.pair !== undefined));
       refuseIf(peer ? peer.isPrimary : step === 'promote');
@@ -314,12 +321,12 @@ export class DrbdHost {
     return device.peer?.peer === device && !this.#isCut(device.peer.host);
   }
 
-  #losePeer(device: Device, link: 'off' | 'connecting'): void {
+  #losePeer(device: Device, link: 'off' | 'connecting', isUnfenced = false): void {
     const { peer, peerDisk } = device;
     Object.assign(device, { peer: undefined, link, brokenAtMs: undefined });
     if (!peer) return;
     if (peerDisk !== 'inconsistent') device.peerDisk = 'none';
-    if (device.isPrimary && peerDisk !== 'inconsistent') device.isFrozen = true;
+    if (device.isPrimary && peerDisk !== 'inconsistent' && !isUnfenced) device.isFrozen = true;
     else if (device.isPrimary) this.#thaw(device);
     this.#world.note(
       `${this.name}: ${device.name}: the peer is lost${device.isFrozen ? ', and writes wait' : ''}`,

@@ -150,6 +150,28 @@ describe('the steps of a mirror on the host', () => {
     );
   });
 
+  it('turn fencing off only to leave a peer that can’t take over, and on again before each connection', async () => {
+    program('sleep');
+    program('sync');
+    const callsOf = async (step: DeviceStep, role: string, disks: string) => {
+      rmSync(join(root, 'calls'), { force: true });
+      program('drbdsetup', `case $1 in role) echo ${role} ;; dstate) echo ${disks} ;; esac`);
+      await run(step);
+      return calls().match(/(?<=fencing=)\S+|drop$|\b(dis)?connect\b/gm);
+    };
+    const unfenced = ['dont-care', 'disconnect', 'resource-and-stonith'];
+    for (const [step, role, disks, expected] of [
+      ['disconnect', 'Primary/Secondary', 'UpToDate/Diskless', unfenced],
+      ['disconnect', 'Primary/Secondary', 'UpToDate/Inconsistent', unfenced],
+      ['disconnect', 'Primary/Secondary', 'UpToDate/UpToDate', ['drop', 'disconnect']],
+      ['disconnect', 'Primary/Unknown', 'UpToDate/DUnknown', ['disconnect']],
+      ['down', 'Secondary/Primary', 'UpToDate/UpToDate', ['drop', 'disconnect']],
+      ['down', 'Secondary/Secondary', 'UpToDate/UpToDate', ['disconnect']],
+      ['connect', 'Primary/Unknown', 'UpToDate/DUnknown', ['resource-and-stonith', 'connect']],
+    ] as const)
+      assert.deepEqual(await callsOf(step, role, disks), expected, `${step} of ${role} ${disks}`);
+  });
+
   it('work under any host name, also with the configuration of release 0.4.0', async function () {
     if (!existsSync(drbdadm)) this.skip();
     program('drbdadm', `exec ${drbdadm} --dry-run "$@" >>${root}/calls`);

@@ -18,7 +18,7 @@ const entry: MirrorEntry = {
 };
 const mounted: DeviceState = {
   ...{ isPrimary: true, isFrozen: false, isMounted: true, bytes: 100, unsyncedBytes: 0, key: 'key' },
-  ...{ disk: 'up-to-date', link: 'established', peerDisk: 'up-to-date' },
+  ...{ disk: 'up-to-date', link: 'established', peerDisk: 'up-to-date', isPeerPrimary: false },
 };
 
 type Scene = Partial<Omit<MirrorFacts, 'entry' | 'device'>> & {
@@ -110,6 +110,11 @@ describe('the next step of a mirror', () => {
     ['a primary with a failed disk continues on its peer’s disk', { device: { disk: 'none' } }, waits],
     ['a primary without any disk evicts its containers', { device: { ...off, disk: 'none' } }, 'evict'],
     ['a secondary with a failed disk goes down', { self: n2, device: { ...idle, disk: 'none' } }, 'down'],
+    [
+      'but not while the primary is connected',
+      { self: n2, device: { ...idle, disk: 'none', isPeerPrimary: true } },
+      waits,
+    ],
 
     ['the file grows first', { wantedBytes: 200 }, 'grow-file'],
     [
