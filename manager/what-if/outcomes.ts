@@ -3,7 +3,7 @@ import { type AffectedService, type Obstacle, staysDown } from '../../proto/api/
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Service, Task, Volume } from '../../proto/objects/objects.ts';
 import { membersOf } from '../../proto/objects/pair.ts';
-import { isLive } from '../../proto/objects/task-state.ts';
+import { hasRunningContainer, isLive } from '../../proto/objects/task-state.ts';
 import { namesOfDependency, serviceOption } from '../../proto/options/service-options.ts';
 import { hostPathOf, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { plural, shortList } from '../../proto/syntax/wording.ts';
@@ -34,8 +34,8 @@ const mostExplained = 10;
 
 /** Returns one task for each slot that works. A container that waits for its first health check counts, unless its slot has failed before. */
 export function workingTasks(view: View, service: Service): Task[] {
-  const works = ({ Status, Private }: Task) =>
-    Status.State === 'running' || (Status.State === 'starting' && !Private.Failures);
+  const works = (task: Task) =>
+    hasRunningContainer(task) && (task.Status.State === 'running' || !task.Private.Failures);
   const tasks = view
     .find('task', 'service', service.ID)
     .filter((task) => isLive(task) && works(task) && lostSince(view, task.NodeID) === undefined);

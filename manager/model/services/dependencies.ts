@@ -12,7 +12,7 @@
  * that is meant to stop doesn't count, because a lost node that returns reports its own status before the status of its tasks.
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { compareTaskStates, isActive } from '../../../proto/objects/task-state.ts';
+import { compareTaskStates, hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import { type Dependency, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
 import { modeName, slotKey } from '../tables.ts';
@@ -124,8 +124,7 @@ function relevantTasks(view: View, service: Service): readonly Task[] {
 }
 
 function hasStarted(task: Task): boolean {
-  const { State, ContainerStatus } = task.Status;
-  return isHealthy(task) || (State === 'starting' && (ContainerStatus?.PID ?? 0) > 0);
+  return isHealthy(task) || hasRunningContainer(task);
 }
 
 function isHealthy(task: Task): boolean {

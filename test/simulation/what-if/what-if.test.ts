@@ -33,6 +33,10 @@ describe('simulation: node what-if', function () {
       assert.equal((await runSeed({ seed, whatIf: true })).violation, undefined, `seed ${seed}`);
   });
 
+  it('agrees while a task waits for its replicated volume', async () => {
+    assert.equal((await runSeed({ seed: 663827140, whatIf: true })).violation, undefined);
+  });
+
   for (const [name, plant] of Object.entries(plantsOfWhatIf)) {
     it(`disagrees if ${plant.what}`, async () => {
       const first = firstSeeds[name] ?? 1;

@@ -4,7 +4,7 @@ import type { ManagedCluster } from '../../../../manager/api/api-host.ts';
 import { newVolume } from '../../../../manager/model/volumes/records.ts';
 import type { AffectedService, WhatIf } from '../../../../proto/api/what-if.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
-import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { stackLabel, type Task } from '../../../../proto/objects/objects.ts';
 import { directoryName, projectServiceLabel } from '../../../../proto/syntax/host-directory.ts';
 import { largeCluster, markDown } from '../../../cli/dashboard/large-cluster.ts';
 import { serviceSpec, succeeds, TwoStacks } from '../access/two-stacks.ts';
@@ -173,18 +173,30 @@ describe('api: what-if', () => {
       );
     });
 
-    it('says that a service whose task is starting needs no remedy', async () => {
+    it('counts a starting task only once its container runs, and until then says to wait', async () => {
       const { host } = api;
       const { json } = await succeeds(api.post('/services/create', serviceSpec('web', undefined, {})));
-      const Status = {
-        Timestamp: new Date(host.clock.now()).toISOString(),
-        State: 'assigned',
-        Message: 'assigned',
-      } as const;
-      host.apply([{ op: 'create', kind: 'task', object: testTask(host, json.ID, { Status }) }]);
-      const [{ Reason, Advice }] = (await succeeds(api.get('/swarm/what-if'))).json.AlreadyDown[0].Obstacles;
-      assert.match(Reason, /^it is starting on m1: /);
-      assert.match(Advice[0].Text, /^wait and ask again/);
+      const task = testTask(host, json.ID);
+      host.apply([
+        { op: 'create', kind: 'task', object: { ...task, Status: { ...task.Status, State: 'new' } } },
+      ]);
+      const answerFor = async (fields: Partial<Task['Status']>): Promise<WhatIf> => {
+        host.apply([
+          { op: 'merge', kind: 'task', id: task.ID, fields: { Status: { ...task.Status, ...fields } } },
+        ]);
+        return (await succeeds(api.get('/swarm/what-if'))).json;
+      };
+      const starting = (PID: number) =>
+        ({ State: 'starting', ContainerStatus: { ContainerID: 'c1', PID, ExitCode: 0 } }) as const;
+      for (const status of [{ State: 'assigned' } as const, starting(0)]) {
+        const { Services, AlreadyDown } = await answerFor(status);
+        assert.deepEqual(Services, [], status.State);
+        const { Reason, Advice } = AlreadyDown[0]!.Obstacles[0]!;
+        assert.match(Reason, /^it is starting on m1: /);
+        assert.match(Advice[0]!.Text, /^wait and ask again/);
+      }
+      const { Services, AlreadyDown } = await answerFor(starting(42));
+      assert.deepEqual([Services, AlreadyDown], [['web'], []]);
     });
 
     it('says how long the managers wait, and which data stays behind', async () => {
