@@ -9,11 +9,18 @@ import { oneLine } from './output.ts';
 /** With several nodes, only this many of the services that keep running are named for each node. */
 const mostRunning = 6;
 
-/** One sentence about a service and the loss of a node. */
+/** How a sentence says what happens to one service, and to several. Reasons are printed in this order. */
+const verbs = {
+  stopped: ['does not run now', 'do not run now'],
+  down: ['stays down', 'stay down'],
+  lacking: ['lacks replicas', 'lack replicas'],
+} as const;
+
+/** One sentence about a service. `node` is the lost node, or empty if the sentence holds without a loss. */
 interface Statement {
   readonly node: string;
   readonly service: string;
-  readonly isDown: boolean;
+  readonly state?: keyof typeof verbs;
   readonly text: string;
   readonly advice: readonly Remedy[];
 }
@@ -23,18 +30,11 @@ export function whatIfText(answer: WhatIf): string {
   const blocks = [...groupBy(Losses, (loss) => outcomeLines(answer, loss).join('\n'))].map(
     ([lines, losses]) => `Without ${either(losses.map(({ Node }) => Node))}:\n${lines}`,
   );
-  const down = AlreadyDown.flatMap(({ Name, Obstacles }) =>
-    Obstacles.flatMap(({ Reason, Advice }) => [
-      `${Name} does not run now: ${Reason}`,
-      ...Advice.map((remedy) => `  ${remedyLine(remedy)}`),
-    ]),
-  );
-  const reasons = [...down, ...reasonLines(Losses)];
   const survives = AlreadyDown.length === 0 && !Losses.some((loss) => loss.Services.some(staysDown));
   const verdict = Services.length === 0 ? 'No service runs.' : 'No service stays down.';
   return [
     Services.length > 0 ? blocks : [],
-    reasons.map(oneLine),
+    reasonLines(answer),
     noteLines(Losses),
     survives ? [verdict] : [],
   ]
@@ -44,6 +44,7 @@ export function whatIfText(answer: WhatIf): string {
 }
 
 function outcomeLines(answer: WhatIf, loss: NodeLoss): string[] {
+  if (loss.IsDown && loss.Services.length === 0) return ['  nothing changes, because it is down already'];
   const lines = outcomeTexts(answer, loss).map(({ outcome, heading, texts }) => {
     const isCut = outcome === 'runs' && answer.Losses.length > 1;
     return `  ${`${heading}:`.padEnd(14)}${isCut ? shortList(texts, mostRunning) : texts.join(', ')}`;
@@ -55,34 +56,42 @@ function outcomeLines(answer: WhatIf, loss: NodeLoss): string[] {
   ];
 }
 
-function reasonLines(losses: readonly NodeLoss[]): string[] {
-  const statements = losses.flatMap(({ Node: node, Services }) =>
+/** Reasons with the same best remedy are printed together, because one node that is down causes many of them. */
+function reasonLines({ AlreadyDown, Losses }: WhatIf): string[] {
+  const statements = [{ Node: '', Services: AlreadyDown }, ...Losses].flatMap(({ Node: node, Services }) =>
     Services.flatMap((one) =>
-      one.Obstacles.map(({ Cause, Reason: text, Advice }) => ({
-        ...{ node, service: one.Name, isDown: staysDown(one), text },
-        // The dependency has its own lines, with the same remedies.
-        advice: Cause === 'dependency' ? [] : Advice,
-      })),
+      one.Obstacles.map(
+        ({ Cause, Reason: text, Advice }): Statement => ({
+          ...{ node, service: one.Name, text },
+          state: node === '' ? 'stopped' : staysDown(one) ? 'down' : 'lacking',
+          // The dependency has its own lines, with the same remedies.
+          advice: Cause === 'dependency' ? [] : Advice,
+        }),
+      ),
     ),
   );
-  statements.sort(
-    (a, b) => Number(b.isDown) - Number(a.isDown) || Number(!a.advice[0]) - Number(!b.advice[0]),
-  );
-  const shown = new Set<string>();
-  return merged(statements).flatMap(({ nodes, services, first: { isDown, text }, advice }) => {
-    const [one, many] = isDown ? ['stays down', 'stay down'] : ['lacks replicas', 'lack replicas'];
-    const subject = `${shortList(services)} ${plural(services.length, one, many)}`;
-    const isRepeated = advice.length > 1 && shown.has(advice.join());
-    shown.add(advice.join());
-    const remedies = isRepeated ? ['the same remedies as above'] : advice;
-    return [`${subject} without ${either(nodes)}: ${text}`, ...remedies.map((line) => `  ${line}`)];
-  });
+  // A reason without remedies comes last, so that the next remedy doesn't seem to be its own.
+  const rank = ({ state, advice }: Statement) =>
+    advice[0] ? Object.keys(verbs).indexOf(state!) : Number.MAX_VALUE;
+  const sentences = merged(statements.sort((a, b) => rank(a) - rank(b)));
+  const subject = ({ services, nodes, first: { state, node } }: (typeof sentences)[number]) => {
+    const [one, many] = verbs[state!];
+    return `${shortList(services)} ${plural(services.length, one, many)}${node && ` without ${either(nodes)}`}`;
+  };
+  return [...groupBy(sentences, ({ advice }) => advice[0]).values()]
+    .flatMap((group) => [
+      ...[...groupBy(group, ({ first }) => first.text)].map(
+        ([text, all]) => `${all.map(subject).join('; ')}: ${text}`,
+      ),
+      ...new Set(group.flatMap(({ advice }) => advice.map((line) => `  ${line}`))),
+    ])
+    .map(oneLine);
 }
 
 function noteLines(losses: readonly NodeLoss[]): string[] {
   const statements = losses.flatMap(({ Node: node, Services }) =>
     Services.flatMap(({ Name: service, Notes }) =>
-      Notes.map((text) => ({ node, service, text, isDown: false, advice: [] })),
+      Notes.map((text) => ({ node, service, text, advice: [] })),
     ),
   );
   return merged(statements).map(({ nodes, services, first }) => {
@@ -93,8 +102,8 @@ function noteLines(losses: readonly NodeLoss[]): string[] {
 
 /** Joins equal statements: first those about one service, and then the services for which they hold on the same nodes. */
 function merged(statements: readonly Statement[]) {
-  const ofServices = [...groupBy(statements, (one) => `${one.service} ${one.isDown} ${one.text}`).values()];
-  const keyOf = (all: Statement[]) => `${all.map(({ node }) => node)} ${all[0]!.isDown} ${all[0]!.text}`;
+  const ofServices = [...groupBy(statements, (one) => `${one.service} ${one.state} ${one.text}`).values()];
+  const keyOf = (all: Statement[]) => `${all.map(({ node }) => node)} ${all[0]!.state} ${all[0]!.text}`;
   return [...groupBy(ofServices, keyOf).values()].map((group) => ({
     first: group[0]![0]!,
     nodes: group[0]!.map(({ node }) => node),

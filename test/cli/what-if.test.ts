@@ -10,7 +10,7 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 
 function down(Name: string, Cause: Obstacle['Cause']): AffectedService {
   const Obstacles = [
-    { Cause, Reason: `it is ${Cause}`, Advice: [{ Text: 'to fix it', Command: 'shoal fix' }] },
+    { Cause, Reason: `it is ${Cause}`, Advice: [{ Text: 'to fix it', Command: `shoal fix ${Cause}` }] },
   ];
   return { Name, Outcome: 'down', Before: 1, After: 0, To: [], DelayMs: 0, Obstacles, Notes: [] };
 }
@@ -69,22 +69,39 @@ describe('client: what-if', () => {
       '  keep running: db',
       '',
       'db, web stay down without one of h1, h2: it is quorum',
-      '  to fix it: shoal fix',
+      '  to fix it: shoal fix quorum',
       'web lacks replicas without h3: it is placement',
-      '  to fix it: shoal fix',
+      '  to fix it: shoal fix placement',
     ]);
   });
 
-  it('prints a list of remedies only once', () => {
-    const Advice = [{ Text: 'start h2' }, { Text: 'or replace it' }];
-    const [db, web] = [down('db', 'copies'), down('web', 'quorum')].map((one) => ({
-      ...one,
-      Obstacles: [{ ...one.Obstacles[0]!, Advice }],
-    }));
-    assert.match(
-      whatIfText(answerOf({ h1: [db!, web!] })),
-      /replace it\n.*quorum\n {2}the same remedies as above$/,
-    );
+  it('prints each reason and each remedy once while a node is down', () => {
+    const advised = (service: AffectedService, ...texts: string[]) => ({
+      ...service,
+      Obstacles: [{ ...service.Obstacles[0]!, Advice: texts.map((Text) => ({ Text })) }],
+    });
+    const { Services, Losses } = answerOf({
+      h1: [down('app', 'dependency'), advised(down('db', 'quorum'), 'start h3')],
+      h2: [advised(down('web', 'quorum'), 'start h3'), advised(down('db', 'copies'), 'start h3', 'or wait')],
+      h3: [],
+    });
+    const text = whatIfText({
+      Services,
+      AlreadyDown: [down('cache', 'not-running'), down('queue', 'not-running')],
+      Losses: Losses.map((loss) => ({ ...loss, IsDown: loss.Node === 'h3' })),
+    });
+    assert.deepEqual(text.slice(text.indexOf('Without h3')).split('\n'), [
+      'Without h3:',
+      '  nothing changes, because it is down already',
+      '',
+      'cache, queue do not run now: it is not-running',
+      '  to fix it: shoal fix not-running',
+      'db stays down without h1; web stays down without h2: it is quorum',
+      'db stays down without h2: it is copies',
+      '  start h3',
+      '  or wait',
+      'app stays down without h1: it is dependency',
+    ]);
   });
 
   it('compose up waits for second copies, but not for long', async () => {
