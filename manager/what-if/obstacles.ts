@@ -7,7 +7,6 @@ import { currentTask, isLive } from '../../proto/objects/task-state.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { projectServiceLabel } from '../../proto/syntax/host-directory.ts';
 import { namedNodes } from '../model/named-nodes.ts';
 import { lostSince } from '../model/services/failures.ts';
 import { slotKey } from '../model/tables.ts';
@@ -24,7 +23,7 @@ import { isAssigned } from '../orchestrator/slot/slot.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
 import type { NodeTable } from '../scheduler/node-table.ts';
 import { refusalOfConversion } from '../volumes/replication/conversion.ts';
-import { directoryRemedy } from '../volumes/replication/failover-advice.ts';
+import { directoryRemedy, restartRemedy } from '../volumes/replication/failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/placement.ts';
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
 import { placementAdvice, updateCommand, whyRemedy } from './placement-advice.ts';
@@ -68,14 +67,12 @@ function policyObstacles(context: ServiceContext, slot: readonly Task[], task: T
   const { service } = context;
   if (!service.Spec.Mode.Replicated) return [];
   const found: Obstacle[] = [];
-  if (!mayRestart(context, slot, task)) {
-    const isProject = projectServiceLabel in service.Spec.Labels;
-    const Text = isProject
-      ? 'add "restart: unless-stopped" to its compose file; until the next deploy, this does the same'
-      : 'to restart it';
-    const Advice = [{ Text, Command: updateCommand(service, '--restart-condition', 'any') }];
-    found.push({ Cause: 'restart-policy', Reason: 'it has no restart policy', Advice });
-  }
+  if (!mayRestart(context, slot, task))
+    found.push({
+      Cause: 'restart-policy',
+      Reason: 'it has no restart policy',
+      Advice: [restartRemedy(service)],
+    });
   if (!Number.isFinite(serviceOption(service.Spec.Labels, 'partition').afterMs)) {
     const Advice = [{ Text: 'to replace them', Command: updateCommand(service, '--partition', 'replace') }];
     const Reason = `its lost tasks are not replaced (${optionLabel('partition')}=never)`;

@@ -6,6 +6,8 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import { type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { shellLine } from '../../../proto/syntax/shell-line.ts';
 import type { View } from '../../model/view.ts';
 import { ownerName } from '../../model/volumes/copies.ts';
 import { placedSpec } from '../../model/volumes/directories.ts';
@@ -29,14 +31,10 @@ export function failoverAdvice(view: View, volume: Volume): Remedy[] {
     for (const constraint of Constraints.filter((one) => !matchesConstraints(parseConstraints([one]), node)))
       remedies.push({
         Text: `if ${Name} needs nothing that ${nodeName(node)} lacks, remove its constraint, also from its compose file`,
-        Command: `shoal service update --constraint-rm '${constraint.replaceAll("'", "'\\''")}' ${Name}`,
+        Command: shellLine(['shoal', 'service', 'update', '--constraint-rm', constraint, Name]),
       });
     if (failedPullOn(view, node.ID, service)) remedies.push(imageRemedy(service));
-    if (lacksRestarts(view, service))
-      remedies.push({
-        Text: `give ${Name} "restart: unless-stopped" in its compose file, or run`,
-        Command: `shoal service update --restart-condition any ${Name}`,
-      });
+    if (lacksRestarts(view, service)) remedies.push(restartRemedy(service));
   }
   return remedies;
 }
@@ -45,6 +43,14 @@ export function lacksRestarts(view: View, service: Service): boolean {
   const { Mode, TaskTemplate } = service.Spec;
   const isNeverRestarted = Mode.Replicated !== undefined && TaskTemplate.RestartPolicy?.Condition === 'none';
   return isNeverRestarted && wantedTasks(view, service).some(({ Status }) => !isTerminal(Status.State));
+}
+
+export function restartRemedy({ Spec: { Name, Labels } }: Service): Remedy {
+  const setting =
+    projectServiceLabel in Labels ? '"restart: unless-stopped"' : 'the restart_policy "condition: any"';
+  const inFile = `give ${Name} ${setting} in its compose file; until the next deploy, this does the same`;
+  const Command = `shoal service update --restart-condition any ${Name}`;
+  return { Text: stackLabel in Labels ? inFile : 'to restart it', Command };
 }
 
 export function imageRemedy({ Spec }: Service): Remedy {

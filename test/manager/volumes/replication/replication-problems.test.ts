@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { replicationProblems } from '../../../../manager/volumes/replication/replication-problems.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
-import type { Volume } from '../../../../proto/objects/objects.ts';
+import { stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
 import type { MirrorStatus, Pair } from '../../../../proto/objects/pair.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
 import { remedyLine } from '../../../../proto/problems/remedies.ts';
+import { projectServiceLabel } from '../../../../proto/syntax/host-directory.ts';
 import { mount, VolumeWorld } from '../volume-world.ts';
 import { n1, n2, n3, testPair, testStatus } from './pair-examples.ts';
 
@@ -52,6 +53,8 @@ describe('problems of replicated volumes', () => {
     it(`reports nothing for ${name}`, () => assert.deepEqual(problemsIn(scene), []));
   }
 
+  const unrestarted = (Labels: Record<string, string>) =>
+    ({ Labels, TaskTemplate: { RestartPolicy: { Condition: 'none' } } }) as const;
   const Outcome = { ID: 'o1', Kind: 'conversion', EndedAt: '', Error: 'no space' } as const;
   const pinned = { TaskTemplate: { Placement: { Constraints: ['node.hostname==n1'] } } };
   const rows: [string, Scene, RegExp][] = [
@@ -67,8 +70,18 @@ describe('problems of replicated volumes', () => {
     ],
     [
       'a service without a restart policy',
-      { pair: {}, service: { TaskTemplate: { RestartPolicy: { Condition: 'none' } } } },
+      { pair: {}, service: unrestarted({}) },
       /service db has no restart policy/,
+    ],
+    [
+      'a project’s service without a restart policy',
+      { pair: {}, service: unrestarted({ [stackLabel]: 'shop', [projectServiceLabel]: 'db' }) },
+      /give db "restart: unless-stopped" in its compose file; until the next deploy, this does the same: shoal/,
+    ],
+    [
+      'a stack’s service without a restart policy',
+      { pair: {}, service: unrestarted({ [stackLabel]: 'shop' }) },
+      /give db the restart_policy "condition: any" in its compose file; until the next deploy/,
     ],
     ['a failed conversion', { service, volume: { Outcome } }, /has one: no space\n.*update data --copies 2/],
     ['a pair whose second node is being chosen', { pair: single }, /^it has only one copy\n/],
@@ -80,7 +93,7 @@ describe('problems of replicated volumes', () => {
     [
       'services that can’t fail over',
       { pair: {}, service: pinned },
-      /can't fail over to node n2: .*constraint.*\n.*--constraint-rm 'node.hostname==n1' db/,
+      /can't fail over to node n2: .*constraint.*\n.*--constraint-rm node.hostname==n1 db/,
     ],
     [
       'an error of a current copy',
