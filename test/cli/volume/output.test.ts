@@ -1,7 +1,9 @@
 /** Tests what commands print about volumes. The states are set directly in the store. */
 import assert from 'node:assert/strict';
+import type { MirrorStatus } from '../../../proto/objects/pair.ts';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
 import { TestApi } from '../../manager/api/host.ts';
+import { testPair, testStatus } from '../../manager/volumes/replication/pair-examples.ts';
 import { runShoal } from '../clusters/daemon.ts';
 
 describe('output about volumes', function () {
@@ -129,6 +131,35 @@ describe('output about volumes', function () {
     const ls = async (node: string) => (await shoal('volume', 'ls', '-f', `node=${node}`)).stdout;
     assert.match(await ls('h2'), /STATE +COPIES\n.*^mail .* h2, no second copy$/ms);
     assert.doesNotMatch(await ls('h1'), /COPIES/);
+  });
+
+  it('update, ls and inspect say that a replicated volume is not protected, or can’t grow safely', async () => {
+    cluster.installDrbd('h1', 'h2');
+    cluster.record('files', 'h1');
+    const Pair = testPair({ Primary: cluster.node('h1').ID, Secondary: cluster.node('h2').ID });
+    cluster.changeVolume('files', { Copies: 2, Pair });
+    const Marker = { ID: cluster.volume('files').ID, Generation: 1 };
+    const report = (node: string, fields: Partial<MirrorStatus> = {}) =>
+      cluster.report(node, 'files', { Marker, Mirror: testStatus(Pair, cluster.node(node).ID, fields) });
+    const update = () => shoal('volume', 'update', 'files', '--copies', '2');
+    for (const node of ['h1', 'h2']) report(node);
+    const sound = await update();
+    assert.deepEqual([sound.stdout, sound.stderr], ['Volume files has two copies, on h1 and h2.\n', '']);
+
+    report('h2', { Warning: 'its space is not reserved' });
+    cluster.changeNode('h2', { Spec: { ...cluster.node('h2').Spec, Availability: 'pause' } });
+    await cluster.create('uploads', ['files']);
+    const { status, stderr } = await update();
+    assert.equal(status, 0);
+    assert.match(
+      stderr,
+      /^Warning: volume files is not protected: its services can't fail over to node h2.*\nWarning: volume files: on node h2, its space is not reserved\n$/,
+    );
+    assert.match((await shoal('volume', 'ls')).stdout, /^files .* h1, h2.+/m);
+    assert.match(
+      (await shoal('volume', 'inspect', '--pretty', 'files')).stdout,
+      /Unprotected:\s+its services can't.*\nWarning:\s+on node h2, its space is not reserved\n/,
+    );
   });
 
   it('create explains how volumes are created', async () => {
