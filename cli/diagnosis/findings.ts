@@ -23,8 +23,9 @@ export function examine(
   checks: HostChecks | string,
 ): Finding[] {
   const hasFailed = typeof checks === 'string';
+  const nowMs = hasFailed ? undefined : checks.NowMs;
   const measured = [
-    ...nodes.filter((node) => !hasRegistered(node)).map(unregisteredFinding),
+    ...nodes.filter((node) => !hasRegistered(node)).map((node) => unregisteredFinding(node, nowMs)),
     ...(hasFailed ? [failureFinding(checks)] : hostFindings(nodes, withoutMovedManagers(nodes, checks))),
   ];
   const listed = problems.map(findingOf);

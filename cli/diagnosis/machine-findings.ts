@@ -8,6 +8,9 @@ import { hasVote, nodeName } from '../../proto/objects/node.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { type Finding, remedies } from './finding.ts';
 
+/** A node connects within seconds after it got its certificate, or within this time on a busy host. */
+const joinGraceMs = 60_000;
+
 export function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
   const { Status, ManagerStatus } = node;
   if (ManagerStatus === undefined || Status.State !== 'ready') return [];
@@ -39,11 +42,14 @@ export function withoutMovedManagers(nodes: readonly ListedNode[], checks: HostC
   return { ...checks, BlockedPorts: checks.BlockedPorts.filter((path) => !isExplained(path)) };
 }
 
-export function unregisteredFinding({ ID, Spec, CreatedAt }: ListedNode): Finding {
+/** `nowMs` is the leader's time, if known. */
+export function unregisteredFinding({ ID, Spec, CreatedAt }: ListedNode, nowMs = Infinity): Finding {
+  const isJoining = nowMs - Date.parse(CreatedAt) < joinGraceMs;
   const demote = Spec.Role === 'manager' ? `shoal node demote ${ID} && ` : '';
   return {
     where: ID,
-    what: 'this node got a certificate to join the cluster, but has never connected',
+    what: `this node got a certificate to join the cluster, but has ${isJoining ? 'not connected yet' : 'never connected'}`,
+    ...(isJoining && { note: true }),
     kind: 'node-down',
     since: CreatedAt,
     ...remedies(

@@ -16,7 +16,7 @@ import { backdateMs } from '../ca/root.ts';
 import { entryCandidates } from '../model/routes/entry-candidates.ts';
 import type { View } from '../model/view.ts';
 import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
-import { closedRoutePorts, portPaths, routePaths } from './port-paths.ts';
+import { closedRoutePorts, portPaths, routePaths, routePorts } from './port-paths.ts';
 import { judgePorts, type ProbedPath } from './port-verdicts.ts';
 
 const nodesAtATime = 200;
@@ -59,6 +59,7 @@ export class HostCheckRun {
     const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
     const IsEncrypted = encryptsTraffic({ Spec });
     const { blocked, unknownSources, hidden } = judgePorts(nodes, probed, IsEncrypted);
+    const ports = routePorts(this.#store);
     const blockedRoutes = blocked.filter(({ Use }) => Use === 'routes');
     return {
       NowMs: this.#clock.now(),
@@ -72,7 +73,10 @@ export class HostCheckRun {
         };
         // Clients can't reach a node behind a router either, whatever its firewall allows.
         if (hidden.has(ID)) return host;
-        return { ...host, ClosedRoutePorts: closedRoutePorts(this.#store, host, toRoutes, blockedRoutes) };
+        return {
+          ...host,
+          ClosedRoutePorts: closedRoutePorts(this.#store, host, ports, toRoutes, blockedRoutes),
+        };
       }),
       BlockedPorts: blocked.filter(({ Use }) => Use !== 'routes'),
       DataPathPort,

@@ -8,6 +8,7 @@ import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
 import { httpPort, httpsPort, trustedProxiesOf } from '../../proto/routes/settings.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
+import { listedRoutesOf } from '../model/routes/route-listing.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node exchanges probes with this many other nodes, so that the work grows linearly with the cluster. */
@@ -70,6 +71,14 @@ function udpPaths(nodes: readonly ClusterNode[], Port: number, Use: PortPath['Us
   );
 }
 
+/** Clients need the port of HTTPS only if a route has a certificate or is to get one. */
+export function routePorts(view: View): number[] {
+  const usesHttps = view
+    .find('service', 'routes', 'true')
+    .some((service) => listedRoutesOf(view, service).some(({ Certificate }) => Certificate.State !== 'none'));
+  return usesHttps ? [httpPort, httpsPort] : [httpPort];
+}
+
 /** Each node that serves routes is tested from one other node, so that the work grows linearly with the cluster. */
 export function routePaths(testers: readonly ClusterNode[]): PortPath[] {
   if (testers.length < 2) return [];
@@ -81,18 +90,19 @@ export function routePaths(testers: readonly ClusterNode[]): PortPath[] {
 }
 
 /**
- * Returns the node's closed route ports. `paths` were probed, and `blocked` lists the failed paths. A port without a firewall rule counts as closed too,
+ * Returns which of `ports` are closed. `paths` were probed, and `blocked` lists the failed paths. A port without a firewall rule counts as closed too,
  * because the firewall may admit only other nodes. Behind trusted proxies, either sign alone may be intentional, so both are required.
  */
 export function closedRoutePorts(
   view: View,
   { NodeID, Firewall }: Pick<HostCheck, 'NodeID' | 'Firewall'>,
+  ports: readonly number[],
   paths: readonly PortPath[],
   blocked: readonly PortPath[],
 ): HostCheck['ClosedRoutePorts'] {
   if (!view.get('node', NodeID)?.RouteServer?.IsServing) return undefined;
   const hasProxies = trustedProxiesOf(view.cluster()?.Spec.Labels ?? {}).length > 0;
-  return [httpPort, httpsPort].filter((port) => {
+  return ports.filter((port) => {
     const hasNoRule = Firewall?.PortsWithoutRule?.includes(port) ?? false;
     const isBlocked = blocked.some(({ To, Port }) => To === NodeID && Port === port);
     return hasProxies ? hasNoRule && (isBlocked || paths.length === 0) : hasNoRule || isBlocked;

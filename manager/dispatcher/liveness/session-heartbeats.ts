@@ -89,9 +89,8 @@ export interface Missed {
  */
 export function timeoutReason(missed: Missed, hasLeft: boolean): string {
   const seconds = Number((missed.afterMs / 1000).toFixed(1));
-  if (missed.sessionId === undefined) {
-    return `heartbeat failure: the node did not come back within ${seconds} s after the leader changed or the cluster was restored`;
-  }
+  if (missed.sessionId === undefined)
+    return `heartbeat failure: the node did not reconnect within ${seconds} s after a leader was elected`;
   if (hasLeft)
     return `heartbeat failure: the agent's connection ended, and the node was marked as down after ${seconds} s of silence`;
   return `heartbeat failure: the node was marked as down after ${seconds} s of silence`;

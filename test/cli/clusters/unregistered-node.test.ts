@@ -137,7 +137,7 @@ describe('a cluster with nodes that never registered', function () {
     const findings: Finding[] = JSON.parse(stdout);
     for (const id of [worker, manager]) {
       const [finding, ...others] = findings.filter(({ where }) => where === id);
-      assert.match(finding!.what, /has never connected/);
+      assert.match(finding!.what, /got a certificate to join the cluster/);
       assert.deepEqual(others, []);
       for (const command of finding!.advice.at(-1)!.Command!.split(' && '))
         assert.equal((await shoal(command.replace('shoal ', ''))).status, 0, command);

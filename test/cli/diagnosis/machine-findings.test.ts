@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
-import { examine } from '../../../cli/diagnosis/findings.ts';
+import { examine, needsAttention } from '../../../cli/diagnosis/findings.ts';
 import { movedManagerFindings } from '../../../cli/diagnosis/machine-findings.ts';
+import { newNode } from '../../../manager/ca/bootstrap.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
 import { makeNode } from '../../manager/dispatcher/cluster.ts';
 import { problemsOfNodes } from './node-problems.ts';
@@ -37,6 +38,22 @@ describe('shoal doctor on machines that changed', () => {
       assert.match(findings.map(({ what }) => what).join('\n'), expected);
     });
   }
+
+  it('gives a joining node a minute to connect, by the leader’s clock', () => {
+    const issued = { tlsInfo: cloned.Description.TLSInfo, requestPem: '', certificatePem: '' };
+    const node = newNode({ ...issued, nodeId: cloned.ID, role: 'worker', availability: 'active' });
+    const nodes = [{ ...node, CreatedAt: new Date(0).toISOString() }];
+    const foundAt = (NowMs: number) =>
+      examine([], nodes, {
+        NowMs,
+        RootExpiresMs: Infinity,
+        HasCleanupPolicy: false,
+        Hosts: [],
+        BlockedPorts: [],
+      }).map((one) => [one.what.split(', ')[1], needsAttention(one)]);
+    assert.deepEqual(foundAt(59_000), [['but has not connected yet', false]]);
+    assert.deepEqual(foundAt(61_000), [['but has never connected', true]]);
+  });
 
   it('reports a manager whose address changed when it is listed as reachable but its port does not answer', () => {
     const moved = manager('reachable', '10.0.0.1:2377');

@@ -1,7 +1,7 @@
 /** Tests the ports of routes, from the leader's check of the hosts to the findings of doctor. */
 import assert from 'node:assert/strict';
 import { hostFindings } from '../../../cli/diagnosis/host-findings.ts';
-import { closedRoutePorts, routePaths } from '../../../manager/maintenance/port-paths.ts';
+import { closedRoutePorts, routePaths, routePorts } from '../../../manager/maintenance/port-paths.ts';
 import { createMetrics } from '../../../manager/metrics.ts';
 import type { HostFirewall } from '../../../proto/objects/host-checks.ts';
 import { RoutedCluster, serving } from './routed-cluster.ts';
@@ -12,6 +12,8 @@ describe('routes in doctor and metrics', () => {
   before(async () => {
     cluster = await RoutedCluster.start();
     cluster.node('h1', { RouteServer: serving });
+    await cluster.service('web', 'a.test=80,b.test=80');
+    cluster.agree();
   });
   after(() => cluster.stacks.close());
 
@@ -25,7 +27,7 @@ describe('routes in doctor and metrics', () => {
         NodeID: ID,
         Firewall: { HasUfw: false, DroppingChains: [], UserRules: [], ...firewall },
       };
-      return { ...host, ClosedRoutePorts: closedRoutePorts(store, host, paths, blocked) };
+      return { ...host, ClosedRoutePorts: closedRoutePorts(store, host, routePorts(store), paths, blocked) };
     });
     return hostFindings(nodes, {
       NowMs: 0,
@@ -61,6 +63,14 @@ describe('routes in doctor and metrics', () => {
     assert.match(found({}, [80]), /iptables -I INPUT -p tcp --dport 80 -j ACCEPT\n/);
   });
 
+  it('doctor does not ask for port 443 while no route is to get a certificate', () => {
+    cluster.agree(false);
+    const text = found({ PortsWithoutRule: [80, 443] }, [80, 443]);
+    cluster.agree();
+    assert.match(text, /blocks 80\/tcp\n/);
+    assert.doesNotMatch(text, /443/);
+  });
+
   it('doctor accepts a firewall that admits only trusted proxies', async () => {
     assert.equal((await cluster.shoal('swarm', 'update', '--route-trusted-proxies', '10.0.0.9')).status, 0);
     assert.equal(found({ PortsWithoutRule: [] }, [80, 443]) + found({ PortsWithoutRule: [80] }, []), '');
@@ -68,8 +78,6 @@ describe('routes in doctor and metrics', () => {
   });
 
   it('the metrics show the certificate expiry and the failure state of each routed host name', async () => {
-    cluster.agree();
-    await cluster.service('web', 'a.test=80,b.test=80');
     const issued = cluster.issued(60);
     for (const host of ['a.test', 'unrouted.test']) cluster.certificate(host, issued);
     cluster.certificate('b.test', cluster.failure());

@@ -263,6 +263,10 @@ describe('backup: restore', function () {
     assert.equal(stateOf(), 'disconnected');
     await clock.run(2_000);
     assert.equal(stateOf(), 'down');
+    assert.match(
+      store.get('node', asId<NodeId>('w1'))!.Status.Message!,
+      /within 60 s after a leader was elected$/,
+    );
     dispatcher.stop();
   });
 
