@@ -2,6 +2,7 @@
 import type { Remedy } from '../../proto/api/problems.ts';
 import { mirrorText } from '../../proto/api/volumes.ts';
 import type { Obstacle } from '../../proto/api/what-if.ts';
+import { asId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/objects.ts';
 import { currentTask, isLive } from '../../proto/objects/task-state.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
@@ -14,15 +15,17 @@ import { describeUnmetDependencies, explainTask } from '../model/task-reason.ts'
 import { nodeNameById, type View } from '../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
+import { hasData, volumesMovedWith } from '../model/volumes/operations.ts';
 import { listedMirrors } from '../model/volumes/pair-descriptions.ts';
 import { wantsTwoCopies } from '../model/volumes/pairs.ts';
-import { namesPlacedWith } from '../model/volumes/users.ts';
+import { newVolume } from '../model/volumes/records.ts';
+import { liveTasksOf, namesPlacedWith } from '../model/volumes/users.ts';
 import { mayRestart } from '../orchestrator/slot/restart-policy.ts';
 import type { ServiceContext } from '../orchestrator/slot/service-context.ts';
 import { isAssigned } from '../orchestrator/slot/slot.ts';
 import { clusterProblems } from '../problems/cluster-problems.ts';
 import type { NodeTable } from '../scheduler/node-table.ts';
-import { refusalOfConversion } from '../volumes/replication/conversion.ts';
+import { refusalOfConversion, refusalOfNodes } from '../volumes/replication/conversion.ts';
 import { directoryRemedy, restartRemedy } from '../volumes/replication/failover-advice.ts';
 import { refusalOfFailover, secondaryCandidates } from '../volumes/replication/placement.ts';
 import { lackOfProtection } from '../volumes/replication/replication-problems.ts';
@@ -98,7 +101,8 @@ function dataObstacles(scene: Scene, service: Service, task: Task): Obstacle[] {
     return [{ Cause: 'directory', Reason: `it is pinned to its node (${label})`, Advice }];
   }
   const lagging = group.find(({ Pair }) => Pair?.State !== 'current') ?? volume;
-  return [lagging ? copyObstacle(scene, service, lagging) : singleCopy(name)];
+  // A volume gets its record shortly after its first task has a node.
+  return [copyObstacle(scene, service, lagging ?? newVolume(asId(name), name, undefined, lost))];
 }
 
 function directoryObstacle(view: View, directory: Volume): Obstacle {
@@ -106,32 +110,20 @@ function directoryObstacle(view: View, directory: Volume): Obstacle {
   return { Cause: 'directory', Reason, Advice: [directoryRemedy(view, directory)] };
 }
 
-function singleCopy(name: string, refusal?: string): Obstacle {
+/** If no other node may run the service, that must change before the volume can get a second copy. */
+function unpairedObstacle({ before, after, table }: Scene, service: Service, volume: Volume): Obstacle {
+  const Reason = `volume ${volume.Spec.Name} has only one copy`;
+  const copy = `shoal volume update ${volume.Spec.Name} --copies 2`;
+  const fixes = placementAdvice(after, table(), service).filter(({ IsReadOnly }) => !IsReadOnly);
+  if (fixes.length > 0) {
+    const Advice = fixes.map(({ Text, Command }) => ({ Text, Command: `${Command} && ${copy}` }));
+    return { Cause: 'copies', Reason: `${Reason}, and no other node may run the service`, Advice };
+  }
+  const refusal = lastingRefusal(before, volume);
   const Text = refusal
     ? `${refusal}. Fix that, and then run`
     : 'to keep a second copy, which restarts the service';
-  const Advice = [{ Text, Command: copyCommand(name) }];
-  return { Cause: 'copies', Reason: `volume ${name} has only one copy`, Advice };
-}
-
-/** If no other node may run the service, that must change before the volume can get a second copy. */
-function unpairedObstacle({ before, after, table }: Scene, service: Service, volume: Volume): Obstacle {
-  const { Name } = volume.Spec;
-  const fixes = placementAdvice(after, table(), service).filter(({ IsReadOnly }) => !IsReadOnly);
-  // A node reports a new volume's data shortly after its first task has started, so that refusal ends by itself.
-  const hasData = mayHoldData(copyOn(before.get('node', volume.NodeID), Name));
-  if (fixes.length === 0)
-    return singleCopy(Name, hasData ? refusalOfConversion(before, volume, 2) : undefined);
-  const Advice = fixes.map(({ Text, Command }) => ({ Text, Command: `${Command} && ${copyCommand(Name)}` }));
-  return {
-    Cause: 'copies',
-    Reason: `volume ${Name} has only one copy, and no other node may run the service`,
-    Advice,
-  };
-}
-
-function copyCommand(name: string): string {
-  return `shoal volume update ${name} --copies 2`;
+  return { Cause: 'copies', Reason, Advice: [{ Text, Command: copy }] };
 }
 
 /** Explains why a volume has not failed over, or can't be written without its second copy. */
@@ -166,7 +158,17 @@ function isBeingFilled(view: View, volume: Volume): boolean {
   if (volume.Operation) return volume.Operation.Kind === 'conversion' && wantsTwoCopies(view, volume);
   if (volume.Pair) return secondaryCandidates(view, volume).some(({ refusal }) => !refusal);
   const hasFailed = volume.Outcome?.Kind === 'conversion' && volume.Outcome.Error !== undefined;
-  return wantsTwoCopies(view, volume) && !hasFailed && !refusalOfConversion(view, volume, 2);
+  return wantsTwoCopies(view, volume) && !hasFailed && !lastingRefusal(view, volume);
+}
+
+/** A node reports a new volume's data shortly after its first task has started, so that refusal ends by itself. */
+function lastingRefusal(view: View, volume: Volume): string | undefined {
+  const isNew = (one: Volume) =>
+    !one.Seen &&
+    !mayHoldData(copyOn(view.get('node', one.NodeID), one.Spec.Name)) &&
+    liveTasksOf(view, one).length > 0;
+  const hasNew = [volume, ...volumesMovedWith(view, volume)].filter(hasData).some(isNew);
+  return hasNew ? refusalOfNodes(view, volume) : refusalOfConversion(view, volume, 2);
 }
 
 export function quorumObstacle(view: View, now: number): Obstacle {

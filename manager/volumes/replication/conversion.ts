@@ -44,7 +44,12 @@ export function refusalOfConversion(view: View, volume: Volume, copies: 1 | 2): 
     .filter(hasData)
     .map((one) => refusalOfSource(view, one))
     .find(Boolean);
-  if (unreadable || copies === 1) return unreadable;
+  return unreadable || copies === 1 ? unreadable : refusalOfNodes(view, volume);
+}
+
+/** Returns why the nodes can't keep two copies of the volume, whatever its data. The volume need not have a record. */
+export function refusalOfNodes(view: View, volume: Volume): string | undefined {
+  const group = [...volumesMovedWith(view, volume), volume];
   const refusal = refusalOfMirrors(view.get('node', volume.NodeID)!) ?? reasonToStay(view, group);
   if (refusal) return refusal;
   const candidates = secondaryCandidates(view, volume);

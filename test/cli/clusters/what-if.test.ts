@@ -135,6 +135,9 @@ describe('shoal node what-if', function () {
   it('lists a service that is down already, but not a stopped service', async () => {
     await out('service create -d --name nowhere --constraint node.hostname==h9 web:1');
     await out('service stop web');
+    await waitFor('the scheduler', boundMs, async () =>
+      (await out('service ps --no-trunc nowhere')).includes('no suitable node'),
+    );
     const { status, stdout } = await shoal('node what-if h3');
     assert.equal(status, 1);
     assert.match(stdout, /nowhere does not run now: no suitable node/);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../manager/api/api-host.ts';
 import { newVolume } from '../../../../manager/model/volumes/records.ts';
-import type { AffectedService, WhatIf } from '../../../../proto/api/what-if.ts';
+import type { AffectedService, Obstacle, WhatIf } from '../../../../proto/api/what-if.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { stackLabel, type Task } from '../../../../proto/objects/objects.ts';
 import { directoryName, projectServiceLabel } from '../../../../proto/syntax/host-directory.ts';
@@ -10,6 +10,7 @@ import { largeCluster, markDown } from '../../../cli/dashboard/large-cluster.ts'
 import { serviceSpec, succeeds, TwoStacks } from '../access/two-stacks.ts';
 import { FakeEngine } from '../fake-engine.ts';
 import { TestApi, testNode, testTask } from '../host.ts';
+import { TestVolumes } from './volumes/test-volumes.ts';
 
 const digest = `@sha256:${'a'.repeat(64)}`;
 
@@ -53,6 +54,32 @@ describe('api: what-if', () => {
       await api.close();
     }
   });
+
+  for (const stage of ['no record', 'no reported data', 'data'] as const) {
+    it(`gives the same answer for a new volume that has ${stage}`, async () => {
+      const cluster = new TestVolumes(await TestApi.start());
+      const { api, host } = cluster;
+      const obstacle = async (): Promise<Obstacle> =>
+        (await succeeds(api.get('/swarm/what-if?nodes=h1'))).json.Losses[0].Services[0].Obstacles[0];
+      try {
+        const { json } = await cluster.create('db', ['data'], { Labels: { 'shoal.volume.copies': '2' } });
+        const h1 = cluster.node('h1');
+        host.apply([{ op: 'create', kind: 'task', object: testTask(host, json.ID, { NodeID: h1.ID }) }]);
+        if (stage === 'data') cluster.record('data', 'h1');
+        if (stage === 'no reported data')
+          host.apply([
+            { op: 'create', kind: 'volume', object: newVolume(newId(host.random), 'data', undefined, h1) },
+          ]);
+        assert.match((await obstacle()).Advice[0]!.Text, /^node h1 needs "apt-get install drbd-utils/);
+        cluster.installDrbd('h1');
+        assert.match((await obstacle()).Advice[0]!.Text, /^no other node can have the second copy/);
+        cluster.installDrbd('h2');
+        assert.equal((await obstacle()).Cause, 'unfinished-copy');
+      } finally {
+        await api.close();
+      }
+    });
+  }
 
   describe('for a service on a worker, which only the manager could take over', () => {
     let api: TestApi;
